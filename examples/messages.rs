@@ -94,9 +94,9 @@ async fn exchange_messages(
         log.write_all(line.as_bytes()).await?;
     }
     log.shutdown().await?;
-    let mut answer = String::new();
-    log.read_to_string(&mut answer).await?;
-    results.push(answer);
+    let mut summary = String::new();
+    log.read_to_string(&mut summary).await?;
+    results.push(summary);
     Ok(results)
 }
 

@@ -95,6 +95,11 @@ fn crate_root_exports_few_names() {
         (20..=FIRST_PAGE_NAMES_MAX).contains(&first_page),
         "{names:#?}"
     );
+}
+
+#[test]
+fn public_type_names_are_unique() {
+    let names = exported();
     let last = |name: &String| name.rsplit("::").next().map(str::to_owned);
     let distinct: BTreeSet<_> = names.iter().map(last).collect();
     assert_eq!(distinct.len(), names.len(), "{names:#?}");
@@ -136,13 +141,13 @@ fn exported() -> Vec<String> {
 fn public_enums_are_non_exhaustive() {
     // Every reader of one of these must know all of its variants.
     let closed = [
-        "Delivery",
-        "NotACa",
-        "Participation",
+        "DeliveryStatus",
+        "NotCaReason",
+        "Lifecycle",
         "PeerRole",
-        "Protocol",
+        "IpProtocol",
         "Role",
-        "RuleKind",
+        "IdentityRuleKind",
     ];
     let exported: BTreeSet<String> = exported()
         .iter()

@@ -9,9 +9,9 @@
 mod api;
 mod architecture;
 #[cfg(feature = "daemon")]
-mod cli;
+mod book;
 #[cfg(feature = "daemon")]
-mod docs;
+mod cli;
 mod performance;
 mod support;
 mod tls;

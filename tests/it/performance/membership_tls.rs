@@ -82,7 +82,7 @@ fn hundred_tls_nodes_converge_within_15s() {
 /// This takes a minute of processor time and a gigabyte of memory, because each node stores the
 /// introduction and the signature of every other one.
 #[test]
-#[ignore = "takes a minute and a gigabyte: cargo test --release -- --ignored a_thousand"]
+#[ignore = "takes a minute and a gigabyte: cargo test --release -- --ignored thousand_tls"]
 fn thousand_tls_nodes_converge_within_15s() {
     assert!(mass_join(1_000) <= secs(15));
 }

@@ -10,7 +10,7 @@ use super::is_installed;
 const NAMES: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "chrome"];
 
 /// Writes a picture into the directory in `PHALANX_PICTURES`, if this variable is set.
-/// `PHALANX_PICTURES=docs/pictures cargo test --test it a_browser` updates the pictures of the
+/// `PHALANX_PICTURES=docs/pictures cargo test --test it ::browser_` updates the pictures of the
 /// documentation.
 pub(crate) fn save_screenshot(name: &str, picture: &[u8]) {
     assert!(picture.starts_with(b"\x89PNG"));

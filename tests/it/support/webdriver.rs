@@ -15,6 +15,24 @@ use super::{ChildProcess, free_ports, is_installed, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The size of a window, in CSS pixels.
+#[derive(Clone, Copy)]
+pub(crate) struct Viewport {
+    width: u32,
+    height: u32,
+}
+
+impl Viewport {
+    pub(crate) const DESKTOP: Self = Self {
+        width: 1280,
+        height: 1240,
+    };
+    pub(crate) const PHONE: Self = Self {
+        width: 390,
+        height: 844,
+    };
+}
+
 /// A window of a browser. The browser ends when this is dropped.
 pub(crate) struct BrowserPage {
     port: u16,
@@ -114,8 +132,9 @@ impl BrowserPage {
         (property("computedrole"), property("computedlabel"))
     }
 
-    /// Sets the colour scheme, light or dark, and the size in CSS pixels.
-    pub(crate) fn emulate(&self, scheme: &str, (width, height): (u32, u32)) {
+    /// Sets the colour scheme, light or dark, and the viewport.
+    pub(crate) fn emulate(&self, scheme: &str, viewport: Viewport) {
+        let Viewport { width, height } = viewport;
         let feature = json!({ "name": "prefers-color-scheme", "value": scheme });
         self.chromium(
             "Emulation.setEmulatedMedia",

@@ -312,7 +312,7 @@ async fn plaintext_dialer_reads_refusal_from_tls_listener() {
 
 #[tokio::test]
 async fn tls_peers_derive_same_exporter() {
-    let (mut one, mut two) = TestLink::pair(&TransportSecurity::tls()).await;
+    let (one, two) = TestLink::pair(&TransportSecurity::tls()).await;
     let (
         LinkSecurity::Tls {
             exporter,
@@ -335,6 +335,13 @@ async fn tls_peers_derive_same_exporter() {
         (Some(leaf_hash()), Some(leaf_hash()))
     );
     assert!(one.session.unwrap().is_post_quantum() && one.session == two.session);
+    let (three, _four) = TestLink::pair(&TransportSecurity::tls()).await;
+    assert_ne!(one.channel, three.channel, "bound to one connection");
+}
+
+#[tokio::test]
+async fn tls_link_carries_frames_until_closed() {
+    let (mut one, mut two) = TestLink::pair(&TransportSecurity::tls()).await;
     for n in 0..200 {
         let frame = Frame::Probe { probe: n, view: 7 };
         one.handle.send(&frame).unwrap();
@@ -342,8 +349,6 @@ async fn tls_peers_derive_same_exporter() {
         two.handle.send(&frame).unwrap();
         assert_eq!(one.frame().await, frame);
     }
-    let (three, _four) = TestLink::pair(&TransportSecurity::tls()).await;
-    assert_ne!(one.channel, three.channel, "bound to one connection");
     drop(two);
     assert!(matches!(one.event().await, LinkEvent::Closed(_)));
 }

@@ -11,16 +11,16 @@ use super::fixture::{NodeFixture, TIMEOUT, id, open, send_request, wait_converge
 
 /// The book shows this program.
 #[path = "../../../../examples/dashboard.rs"]
-mod example;
+mod dashboard_example;
 #[path = "../../../../examples/metrics.rs"]
-mod own_route;
+mod metrics_example;
 
 #[tokio::test]
 async fn application_registry_includes_node_metrics() {
     let node = NodeFixture::plain().start("1", None).await;
     let registry = prometheus::Registry::new();
     registry.register(Box::new(node.collector())).unwrap();
-    let addr = own_route::serve(registry).await.unwrap();
+    let addr = metrics_example::serve(registry).await.unwrap();
     assert_eq!(
         metric(addr, "phalanx_members{member=\"1\",state=\"alive\"}").await,
         1.0
@@ -33,7 +33,7 @@ async fn messaging_metrics_track_calls_and_bytes() {
         let two = fixture.start("2", None).await;
         fixture.issue("1");
         let one = fixture.builder("1").contact_point(two.addr());
-        let (one, admin_addr) = example::start_with_admin(one).await.unwrap();
+        let (one, admin_addr) = dashboard_example::start_with_admin(one).await.unwrap();
         wait_converged(&[&one, &two]).await;
         let value = async |name| metric(admin_addr, name).await;
         let [count, sum] =
@@ -95,7 +95,9 @@ async fn messaging_metrics_track_calls_and_bytes() {
 }
 
 async fn metric(admin_addr: SocketAddr, name: &str) -> f64 {
-    let metrics = with_timeout(example::scrape(admin_addr)).await.unwrap();
+    let metrics = with_timeout(dashboard_example::scrape(admin_addr))
+        .await
+        .unwrap();
     let value = metrics
         .lines()
         .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))

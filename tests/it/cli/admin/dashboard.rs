@@ -6,13 +6,11 @@ use crate::cli::fixture::{
 };
 use crate::support::browser::save_screenshot;
 use crate::support::wait_until;
-use crate::support::webdriver::BrowserPage;
+use crate::support::webdriver::{BrowserPage, Viewport};
 
 const TOKEN: &str = "8d6bff1b2c0e4a7f93";
 const TAB: &str = "\u{E004}";
 const ENTER: &str = "\u{E007}";
-const DESKTOP: (u32, u32) = (1280, 1240);
-const PHONE: (u32, u32) = (390, 844);
 
 #[test]
 fn browser_dashboard_shows_joins_refusals_and_deaths() {
@@ -34,7 +32,7 @@ fn browser_dashboard_shows_joins_refusals_and_deaths() {
         fixture.start_with_env(id, &variables)
     };
     let mut brokers = vec![start(0)];
-    page.emulate("light", DESKTOP);
+    page.emulate("light", Viewport::DESKTOP);
     visit(&page, &fixture);
     page.wait_for("#verdict", "This node is alone in its cluster");
     page.wait_for("#attention", "1 of 3 brokers are alive.");
@@ -60,7 +58,7 @@ fn browser_dashboard_shows_joins_refusals_and_deaths() {
     assert_refusal_is_shown(&page, &fixture);
     assert_death_is_shown(&page, &mut brokers);
     screenshot(&page, "dashboard-light");
-    page.emulate("dark", DESKTOP);
+    page.emulate("dark", Viewport::DESKTOP);
     screenshot(&page, "dashboard-dark");
     assert_accessible(&page);
     assert_no_external_requests(&page, &fixture);
@@ -139,7 +137,7 @@ fn assert_death_is_shown(page: &BrowserPage, brokers: &mut [BrokerProcess]) {
 }
 
 fn assert_accessible(page: &BrowserPage) {
-    page.emulate("dark", PHONE);
+    page.emulate("dark", Viewport::PHONE);
     let widths = page.run("return [document.documentElement.scrollWidth, innerWidth]");
     assert_eq!(widths[0], widths[1], "nothing is cut off at the side");
     let heights = page.run(
@@ -149,7 +147,7 @@ fn assert_accessible(page: &BrowserPage) {
     screenshot(page, "dashboard-phone");
     let background = || page.run("return getComputedStyle(document.body).backgroundColor");
     let dark = background();
-    page.emulate("light", PHONE);
+    page.emulate("light", Viewport::PHONE);
     assert_ne!(background(), dark);
 
     page.run("document.activeElement.blur(); scrollTo(0, 0)");

@@ -157,28 +157,69 @@ fn env_var_replaces_whole_list() {
 /// standard error.
 #[test]
 fn invalid_env_var_exits_with_2() {
-    for row in [
-        "BROKER_CLUSTER_NODEID=a => cluster.nodeId \"a\" whole number",
-        "BROKER_CLUSTER_NODEID=-1 => \"-1\" 0 to 2147483647",
-        "BROKER_CLUSTER_INITIALCONTACTPOINTS=a:1,b => \"b\" no port b:26502",
-        "BROKER_CLUSTER_INITIALCONTACTPOINTS=tls://a:1 => tls://",
-        "BROKER_CLUSTER_INITIALCONTACTPOINTS_1_=a:1 => element 0 gap",
-        "BROKER_CLUSTER_INITIALCONTACTPOINTS=[a:1, b:2] => commas without brackets",
-        "BROKER_CLUSTER_CLUSTERNAME=$(NAMESPACE)-zeebe => variable was not replaced",
-        "BROKER_CLUSTER_MEMBERSHIP_PROBETIMEOUT=1.5s => PT1.5S",
-        "BROKER_CLUSTER_TOKEN=hush => bytes at least 8 openssl rand -hex 32",
-        "BROKER_NETWORK_PORTOFFSET=6000 => internalApi.port 26502 65535",
-        "BROKER_NETWORK_MAXMESSAGESIZE=4mb => 1KB to 512MB capitals",
-        "BROKER_NETWORK_HEARTBEATTIMEOUT=5s => longer than heartbeatInterval",
-        "BROKER_NETWORK_UDPENABLED=maybe => true, false",
-        "BROKER_NETWORK_ADVERTISEDHOST=10.0.0.5:26502 => the host alone",
-        "BROKER_NETWORK_HOTS=x => unknown ZEEBE_BROKER_NETWORK_HOST?",
-        "BROKER_NETWORK_TRANSPORT=quic => quic requires TLS security.enabled",
-        "BROKER_NETWORK_SECURITY_ENABLED=\"true\" => quotes are part of the value",
-        "BROKER_NETWORK_SECURITY_HANDSHAKETIMEOUT=15 => milliseconds 15s",
-        "BROKER_NETWORK_SECURITY_PEERIDENTITY_COMMONNAME=node-( => regular expression",
+    for (variable, words) in [
+        (
+            "BROKER_CLUSTER_NODEID=a",
+            "cluster.nodeId \"a\" whole number",
+        ),
+        ("BROKER_CLUSTER_NODEID=-1", "\"-1\" 0 to 2147483647"),
+        (
+            "BROKER_CLUSTER_INITIALCONTACTPOINTS=a:1,b",
+            "\"b\" no port b:26502",
+        ),
+        ("BROKER_CLUSTER_INITIALCONTACTPOINTS=tls://a:1", "tls://"),
+        (
+            "BROKER_CLUSTER_INITIALCONTACTPOINTS_1_=a:1",
+            "element 0 gap",
+        ),
+        (
+            "BROKER_CLUSTER_INITIALCONTACTPOINTS=[a:1, b:2]",
+            "commas without brackets",
+        ),
+        (
+            "BROKER_CLUSTER_CLUSTERNAME=$(NAMESPACE)-zeebe",
+            "variable was not replaced",
+        ),
+        ("BROKER_CLUSTER_MEMBERSHIP_PROBETIMEOUT=1.5s", "PT1.5S"),
+        (
+            "BROKER_CLUSTER_TOKEN=hush",
+            "bytes at least 8 openssl rand -hex 32",
+        ),
+        (
+            "BROKER_NETWORK_PORTOFFSET=6000",
+            "internalApi.port 26502 65535",
+        ),
+        ("BROKER_NETWORK_MAXMESSAGESIZE=4mb", "1KB to 512MB capitals"),
+        (
+            "BROKER_NETWORK_HEARTBEATTIMEOUT=5s",
+            "longer than heartbeatInterval",
+        ),
+        ("BROKER_NETWORK_UDPENABLED=maybe", "true, false"),
+        (
+            "BROKER_NETWORK_ADVERTISEDHOST=10.0.0.5:26502",
+            "the host alone",
+        ),
+        (
+            "BROKER_NETWORK_HOTS=x",
+            "unknown ZEEBE_BROKER_NETWORK_HOST?",
+        ),
+        (
+            "BROKER_NETWORK_TRANSPORT=quic",
+            "quic requires TLS security.enabled",
+        ),
+        (
+            "BROKER_NETWORK_SECURITY_ENABLED=\"true\"",
+            "quotes are part of the value",
+        ),
+        (
+            "BROKER_NETWORK_SECURITY_HANDSHAKETIMEOUT=15",
+            "milliseconds 15s",
+        ),
+        (
+            "BROKER_NETWORK_SECURITY_PEERIDENTITY_COMMONNAME=node-(",
+            "regular expression",
+        ),
     ] {
-        let (variable, words) = row.split_once(" => ").unwrap();
         let run = phalanx(&["check"], &[&format!("ZEEBE_{variable}")]);
         let (name, _) = variable.split_once('=').unwrap();
         let start = format!("error: environment variable ZEEBE_{name}: ");
@@ -274,17 +315,28 @@ fn missing_config_error_has_absolute_path() {
 
 #[test]
 fn config_check_succeeds_despite_warnings() {
-    for row in [
-        "ZEEBE_BROKER_CLUSTER_PARTITIONSCOUNT=3 => ignores it",
-        "ZEEBE_BROKER_NETWORK_COMMANDAPI_PORT=1 => ignores it",
-        "ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH=a.key => no effect security.enabled",
-        "ZEEBE_BROKER_NETWROK_HOST=x => ZEEBE_BROKER_NETWORK_HOST?",
-        "ZEEBE_GATEWAY_CLUSTER_PORT=1 => no settings zeebe.broker is this node a broker?",
-        "ZEEBE_GATEWAY_SECURITY_ENABLED=true => not read ZEEBE_GATEWAY_CLUSTER_SECURITY_ENABLED",
-        "ZEEBE_BROKER_CLUSTER_NODEID= => empty nodeId default",
-        "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_PROBETIMEOUT=500ms => probeTimeout lengthened",
+    for (variable, words) in [
+        ("ZEEBE_BROKER_CLUSTER_PARTITIONSCOUNT=3", "ignores it"),
+        ("ZEEBE_BROKER_NETWORK_COMMANDAPI_PORT=1", "ignores it"),
+        (
+            "ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH=a.key",
+            "no effect security.enabled",
+        ),
+        ("ZEEBE_BROKER_NETWROK_HOST=x", "ZEEBE_BROKER_NETWORK_HOST?"),
+        (
+            "ZEEBE_GATEWAY_CLUSTER_PORT=1",
+            "no settings zeebe.broker is this node a broker?",
+        ),
+        (
+            "ZEEBE_GATEWAY_SECURITY_ENABLED=true",
+            "not read ZEEBE_GATEWAY_CLUSTER_SECURITY_ENABLED",
+        ),
+        ("ZEEBE_BROKER_CLUSTER_NODEID=", "empty nodeId default"),
+        (
+            "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_PROBETIMEOUT=500ms",
+            "probeTimeout lengthened",
+        ),
     ] {
-        let (variable, words) = row.split_once(" => ").unwrap();
         phalanx(&["check"], &[variable]).expect_line(0, "warning: ", words);
     }
     let tls = [

@@ -64,7 +64,7 @@ fn files(node: DevNodeFiles) -> BrokerSecurity {
     })
 }
 
-/// The findings also tell how the connection would be secured.
+/// The findings also show how the connection would be secured.
 #[test]
 fn doctor_dry_run_leaves_cluster_unchanged() {
     let fixture = BrokerFixture::new(3);
@@ -96,14 +96,80 @@ fn doctor_dry_run_leaves_cluster_unchanged() {
     }
 }
 
-/// The fault, the variable that causes it, the code of the refusal, the step of the join, and the side that refuses.
-const ROWS: &str = "
-an id of the contact | ZEEBE_BROKER_CLUSTER_NODEID=0 | MemberIdInUse | authenticate | theirs
-an id of a member that is not asked | ZEEBE_BROKER_CLUSTER_NODEID=1 | MemberIdInUse | validate | theirs
-another cluster | ZEEBE_BROKER_CLUSTER_CLUSTERNAME=other | ClusterNameMismatch | authenticate | theirs
-nobody there | ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS=127.0.0.1:NOBODY | Unreachable | connect | ours
-no such name | ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS=nowhere.invalid:1 | Unreachable | resolve | ours
-nobody where it says it is | ZEEBE_BROKER_NETWORK_INTERNALAPI_ADVERTISEDPORT=NOBODY | DialBackFailed | dial back | theirs";
+/// The expected result of a dry run.
+#[derive(Clone, Copy)]
+struct ExpectedRefusal {
+    cause: &'static str,
+    code: &'static str,
+    /// The step of the join that fails.
+    step: &'static str,
+    /// True if the joining node refuses, and false if the cluster does.
+    by_us: bool,
+}
+
+/// Each row has the name and the value of a variable, and the refusal that it causes.
+const CASES: &[(&str, &str, ExpectedRefusal)] = &[
+    (
+        "ZEEBE_BROKER_CLUSTER_NODEID",
+        "0",
+        ExpectedRefusal {
+            cause: "the id of the contact point",
+            code: "MemberIdInUse",
+            step: "authenticate",
+            by_us: false,
+        },
+    ),
+    (
+        "ZEEBE_BROKER_CLUSTER_NODEID",
+        "1",
+        ExpectedRefusal {
+            cause: "the id of another member",
+            code: "MemberIdInUse",
+            step: "validate",
+            by_us: false,
+        },
+    ),
+    (
+        "ZEEBE_BROKER_CLUSTER_CLUSTERNAME",
+        "other",
+        ExpectedRefusal {
+            cause: "another cluster",
+            code: "ClusterNameMismatch",
+            step: "authenticate",
+            by_us: false,
+        },
+    ),
+    (
+        "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS",
+        "127.0.0.1:UNUSED_PORT",
+        ExpectedRefusal {
+            cause: "a closed port",
+            code: "Unreachable",
+            step: "connect",
+            by_us: true,
+        },
+    ),
+    (
+        "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS",
+        "nowhere.invalid:1",
+        ExpectedRefusal {
+            cause: "an unknown host name",
+            code: "Unreachable",
+            step: "resolve",
+            by_us: true,
+        },
+    ),
+    (
+        "ZEEBE_BROKER_NETWORK_INTERNALAPI_ADVERTISEDPORT",
+        "UNUSED_PORT",
+        ExpectedRefusal {
+            cause: "a wrong advertised port",
+            code: "DialBackFailed",
+            step: "dial back",
+            by_us: false,
+        },
+    ),
+];
 
 #[test]
 fn doctor_predicts_join_refusals() {
@@ -112,33 +178,45 @@ fn doctor_predicts_join_refusals() {
     let cluster = pair(&fixture, &certificates);
     let untrusted = DevCertificates::new(now())
         .unwrap()
-        .write_node(fixture.directory(), "stranger")
+        .write_node(fixture.directory(), "untrusted")
         .unwrap();
     let with = |security: &BrokerSecurity| fixture.variables(2, security, &[0]);
     let mut rows = vec![
         (
             with(&BrokerSecurity::Plain),
-            ["plaintext", "SecurityMismatch", "authenticate", "theirs"],
+            ExpectedRefusal {
+                cause: "plaintext",
+                code: "SecurityMismatch",
+                step: "authenticate",
+                by_us: false,
+            },
         ),
         (
             with(&files(untrusted)),
-            ["a stranger", "BadSignature", "secure", "ours"],
+            ExpectedRefusal {
+                cause: "another CA",
+                code: "BadSignature",
+                step: "secure",
+                by_us: true,
+            },
         ),
     ];
     let unused_port = fixture.port(3).to_string();
-    for row in ROWS.trim().lines() {
-        let row: Vec<_> = row.split(" | ").collect();
-        let (name, value) = row[1].split_once('=').unwrap();
+    for &(name, value, refusal) in CASES {
         let mut variables = with(&certificates[2]);
         variables.retain(|(existing, _)| *existing != name);
-        variables.push((name, value.replace("NOBODY", &unused_port)));
-        rows.push((variables, [row[0], row[2], row[3], row[4]]));
+        variables.push((name, value.replace("UNUSED_PORT", &unused_port)));
+        rows.push((variables, refusal));
     }
-    for (variables, [what, code, step, side]) in rows {
-        let (found, failed_step, by_us, all) = only_failure(&variables);
-        let expected = (code.into(), step.into(), (side == "ours").into());
-        assert_eq!((found, failed_step, by_us), expected, "{what}: {all:#}");
-        cluster[0].wait_for_refusals(code, u64::from(side == "theirs"));
+    for (variables, refusal) in rows {
+        let (code, step, by_us, all) = only_failure(&variables);
+        let expected = (
+            refusal.code.into(),
+            refusal.step.into(),
+            refusal.by_us.into(),
+        );
+        assert_eq!((code, step, by_us), expected, "{}: {all:#}", refusal.cause);
+        cluster[0].wait_for_refusals(refusal.code, u64::from(!refusal.by_us));
     }
     for broker in &cluster {
         assert_eq!(broker.states().unwrap(), alive(0..2), "no view has changed");
@@ -187,7 +265,7 @@ fn doctor_works_while_node_is_running() {
         let (found, is_good) = findings(&fixture.variables(1, &security[1], &[0, 1]));
         assert!(is_good, "it is a member: {found:#?}");
 
-        // No process answers at the address that this node advertises.
+        // No process listens at the address that this node advertises.
         let mut variables = fixture.variables(2, &security[2], &[0, 2]);
         let port = "ZEEBE_BROKER_NETWORK_INTERNALAPI_ADVERTISEDPORT";
         variables.push((port, fixture.port(3).to_string()));

@@ -18,29 +18,124 @@ const CLIENT_AUTH: &str = "ZEEBE_BROKER_NETWORK_SECURITY_CLIENTAUTH";
 const CLUSTER_ID: &str = "ZEEBE_BROKER_CLUSTER_CLUSTERID";
 const TOKEN: &str = "ZEEBE_BROKER_CLUSTER_TOKEN";
 
-/// Each row has the security of the member and of the joiner, a variable that makes the member
-/// refuse the joiner, and the code.
-const ROWS: &str = "
-plain | plain | ZEEBE_BROKER_CLUSTER_CLUSTERNAME=another | ClusterNameMismatch
-plain | plain | ZEEBE_BROKER_CLUSTER_CLUSTERID=another | ClusterIdMismatch
-plain | plain | ZEEBE_BROKER_CLUSTER_TOKEN=another-token-1234567890 | TokenMismatch
-plain | plain | ZEEBE_BROKER_CLUSTER_NODEID=0 | MemberIdInUse
-plain | plain | ZEEBE_BROKER_NETWORK_INTERNALAPI_ADVERTISEDPORT=NOBODY | DialBackFailed
-plain | tls | none=none | SecurityMismatch
-tls | tls | ZEEBE_BROKER_CLUSTER_CLUSTERNAME=another | ClusterNameMismatch
-tls | tls | ZEEBE_BROKER_CLUSTER_TOKEN= | TokenRequired
-tls | tls | ZEEBE_BROKER_CLUSTER_NODEID=0 | MemberIdInUse
-tls | plain | none=none | SecurityMismatch
-tls | stranger | none=none | BadSignature
-tls | tls | ZEEBE_BROKER_NETWORK_SECURITY_PEERIDENTITY_COMMONNAME=nobody | IdentityMismatch
-demanding | believing | none=none | BadSignature";
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum MemberMode {
+    Plain,
+    Tls,
+    MutualTls,
+}
+
+#[derive(Clone, Copy)]
+enum JoinerMode {
+    Plain,
+    Tls,
+    /// The joiner has a certificate of another CA, and trusts only that CA.
+    OtherCa,
+    /// The joiner has a certificate of another CA, and also trusts the cluster's CA.
+    OtherCaTrustingCluster,
+}
+
+struct RefusalCase {
+    member: MemberMode,
+    joiner: JoinerMode,
+    /// An environment variable of the joiner that causes the refusal.
+    variable: Option<(&'static str, &'static str)>,
+    code: &'static str,
+}
+
+const CASES: &[RefusalCase] = &[
+    RefusalCase {
+        member: MemberMode::Plain,
+        joiner: JoinerMode::Plain,
+        variable: Some(("ZEEBE_BROKER_CLUSTER_CLUSTERNAME", "another")),
+        code: "ClusterNameMismatch",
+    },
+    RefusalCase {
+        member: MemberMode::Plain,
+        joiner: JoinerMode::Plain,
+        variable: Some(("ZEEBE_BROKER_CLUSTER_CLUSTERID", "another")),
+        code: "ClusterIdMismatch",
+    },
+    RefusalCase {
+        member: MemberMode::Plain,
+        joiner: JoinerMode::Plain,
+        variable: Some(("ZEEBE_BROKER_CLUSTER_TOKEN", "another-token-1234567890")),
+        code: "TokenMismatch",
+    },
+    RefusalCase {
+        member: MemberMode::Plain,
+        joiner: JoinerMode::Plain,
+        variable: Some(("ZEEBE_BROKER_CLUSTER_NODEID", "0")),
+        code: "MemberIdInUse",
+    },
+    RefusalCase {
+        member: MemberMode::Plain,
+        joiner: JoinerMode::Plain,
+        variable: Some((
+            "ZEEBE_BROKER_NETWORK_INTERNALAPI_ADVERTISEDPORT",
+            "UNUSED_PORT",
+        )),
+        code: "DialBackFailed",
+    },
+    RefusalCase {
+        member: MemberMode::Plain,
+        joiner: JoinerMode::Tls,
+        variable: None,
+        code: "SecurityMismatch",
+    },
+    RefusalCase {
+        member: MemberMode::Tls,
+        joiner: JoinerMode::Tls,
+        variable: Some(("ZEEBE_BROKER_CLUSTER_CLUSTERNAME", "another")),
+        code: "ClusterNameMismatch",
+    },
+    RefusalCase {
+        member: MemberMode::Tls,
+        joiner: JoinerMode::Tls,
+        variable: Some(("ZEEBE_BROKER_CLUSTER_TOKEN", "")),
+        code: "TokenRequired",
+    },
+    RefusalCase {
+        member: MemberMode::Tls,
+        joiner: JoinerMode::Tls,
+        variable: Some(("ZEEBE_BROKER_CLUSTER_NODEID", "0")),
+        code: "MemberIdInUse",
+    },
+    RefusalCase {
+        member: MemberMode::Tls,
+        joiner: JoinerMode::Plain,
+        variable: None,
+        code: "SecurityMismatch",
+    },
+    RefusalCase {
+        member: MemberMode::Tls,
+        joiner: JoinerMode::OtherCa,
+        variable: None,
+        code: "BadSignature",
+    },
+    RefusalCase {
+        member: MemberMode::Tls,
+        joiner: JoinerMode::Tls,
+        variable: Some((
+            "ZEEBE_BROKER_NETWORK_SECURITY_PEERIDENTITY_COMMONNAME",
+            "nobody",
+        )),
+        code: "IdentityMismatch",
+    },
+    RefusalCase {
+        member: MemberMode::MutualTls,
+        joiner: JoinerMode::OtherCaTrustingCluster,
+        variable: None,
+        code: "BadSignature",
+    },
+];
 
 #[test]
 fn refusal_has_same_correlation_id_at_both_ends() {
     let fixture = BrokerFixture::new(4);
     let tls = fixture.certificates();
     let ca = DevCertificates::new(now()).unwrap();
-    let directory = fixture.directory().join("strangers");
+    let directory = fixture.directory().join("other-ca");
     let files = ca.write_node(&directory, "node1").unwrap();
     let untrusted = BrokerSecurity::Tls(NodeCertFiles {
         chain: files.certificate_chain,
@@ -50,42 +145,34 @@ fn refusal_has_same_correlation_id_at_both_ends() {
     let trusts_cluster = trusting(&fixture, &untrusted, &tls[0]);
     let unused_port = fixture.cluster_ports().last().unwrap().to_string();
     let token = (TOKEN, "a-token-of-this-cluster-123456");
-    for (name, security, inside) in [
+    for (mode, security, inside) in [
         (
-            "plain",
+            MemberMode::Plain,
             &BrokerSecurity::Plain,
             &[token, (CLUSTER_ID, "one")][..],
         ),
-        ("tls", &tls[0], &[token]),
+        (MemberMode::Tls, &tls[0], &[token]),
         // In this row, the member does not trust the joiner's certificate.
-        ("demanding", &tls[0], &[(CLIENT_AUTH, "required")]),
+        (MemberMode::MutualTls, &tls[0], &[(CLIENT_AUTH, "required")]),
     ] {
         let start = |id, security: &BrokerSecurity, extra: Option<(&str, &str)>| {
             let mut variables: Vec<(&str, String)> = fixture.variables(id, security, &[0]);
             for (name, value) in inside.iter().copied().chain(extra) {
                 variables.retain(|(known, _)| *known != name);
-                variables.push((name, value.replace("NOBODY", &unused_port)));
+                variables.push((name, value.replace("UNUSED_PORT", &unused_port)));
             }
             fixture.start_with_args(id, &variables, &["--log-format", "json"])
         };
         let member = start(0, security, None);
         wait_until("the member answers", TIMEOUT, || member.states());
-        for row in ROWS.trim().lines() {
-            let columns: Vec<_> = row.split(" | ").collect();
-            let [of, joiner, variable, code] = columns[..] else {
-                panic!("{row}");
+        for case in CASES.iter().filter(|case| case.member == mode) {
+            let security = match case.joiner {
+                JoinerMode::Plain => &BrokerSecurity::Plain,
+                JoinerMode::Tls => &tls[1],
+                JoinerMode::OtherCa => &untrusted,
+                JoinerMode::OtherCaTrustingCluster => &trusts_cluster,
             };
-            if of != name {
-                continue;
-            }
-            let security = match joiner {
-                "plain" => &BrokerSecurity::Plain,
-                "tls" => &tls[1],
-                "stranger" => &untrusted,
-                _ => &trusts_cluster,
-            };
-            let extra = variable.split_once('=').filter(|(name, _)| *name != "none");
-            expect_same_correlation_id(&member, start(1, security, extra), code);
+            expect_same_correlation_id(&member, start(1, security, case.variable), case.code);
         }
     }
 }

@@ -4,7 +4,7 @@ use crate::cli::admin::dashboard::visit;
 use crate::cli::fixture::{
     BrokerFixture, BrokerProcess, BrokerSecurity, alive, all_but, phalanx, request, wait_for_view,
 };
-use crate::support::webdriver::BrowserPage;
+use crate::support::webdriver::{BrowserPage, Viewport};
 
 #[test]
 fn repeatedly_paused_broker_is_reported_as_flapping() {
@@ -77,7 +77,7 @@ fn assert_dashboard_shows_flapping(fixture: &BrokerFixture) {
     let Some(page) = BrowserPage::open() else {
         return;
     };
-    page.emulate("light", (1280, 1240));
+    page.emulate("light", Viewport::DESKTOP);
     visit(&page, fixture);
     page.wait_for("#verdict", "All 3 members are alive");
     page.wait_for("#attention", "2 is unstable.");

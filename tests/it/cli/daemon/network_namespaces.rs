@@ -95,7 +95,8 @@ impl NamespaceNetwork {
         &self,
         fixture: &BrokerFixture,
         security: &[BrokerSecurity],
-        (host, contact): (&str, &str),
+        host: &str,
+        contact: &str,
     ) -> Vec<ChildProcess> {
         let start = |number: u32| {
             let id = number as usize - 1;
@@ -180,11 +181,7 @@ fn cluster_forms_without_default_route() {
     let addrs = ["172.17.0.1/16 dev docker0", "10.77.0.N/24 dev eth0"];
     if let Some(network) = NamespaceNetwork::new(NODES, &addrs) {
         let plain = [const { BrokerSecurity::Plain }; NODES as usize];
-        network.start_cluster(
-            &BrokerFixture::new(3),
-            &plain,
-            ("0.0.0.0", "10.77.0.1:26502"),
-        );
+        network.start_cluster(&BrokerFixture::new(3), &plain, "0.0.0.0", "10.77.0.1:26502");
     }
 }
 
@@ -193,7 +190,7 @@ fn ipv6_only_cluster_needs_no_advertised_host() {
     let addrs = ["fd88::1/64 dev docker0", "fd77::N/64 dev eth0 nodad"];
     if let Some(network) = NamespaceNetwork::new(NODES, &addrs) {
         let plain = [const { BrokerSecurity::Plain }; NODES as usize];
-        network.start_cluster(&BrokerFixture::new(3), &plain, ("::", "[fd77::1]:26502"));
+        network.start_cluster(&BrokerFixture::new(3), &plain, "::", "[fd77::1]:26502");
     }
 }
 
@@ -232,7 +229,8 @@ fn tls_cluster_forms_despite_mtu_black_hole() {
     network.start_cluster(
         &fixture,
         &fixture.certificates(),
-        ("0.0.0.0", "10.77.0.1:26502"),
+        "0.0.0.0",
+        "10.77.0.1:26502",
     );
 }
 
@@ -243,8 +241,12 @@ fn real_partition_heals_like_simulated_one() {
         return;
     };
     let fixture = BrokerFixture::new(3);
-    let contact = ("0.0.0.0", "10.77.0.1:26502");
-    let brokers = network.start_cluster(&fixture, &fixture.certificates(), contact);
+    let brokers = network.start_cluster(
+        &fixture,
+        &fixture.certificates(),
+        "0.0.0.0",
+        "10.77.0.1:26502",
+    );
     for number in 1..=NODES {
         network.wait_for_quorum(number, "majority");
     }

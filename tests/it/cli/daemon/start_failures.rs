@@ -12,34 +12,154 @@ use crate::cli::fixture::{BrokerFixture, BrokerSecurity, phalanx};
 use crate::support::{free_ports, now};
 use crate::tls::openssl_recipes::NodeCertFiles;
 
-/// Each row has the exit code, the setting, its value, and more words that must be in the line.
-const ROWS: &str = "
-3 | zeebe.broker.network.security.certificateChainPath | none.pem | the file does not exist; existing file
-3 | zeebe.broker.network.security.certificateChainPath | directory.pem | it is a directory; source of a mount
-3 | zeebe.broker.network.security.certificateChainPath | empty.pem | it is empty; the right file
-3 | zeebe.broker.network.security.certificateChainPath | cut.pem | cut off; copy the file again
-3 | zeebe.broker.network.security.certificateChainPath | garbage.pem | line 1; Replace it
-3 | zeebe.broker.network.security.certificateChainPath | sound.key | PRIVATE KEY; swapped
-3 | zeebe.broker.network.security.certificateChainPath | old.pem | expired at 2020-10-13; issue a certificate
-3 | zeebe.broker.network.security.privateKeyPath | none.key | the file does not exist; existing file
-3 | zeebe.broker.network.security.privateKeyPath | sound.pem | CERTIFICATE; swapped
-3 | zeebe.broker.network.security.privateKeyPath | other.key | does not belong; CN=sound; Use the key
-3 | zeebe.broker.network.security.trustedCertificatesPath | none.pem | the file does not exist
-3 | zeebe.broker.network.internalApi.port | TCP_PORT | TCP 127.0.0.1:; in use; another process
-3 | zeebe.broker.network.internalApi.port | UDP_PORT | UDP 127.0.0.1:; in use; another process
-3 | management.server.port | TCP_PORT | 127.0.0.1:; in use; its own
-3 | zeebe.broker.network.host | 192.0.2.1 | does not have that address
-3 | zeebe.broker.network.host | nobody.invalid | cannot be resolved; use an IP address
-3 | zeebe.broker.network.advertisedHost | nobody.invalid | cannot be resolved
-2 | zeebe.broker.network.advertisedHost | ::1 | cannot reach ::1; listens on 127.0.0.1; Set host to `::`
-2 | management.server.address | 192.0.2.1 | management.server.token
-3 | management.server.address | nobody.invalid | cannot resolve
-2 | zeebe.broker.network.internalApi.port | a | accepted
-2 | zeebe.broker.cluster.nodeId | -1 | accepted
-2 | zeebe.broker.cluster.membership.probeInterval | 1.5s | accepted
-2 | zeebe.broker.cluster.initialContactPoints | broker-0 | write broker-0:26502
-2 | PHALANX_LOG | loud | write a level
-2 | PHALANX_LOG | info,phalanx=loud | write a level";
+/// Each row has the exit code, the setting, its value, and more phrases that must be in the line.
+const CASES: &[(i32, &str, &str, &[&str])] = &[
+    (
+        3,
+        "zeebe.broker.network.security.certificateChainPath",
+        "none.pem",
+        &["the file does not exist", "existing file"],
+    ),
+    (
+        3,
+        "zeebe.broker.network.security.certificateChainPath",
+        "directory.pem",
+        &["it is a directory", "source of a mount"],
+    ),
+    (
+        3,
+        "zeebe.broker.network.security.certificateChainPath",
+        "empty.pem",
+        &["it is empty", "the right file"],
+    ),
+    (
+        3,
+        "zeebe.broker.network.security.certificateChainPath",
+        "cut.pem",
+        &["cut off", "copy the file again"],
+    ),
+    (
+        3,
+        "zeebe.broker.network.security.certificateChainPath",
+        "garbage.pem",
+        &["line 1", "Replace it"],
+    ),
+    (
+        3,
+        "zeebe.broker.network.security.certificateChainPath",
+        "sound.key",
+        &["PRIVATE KEY", "swapped"],
+    ),
+    (
+        3,
+        "zeebe.broker.network.security.certificateChainPath",
+        "old.pem",
+        &["expired at 2020-10-13", "issue a certificate"],
+    ),
+    (
+        3,
+        "zeebe.broker.network.security.privateKeyPath",
+        "none.key",
+        &["the file does not exist", "existing file"],
+    ),
+    (
+        3,
+        "zeebe.broker.network.security.privateKeyPath",
+        "sound.pem",
+        &["CERTIFICATE", "swapped"],
+    ),
+    (
+        3,
+        "zeebe.broker.network.security.privateKeyPath",
+        "other.key",
+        &["does not belong", "CN=sound", "Use the key"],
+    ),
+    (
+        3,
+        "zeebe.broker.network.security.trustedCertificatesPath",
+        "none.pem",
+        &["the file does not exist"],
+    ),
+    (
+        3,
+        "zeebe.broker.network.internalApi.port",
+        "TCP_PORT",
+        &["TCP 127.0.0.1:", "in use", "another process"],
+    ),
+    (
+        3,
+        "zeebe.broker.network.internalApi.port",
+        "UDP_PORT",
+        &["UDP 127.0.0.1:", "in use", "another process"],
+    ),
+    (
+        3,
+        "management.server.port",
+        "TCP_PORT",
+        &["127.0.0.1:", "in use", "its own"],
+    ),
+    (
+        3,
+        "zeebe.broker.network.host",
+        "192.0.2.1",
+        &["does not have that address"],
+    ),
+    (
+        3,
+        "zeebe.broker.network.host",
+        "nobody.invalid",
+        &["cannot be resolved", "use an IP address"],
+    ),
+    (
+        3,
+        "zeebe.broker.network.advertisedHost",
+        "nobody.invalid",
+        &["cannot be resolved"],
+    ),
+    (
+        2,
+        "zeebe.broker.network.advertisedHost",
+        "::1",
+        &[
+            "cannot reach ::1",
+            "listens on 127.0.0.1",
+            "Set host to `::`",
+        ],
+    ),
+    (
+        2,
+        "management.server.address",
+        "192.0.2.1",
+        &["management.server.token"],
+    ),
+    (
+        3,
+        "management.server.address",
+        "nobody.invalid",
+        &["cannot resolve"],
+    ),
+    (
+        2,
+        "zeebe.broker.network.internalApi.port",
+        "a",
+        &["accepted"],
+    ),
+    (2, "zeebe.broker.cluster.nodeId", "-1", &["accepted"]),
+    (
+        2,
+        "zeebe.broker.cluster.membership.probeInterval",
+        "1.5s",
+        &["accepted"],
+    ),
+    (
+        2,
+        "zeebe.broker.cluster.initialContactPoints",
+        "broker-0",
+        &["write broker-0:26502"],
+    ),
+    (2, "PHALANX_LOG", "loud", &["write a level"]),
+    (2, "PHALANX_LOG", "info,phalanx=loud", &["write a level"]),
+];
 
 #[test]
 fn startup_errors_name_setting_and_remedy() {
@@ -73,30 +193,28 @@ fn startup_errors_name_setting_and_remedy() {
     let udp_port = *free_ports(1).start();
     let _taken = UdpSocket::bind(("127.0.0.1", udp_port)).unwrap();
 
-    for row in ROWS.trim().lines() {
-        let columns: Vec<_> = row.split(" | ").collect();
-        let [exit, setting, value, words] = columns[..] else {
-            panic!("{row}");
-        };
+    for &(exit, setting, value, words) in CASES {
         let variable = setting.to_uppercase().replace('.', "_");
         let value = value
             .replace("TCP_PORT", &tcp_port)
             .replace("UDP_PORT", &udp_port.to_string());
-        let security = match setting.contains(".security.") {
-            _ if value == "old.pem" => &old,
-            true => &valid,
-            false => &BrokerSecurity::Plain,
+        let security = if value == "old.pem" {
+            &old
+        } else if setting.contains(".security.") {
+            &valid
+        } else {
+            &BrokerSecurity::Plain
         };
         let mut variables: Vec<(&str, String)> = fixture.variables(0, security, &[]);
         variables.retain(|(name, _)| *name != variable);
         variables.push((&variable, value.clone()));
-        let words = words.split("; ").chain([setting, &variable, &value]);
+        let words = words.iter().copied().chain([setting, &variable, &value]);
         let output = phalanx(&variables)
             .arg("broker")
             .current_dir(fixture.directory())
             .output()
             .unwrap();
-        expect_line(row, &output, exit.parse().unwrap(), words);
+        expect_line(&format!("{setting}={value}"), &output, exit, words);
     }
 }
 
