@@ -154,7 +154,7 @@ impl World {
         self.command(host, Membership::handle_timeout);
     }
 
-    /// Does everything that a host asks for.
+    /// Handles all outputs of a host.
     fn drain(&mut self, host: usize) {
         loop {
             match self.hosts[host].core.poll_output() {
@@ -177,7 +177,7 @@ impl World {
                 self.inputs.push_back((host, Input::Port(check, state)));
             }
             Output::Event(event) => println!("{} member {host}: {event:?}", self.now),
-            // These events tell the application nothing new.
+            // Flap damping hides these events from the application.
             Output::SuppressedEvent(_) => {}
             Output::Transmit { to, payload } => {
                 let input = Input::Datagram(self.hosts[host].addr, payload);
@@ -211,7 +211,7 @@ impl World {
             Output::ConnectivityChecked(_)
             | Output::VerifyChain { .. }
             | Output::DryRunFinished(_) => {
-                unreachable!("nothing is examined here")
+                unreachable!("this example runs no checks and no dry runs")
             }
             Output::SignIdentity(_) | Output::VerifyIdentity { .. } => {
                 unreachable!("there are no certificates without TLS")

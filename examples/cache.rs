@@ -1,9 +1,10 @@
 //! A cache in the memory of all members. Each key is with the member that owns it, and every member
-//! answers for all keys. Members may join and leave at any time, and no write is lost.
+//! serves requests for all keys. Members may join and leave at any time, and no write is lost.
 //!
-//! * A newcomer waits until all members know it, and then until they have handed over its keys.
-//! * A member that leaves retires first. From then on it takes no writes, and hands its keys over.
-//! * A crash loses the keys of one member. `LiveView::owners` says where copies would belong.
+//! * A new member waits until all members know it, and then until they have handed over its keys.
+//! * A member drains before it leaves. From then on it accepts no writes, and hands its keys over.
+//! * A crash loses the keys of one member. `LiveView::owners` returns the members that would store
+//!   replicas.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +19,8 @@ use tokio::time::{sleep, timeout};
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The pause before a member asks again, because the views of two members can differ for a moment.
+/// The delay before a retry. Retries are needed because the views of two members can differ for a
+/// moment.
 const RETRY_DELAY: Duration = Duration::from_millis(5);
 
 pub(crate) struct Cache {
@@ -72,7 +74,7 @@ impl Cache {
                 self.handle_transfer(serde_json::from_slice(payload)?)
                     .await?
             }
-            // The task goes on even if the member that asks gives up.
+            // The task goes on even if the caller cancels its request.
             _ => tokio::spawn(self.hand_over()).await?,
         }
         Ok(String::new())
@@ -84,7 +86,7 @@ impl Cache {
     ) -> Result<String, HandlerError> {
         let live = self.live();
         if !self.entries.lock().await.contains_key(&key) {
-            // A member that retires may still have it.
+            // A draining member may still have it.
             self.gather(&live).await;
         }
         let mut entries = self.entries.lock().await;

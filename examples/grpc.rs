@@ -6,7 +6,7 @@ use phalanx::{Node, testing};
 use tonic::transport::{Endpoint, Server};
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
-/// Returns the answer of member 1 to member 2.
+/// Calls member 1 from member 2, and returns the response.
 pub(crate) async fn run(nodes: &[Node]) -> Result<String, Box<dyn Error + Send + Sync>> {
     // Any service of tonic works. This one already has generated code, so the example needs no
     // `protoc`.

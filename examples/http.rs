@@ -6,7 +6,7 @@ use axum::body::{Body, to_bytes};
 use axum::{Router, extract::ConnectInfo, routing::get};
 use phalanx::{Node, http::HttpPeer, testing};
 
-/// Returns the answer of member 1 to member 2.
+/// Calls member 1 from member 2, and returns the response.
 pub(crate) async fn run(nodes: &[Node]) -> Result<String, Box<dyn Error + Send + Sync>> {
     // `ConnectInfo` has the member that calls. Routers that do not need it are served directly.
     let hello = async |ConnectInfo(peer): ConnectInfo<HttpPeer>| format!("hello, member {peer}");

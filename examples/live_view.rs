@@ -1,5 +1,5 @@
 //! Three members, of which two store keys. The third one waits for the others, finds them by their
-//! role, and asks which of them owns a key. Then one of them retires and leaves.
+//! role, and looks up the owner of a key. Then one of them drains and leaves.
 
 use std::error::Error;
 use std::time::Duration;
@@ -31,7 +31,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     println!("{} owns the apple", owner.id());
 
     let drained = two.drain(TIMEOUT).await;
-    println!("{} members know that 2 retires", drained.acknowledged);
+    println!("{} members know that 2 drains", drained.acknowledged);
     // A real program would hand over its keys here.
     two.leave(TIMEOUT).await;
 

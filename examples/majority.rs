@@ -1,5 +1,5 @@
-//! A program that works only where the majority of its cluster is. A simulated network cuts one of three
-//! members off.
+//! A program that works only where the majority of its cluster is. A simulated network cuts one of
+//! three members off.
 //!
 //! ```sh
 //! cargo run --example majority
@@ -33,7 +33,7 @@ async fn run(node: Node) -> Result<(), BoxError> {
 
 async fn work(node: &Node) {
     loop {
-        // A process that stood still finds out here, before it does anything.
+        // After a pause of the process, this check fails before any work is done.
         if node.quorum() == QuorumStatus::Majority {
             // Do one step.
         }

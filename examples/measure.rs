@@ -1,5 +1,6 @@
-//! Measures the connections between members. Start it on each machine. Each process answers the
-//! others. A process with a contact point measures its connection with each of them, and leaves.
+//! Measures the connections between members. Start it on each machine. Each process serves the
+//! others' requests. A process with a contact point measures its connection with each of them, and
+//! leaves.
 
 use std::error::Error;
 use std::time::Duration;
@@ -14,7 +15,7 @@ const DURATION: Duration = Duration::from_secs(1);
 /// The number of simultaneous requests.
 const REQUESTS: u32 = 64;
 
-/// Answers the others as long as the node runs.
+/// Serves the other members as long as the node runs.
 pub(crate) fn serve(messenger: &Messenger) {
     let echo = async |request: Request| request.into_payload();
     messenger.handle("echo", echo).forever();
@@ -50,7 +51,7 @@ pub(crate) async fn measure(
     Ok((DURATION / one_by_one, requests, bytes as u64))
 }
 
-/// Sends requests of 128 bytes one after another. Returns how many were answered in time.
+/// Sends requests of 128 bytes one after another. Returns the number of replies.
 async fn send_requests(messenger: Messenger, to: MemberId) -> Result<u32, MessageError> {
     let start = Instant::now();
     let mut replies = 0;
@@ -66,7 +67,7 @@ async fn send_requests(messenger: Messenger, to: MemberId) -> Result<u32, Messag
 async fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [id, address, contacts @ ..] = &arguments[..] else {
-        return Err("say ID and ADDRESS, and a CONTACT to measure with its cluster".into());
+        return Err("usage: measure ID ADDRESS [CONTACT...]".into());
     };
     let mut node = Node::builder().member_id(id).bind(address).tls(TlsConfig {
         certificate_chain: format!("certificates/node{id}.pem").into(),

@@ -10,7 +10,7 @@ use tokio::signal::unix::{SignalKind, signal};
 async fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().collect();
     let [_, id, address, contact] = &arguments[..] else {
-        return Err("say ID, ADDRESS and the CONTACT to join through".into());
+        return Err("usage: member ID ADDRESS CONTACT".into());
     };
     let node = Node::builder()
         .member_id(id)

@@ -35,7 +35,7 @@ pub(crate) async fn run() -> Result<Vec<String>, Box<dyn Error>> {
     }
     std::fs::remove_dir_all(&directory)?;
     for node in &nodes {
-        // News of a member takes a moment to reach all others.
+        // Gossip about a new member takes a moment to reach all others.
         node.wait_until(|live| live.len() == nodes.len()).await?;
     }
     let [one, two, three] = &nodes[..] else {

@@ -1,8 +1,8 @@
 //! Twelve shards on five nodes. Each shard belongs to one node at a time, and the work continues
 //! wherever a majority of the nodes can reach each other.
 //!
-//! Without arguments, this program tests itself on a simulated network: many runs, each with a pause
-//! and a partition. First it shows that the test finds a bug.
+//! Without arguments, this program tests itself on a simulated network: many runs, each with a
+//! pause and a partition. First it shows that the test finds a bug.
 //!
 //! ```sh
 //! cargo run --example shards
@@ -71,21 +71,25 @@ impl Shards {
     /// Returns the shards that this node holds now, each with the time until which it surely holds
     /// it.
     pub(crate) fn leases(&self) -> BTreeMap<u8, Instant> {
-        let mut leases = self.leases.lock().expect("nobody panics").clone();
+        let mut leases = self
+            .leases
+            .lock()
+            .expect("the lock is not poisoned")
+            .clone();
         leases.retain(|_, until| Instant::now() < *until);
         leases
     }
 
     async fn renew(self: Arc<Self>) {
         loop {
-            // A member that does not answer must not delay the next round.
+            // A member that does not reply must not delay the next round.
             tokio::spawn(self.clone().request_leases());
             sleep(RENEW_INTERVAL).await;
         }
     }
 
-    /// Asks all members for the shards that belong to this node. All nodes with the same view agree
-    /// about that.
+    /// Requests leases from all members for the shards that belong to this node. All nodes with the
+    /// same view agree about that.
     async fn request_leases(self: Arc<Self>) {
         let messenger = self.node.messenger();
         let live = self.node.live();
@@ -114,7 +118,7 @@ impl Shards {
                     } else {
                         requested_at
                     };
-                    let mut leases = self.leases.lock().expect("nobody panics");
+                    let mut leases = self.leases.lock().expect("the lock is not poisoned");
                     let until = leases.entry(shard).or_insert(since);
                     *until = (*until).max(since + LEASE);
                 }
@@ -125,7 +129,7 @@ impl Shards {
     fn grant(&self, request: &Request) -> Vec<u8> {
         let now = Instant::now();
         let mut shards = request.payload().to_vec();
-        let mut granted = self.granted.lock().expect("nobody panics");
+        let mut granted = self.granted.lock().expect("the lock is not poisoned");
         shards.retain(|shard| match granted.get(shard) {
             // An earlier process of this node may have granted the shard.
             None => now >= self.started + LEASE,
@@ -141,7 +145,7 @@ impl Shards {
 ///
 /// # Errors
 ///
-/// The broken promise.
+/// If a shard has two owners, or none for a minute.
 pub(crate) async fn test(network: Testbed, has_bug: bool) -> Result<(), BoxError> {
     let latency = Latency::between(Duration::from_millis(10), Duration::from_millis(40));
     network.add_rule(FaultRule::everywhere(None, FaultEffect::Delay(latency)));
@@ -241,6 +245,6 @@ fn main() -> Result<(), BoxError> {
     }
     println!("With the bug, the test fails as it should.");
     simulation::for_each_seed(SEEDS, async |network| test(network, false).await);
-    println!("Without the bug, {} seeds keep the promise.", SEEDS.end());
+    println!("Without the bug, {} seeds pass.", SEEDS.end());
     Ok(())
 }

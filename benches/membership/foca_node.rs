@@ -107,7 +107,7 @@ impl FocaNode {
     pub(crate) fn handle_datagram(&mut self, datagram: &[u8]) {
         self.foca
             .handle_data(datagram, &mut self.runtime)
-            .expect("a sound datagram");
+            .expect("a valid datagram");
     }
 
     /// Gossips to `num_indirect_probes` members. The periodic timer gossips in the same way, but

@@ -4,7 +4,7 @@
 //! and `handle_timeout` with plaintext datagrams, and the outputs are taken after each call. On
 //! foca's side, they are `Foca::handle_data` and `gossip` with its postcard codec. Both know the
 //! same number of members. They accept datagrams of at most 1,400 bytes with the same number of
-//! updates, gossip to two members per tick, and receive news about the same sequence of members.
+//! updates, gossip to two members per tick, and receive updates about the same sequence of members.
 //! Rounds alternate. Each comparison prints a line:
 //!
 //! ```text
@@ -105,7 +105,7 @@ fn known_updates(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaN
     )
 }
 
-/// A ping without updates, and the answer.
+/// A ping without updates, and its ack.
 fn ping(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNode) -> Comparison {
     ours.drain_backlog();
     theirs.drain_backlog();
@@ -135,7 +135,7 @@ fn new_updates(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNod
     let mut our_updates = workload.new_updates(1);
     let mut their_updates = workload.new_updates(1);
     Comparison::run(
-        format!("news-{}", workload.members),
+        format!("new-updates-{}", workload.members),
         &mut || {
             let batch: Vec<_> = our_updates.by_ref().take(BATCH).collect();
             let data: Vec<_> = batch
@@ -157,9 +157,9 @@ fn new_updates(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNod
     )
 }
 
-/// One gossip tick, which sends a full datagram to each of two members. A datagram of news comes in
-/// before every few ticks, after the earlier news have been sent. Therefore both sides have the
-/// same updates to send.
+/// One gossip tick, which sends a full datagram to each of two members. A datagram of new updates
+/// comes in before every few ticks, after the earlier updates have been sent. Therefore both sides
+/// have the same updates to send.
 fn gossip_tick(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNode) -> Comparison {
     let mut our_updates = workload.new_updates(LATER_INCARNATION);
     let mut their_updates = workload.new_updates(LATER_INCARNATION);
@@ -215,8 +215,8 @@ fn print_memory(members: usize) {
     drop((ours, theirs));
 }
 
-/// The number of ticks that are measured after each datagram of news. An update is sent on in more
-/// ticks than that.
+/// The number of ticks that are measured after each datagram of new updates. An update is sent on
+/// in more ticks than that.
 const MEASURED_TICKS: usize = 3;
 /// An incarnation above all incarnations of the earlier comparison.
 const LATER_INCARNATION: u16 = 8_192;

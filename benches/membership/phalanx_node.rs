@@ -1,9 +1,9 @@
 //! Phalanx: one `Membership` with number 0 that knows members 1 to n. The benchmark drives it by
 //! hand.
 //!
-//! It joined member 1 on the virtual network, heard of the others by gossip, and has passed these
+//! It joined member 1 on the virtual network, learned of the others by gossip, and has passed these
 //! updates on. Its outputs are kept as a driver would receive them. Between measurements every ping
-//! is answered, so that no member is suspected.
+//! is acked, so that no member is suspected.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -63,7 +63,7 @@ impl PhalanxNode {
     /// Handles an incoming datagram like a driver.
     pub(crate) fn handle_datagram(&mut self, payload: &[u8]) {
         let result = self.membership.handle_datagram(self.now, addr(1), payload);
-        result.expect("a sound datagram");
+        result.expect("a valid datagram");
         self.drain();
     }
 
@@ -139,7 +139,7 @@ impl PhalanxNode {
                 };
                 let ack = seal(request.header.recipient, &ack, &[]);
                 let result = self.membership.handle_datagram(self.now, to, &ack);
-                result.expect("a sound datagram");
+                result.expect("a valid datagram");
                 self.drain();
             }
         }
@@ -153,7 +153,7 @@ fn joined_membership() -> (Membership, Timestamp) {
     network.start_all();
     network
         .run_for(Duration::from_secs(5))
-        .expect("no promise is broken");
+        .expect("no invariant is violated");
     assert!(network.views_are_complete());
     let now = network.now();
     (
@@ -193,16 +193,16 @@ pub(crate) fn ping(view: u64) -> Vec<u8> {
     )
 }
 
-/// Returns the view that an answer to a ping names.
+/// Returns the view digest in an ack.
 pub(crate) fn view_of_ack(ack: &[u8]) -> u64 {
     let body = GossipBody::decode(datagram::parse(ack).expect("our own datagram").body);
     match body.expect("our own body").message {
         GossipMessage::Ack { view, .. } => view,
-        other => panic!("{other:?} is no answer to a ping"),
+        other => panic!("{other:?} is not an ack"),
     }
 }
 
-/// Prints the cost of a tag for the sender and the recipient of a datagram, and the cost of the
+/// Prints the cost of the MAC for the sender and the recipient of a datagram, and the cost of the
 /// first datagram between two members.
 pub(crate) fn print_mac_cost() {
     let [own, other] = [1, 2].map(|seed| GossipKeyPair::from_seed(&[seed; 32]));
@@ -210,7 +210,7 @@ pub(crate) fn print_mac_cost() {
     let agreement_time = time(1_000, |_| {
         std::hint::black_box(own.agree(std::hint::black_box(&agreement)));
     });
-    let pair = own.agree(&agreement).expect("both keys are sound");
+    let pair = own.agree(&agreement).expect("both keys are valid");
     let key = SecretGenerator::new(Seed::new([1; 32])).gossip_key();
     let ring = Keyring::new(Timestamp::ZERO, key, Duration::from_secs(30));
     let datagram = vec![7; DATAGRAM_LEN_MAX];

@@ -1,9 +1,10 @@
-//! The time until members learn that another one is gone, and the number of false verdicts:
+//! The time until members learn that another one is gone, and the number of false positives:
 //! `cargo bench --bench papers -- verdicts [ROW…] [--seeds N] [--short]`.
 //!
-//! Each row of [`BENCHMARKS`] is a test that runs with many seeds. The table shows its figure, its limit,
-//! and whether it passes. A row is chosen by its name or the beginning of its name. `--short`
-//! skips the rows with 1,000 members and runs at most [`SHORT_RUNS_MAX`] seeds of the others.
+//! Each row of [`BENCHMARKS`] is a test that runs with many seeds. The table shows its figure, its
+//! limit, and whether it passes. A row is chosen by its name or the beginning of its name.
+//! `--short` skips the rows with 1,000 members and runs at most [`SHORT_RUNS_MAX`] seeds of the
+//! others.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -23,7 +24,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// The most runs of a row in the short form. It covers each of the 176 cells of `grid`.
 const SHORT_RUNS_MAX: u64 = 200;
 
-/// A test and its limit.
+/// A measurement and its limit.
 struct Benchmark {
     name: &'static str,
     description: &'static str,
@@ -33,7 +34,7 @@ struct Benchmark {
     limit: Limit,
 }
 
-/// Runs a test with one seed, and returns a figure.
+/// Runs a simulation with one seed, and returns the measured value.
 type Measurement = fn(u64) -> Result<f64, InvariantViolation>;
 
 /// The limit that the figures of all runs must keep.
@@ -200,28 +201,28 @@ const BENCHMARKS: &[Benchmark] = &[
     },
     Benchmark {
         name: "pause-3",
-        description: "one of 3 processes stands still for 4.5 s: runs in which it is declared dead",
+        description: "one of 3 processes pauses for 4.5 s: runs in which it is declared dead",
         runs: 1_000,
         measure: |seed| pause(3, Duration::from_millis(4_500), seed),
         limit: Sum(0.0),
     },
     Benchmark {
         name: "pause-30",
-        description: "one of 30 stands still for 6 s",
+        description: "one of 30 pauses for 6 s",
         runs: 20,
         measure: |seed| pause(30, 6 * SECOND, seed),
         limit: Sum(0.0),
     },
     Benchmark {
         name: "pause-100",
-        description: "one of 100 stands still for 6 s",
+        description: "one of 100 pauses for 6 s",
         runs: 6,
         measure: |seed| pause(100, 6 * SECOND, seed),
         limit: Sum(0.0),
     },
     Benchmark {
         name: "flap-20-20",
-        description: "a link is 20 s off and 20 s on for an hour: deaths and returns told to a user",
+        description: "a link is 20 s off and 20 s on for an hour: death and join events",
         runs: 4,
         measure: |seed| flap(20, 20, seed),
         limit: Percent(100, 2.0),
@@ -291,7 +292,8 @@ const BENCHMARKS: &[Benchmark] = &[
     },
 ];
 
-/// Runs the rows whose names begin with one of these words, or all of them. Succeeds if all pass.
+/// Runs the rows whose names begin with one of these prefixes, or all of them. Succeeds if all
+/// pass.
 pub(crate) fn run(prefixes: &[&str], runs: Option<u64>, is_short: bool) -> ExitCode {
     let is_chosen = |row: &&Benchmark| {
         let mut prefixes = prefixes.iter();
@@ -361,8 +363,8 @@ impl Benchmark {
     }
 }
 
-/// Returns a cluster that has formed and is at rest. Its age depends on the seed, so that faults
-/// begin at different points of a probe round.
+/// Returns a cluster that has formed and is idle. Its age depends on the seed, so that faults begin
+/// at different points of a probe round.
 fn cluster(
     members: u32,
     seed: u64,
@@ -550,8 +552,8 @@ fn pause(members: u32, lasts: Duration, seed: u64) -> Result<f64, InvariantViola
     Ok(f64::from(u8::from(deaths > 0)))
 }
 
-/// Cuts one of 10 members off over and over. Returns how many of its deaths and returns the
-/// application of another member hears of.
+/// Cuts one of 10 members off over and over. Returns the most death and join events about it that
+/// one other member emits.
 fn flap(off: u64, on: u64, seed: u64) -> Result<f64, InvariantViolation> {
     let mut network = Network::new(NetworkOptions::default(), seed);
     let nodes = network.add_plain_nodes(10);
@@ -596,7 +598,7 @@ fn churn(seed: u64) -> Result<f64, InvariantViolation> {
     Ok(took.map_or(f64::INFINITY, |took| took.as_secs_f64()))
 }
 
-/// Returns how much each member sends per second in a cluster at rest.
+/// Returns how much each member sends per second in an idle cluster.
 fn idle_traffic(
     members: u32,
     seed: u64,

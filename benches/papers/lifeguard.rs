@@ -188,7 +188,7 @@ pub(crate) fn threshold(
         experiment
             .network
             .run_until(rest, Duration::from_secs(1), Network::views_are_complete);
-    healthy.expect("no promise is broken");
+    healthy.expect("no invariant is violated");
     let failures = experiment.failures(Experiment::is_anomalous);
     let mut detections = DetectionTimes::default();
     for subject in &experiment.anomalous {
@@ -217,7 +217,7 @@ struct Experiment {
 }
 
 impl Experiment {
-    /// Creates a cluster that has formed and is at rest, and chooses the anomalous members.
+    /// Creates a cluster that has formed and is idle, and chooses the anomalous members.
     fn new(setup: LifeguardSetup, anomalous: usize, seed: u64) -> Self {
         let options = NetworkOptions {
             receive_buffer: RECEIVE_BUFFER,
@@ -240,9 +240,9 @@ impl Experiment {
                 Duration::from_secs(1),
                 Network::views_are_complete,
             )
-            .expect("no promise is broken");
+            .expect("no invariant is violated");
         assert!(formed.is_some(), "seed {seed}: the cluster does not form");
-        network.run_for(WARM_UP).expect("no promise is broken");
+        network.run_for(WARM_UP).expect("no invariant is violated");
         let drawn = sample(&mut Pcg64::seed_from_u64(seed), nodes.len(), anomalous);
         let transcript_start = network.transcript().entries().len();
         Self {
@@ -278,7 +278,7 @@ impl Experiment {
     fn run_for(&mut self, duration: Duration) {
         self.network
             .run_for(duration)
-            .expect("no promise is broken");
+            .expect("no invariant is violated");
     }
 
     fn is_anomalous(&self, node: NodeId) -> bool {

@@ -1,4 +1,5 @@
-//! Lifeguard's table: `cargo bench --bench papers -- lifeguard [--full] [--at-once] [SERVICE TIME IN µs]`.
+//! Lifeguard's table:
+//! `cargo bench --bench papers -- lifeguard [--full] [--at-once] [SERVICE TIME IN µs]`.
 
 use std::time::Duration;
 
@@ -53,7 +54,7 @@ struct ResultRow {
 pub(crate) fn run(full: bool, eager_gossip: bool, service_micros: u64) {
     let grid = if full { FULL } else { SUBSET };
     println!(
-        "{} interval experiments a row, {service_micros} µs a message, news at once: {eager_gossip}",
+        "{} interval experiments a row, {service_micros} µs a message, eager gossip: {eager_gossip}",
         grid.cells().len()
     );
     println!(

@@ -38,7 +38,7 @@ fn main() -> ExitCode {
         Some("scale") => scale::run(number(1_000), has("--tls"), has("--uncut")),
         Some("swim") => swim_table::run(),
         Some("verdicts") => return run_verdicts(&args[1..]),
-        _ => println!("say what: lifeguard, scale, swim or verdicts"),
+        _ => println!("choose one: lifeguard, scale, swim or verdicts"),
     }
     ExitCode::SUCCESS
 }

@@ -11,12 +11,13 @@ pub(crate) fn map<I: Sync, O: Send>(inputs: &[I], run: impl Fn(&I) -> O + Sync) 
     let done = Mutex::new(Vec::new());
     let work = || {
         loop {
-            let Some((index, input)) = next.lock().expect("nobody panics with it").next() else {
+            let Some((index, input)) = next.lock().expect("no thread panics with the lock").next()
+            else {
                 return;
             };
             let output = run(input);
             done.lock()
-                .expect("nobody panics with it")
+                .expect("no thread panics with the lock")
                 .push((index, output));
         }
     };
@@ -25,7 +26,7 @@ pub(crate) fn map<I: Sync, O: Send>(inputs: &[I], run: impl Fn(&I) -> O + Sync) 
             scope.spawn(work);
         }
     });
-    let mut done = done.into_inner().expect("nobody panics with it");
+    let mut done = done.into_inner().expect("no thread panics with the lock");
     done.sort_unstable_by_key(|(index, _)| *index);
     done.into_iter().map(|(_, output)| output).collect()
 }

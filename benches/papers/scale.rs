@@ -39,7 +39,7 @@ pub(crate) fn run(count: u32, tls: bool, uncut: bool) {
     };
     for node in &nodes {
         network.start(*node);
-        network.run_for(step).expect("no promise is broken");
+        network.run_for(step).expect("no invariant is violated");
     }
     let report = |network: &Network, phase: &str| {
         println!(
@@ -56,7 +56,7 @@ pub(crate) fn run(count: u32, tls: bool, uncut: bool) {
     let run = |network: &mut Network, secs| {
         network
             .run_for(Duration::from_secs(secs))
-            .expect("no promise is broken");
+            .expect("no invariant is violated");
     };
     run(&mut network, 14);
     report(&network, "joined");
@@ -85,7 +85,7 @@ pub(crate) fn run(count: u32, tls: bool, uncut: bool) {
         .iter()
         .map(|node| network.traffic(*node).datagrams_sent().packets)
         .sum();
-    println!("{datagrams} datagrams, {received} updates received, {new_updates} news");
+    println!("{datagrams} datagrams, {received} updates received, {new_updates} new");
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let peak = status.lines().find(|line| line.starts_with("VmHWM"));
     println!("resident at most: {}", peak.unwrap_or("not known here"));

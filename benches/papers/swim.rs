@@ -78,7 +78,7 @@ impl SwimGroup {
         let formed = group
             .network
             .run_until(PERIOD * 60, PERIOD / 20, Network::views_are_complete)
-            .expect("no promise is broken");
+            .expect("no invariant is violated");
         assert!(formed.is_some(), "seed {seed}: the group does not form");
         let no_connections = FaultRule::everywhere(Some(IpProtocol::Tcp), FaultEffect::Cut);
         group.network.add_rule(no_connections);
@@ -113,7 +113,7 @@ impl SwimGroup {
     pub(crate) fn run(&mut self, periods: u32) {
         self.network
             .run_for(PERIOD * periods)
-            .expect("no promise is broken");
+            .expect("no invariant is violated");
     }
 
     fn add_loss(&mut self, percent: u32) {
@@ -134,7 +134,8 @@ impl SwimGroup {
         self.network.transcript().entries().len()
     }
 
-    /// Returns the changes since `start_index` in which members set the state of `subject` to `state`.
+    /// Returns the changes since `start_index` in which members set the state of `subject` to
+    /// `state`.
     fn changes(&self, start_index: usize, subject: NodeId, state: MemberState) -> Vec<StateChange> {
         self.network
             .transcript()
@@ -145,8 +146,8 @@ impl SwimGroup {
     }
 }
 
-/// Returns how many datagrams each member sends per period in a group at rest. The expected value
-/// is 2, a ping and an ack.
+/// Returns how many datagrams each member sends per period in an idle group. The expected value is
+/// 2, a ping and an ack.
 pub(crate) fn load(members: u32, periods: u32) -> f64 {
     let mut group = SwimGroup::new(SwimSetup::new(members), 1);
     let before = group.datagrams();
@@ -178,7 +179,10 @@ pub(crate) fn crashes(members: u32, seed: u64) -> Vec<CrashResult> {
             // The pauses differ, so that crashes happen at different points of the members'
             // periods.
             let pause = PERIOD.mul_f64(number as f64 * 0.618 % 1.0);
-            group.network.run_for(pause).expect("no promise is broken");
+            group
+                .network
+                .run_for(pause)
+                .expect("no invariant is violated");
             crash(&mut group, setup)
         })
         .collect()
@@ -244,7 +248,7 @@ pub(crate) fn false_detections(loss: u32, relays: usize, periods: u32) -> f64 {
     (after.0 - before.0) as f64 / (after.1 - before.1) as f64
 }
 
-/// Returns the paper's formula for this share. A probe fails if no answer comes directly or through
+/// Returns the paper's formula for this share. A probe fails if no ack comes directly or through
 /// any of k relays.
 pub(crate) fn expected_false_detections(loss: u32, relays: usize) -> f64 {
     let q = 1.0 - f64::from(loss) / 100.0;
@@ -265,9 +269,15 @@ pub(crate) fn group_under_loss(suspicion: Duration, seed: u64) -> usize {
     for _ in 0..setup.members {
         group.join(setup);
         let gap = Duration::from_secs(5);
-        group.network.run_for(gap).expect("no promise is broken");
+        group
+            .network
+            .run_for(gap)
+            .expect("no invariant is violated");
     }
     let rest = Duration::from_secs(175 - 85);
-    group.network.run_for(rest).expect("no promise is broken");
+    group
+        .network
+        .run_for(rest)
+        .expect("no invariant is violated");
     group.network.live_members_seen_by(group.nodes[0])
 }

@@ -13,7 +13,7 @@ const SIZES: [u32; 7] = [8, 16, 24, 32, 40, 48, 56];
 
 pub(crate) fn run() {
     println!(
-        "| members | messages sent a member and period | first failed probe, periods | news at half, at all, periods | suspicion, periods |"
+        "| members | messages sent a member and period | first failed probe, periods | dissemination to half, to all, periods | suspicion, periods |"
     );
     println!("|---|---|---|---|---|");
     let mut all = Vec::new();

@@ -1,5 +1,5 @@
-//! Checks the architecture: the order of imports, the map in `ARCHITECTURE.md`, and the shape of the
-//! public API. Cargo itself refuses cycles between packages.
+//! Checks the architecture: the layers of modules, the tables in `ARCHITECTURE.md`, and the shape
+//! of the public API. Cargo itself refuses cycles between packages.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -78,7 +78,7 @@ fn functions_named_in_architecture_md_exist() {
     }
 }
 
-/// The facade names everything that it exports.
+/// The first page of the API documentation must stay short.
 #[test]
 fn crate_root_exports_few_names() {
     let names = exported();
@@ -176,7 +176,8 @@ fn public_enums_are_non_exhaustive() {
     assert!(count > 20, "{count}");
 }
 
-/// Their `Debug` output is for people, because a program prints it if its `main` returns the error.
+/// Their `Debug` output must be readable, because a program prints it if its `main` returns the
+/// error.
 #[test]
 fn public_errors_have_readable_debug_output() {
     let errors: BTreeSet<String> = exported()
@@ -235,8 +236,10 @@ fn no_item_depends_on_debug_assertions() {
 
 #[test]
 fn import_scanner_ignores_comments_and_tests() {
-    let source = "use crate::{swim::Swim, wire::{frame, hash}};\nlet x = crate::time::Timestamp::ZERO;\n\
-                  // crate::cli\n/// [`crate::admin`]\nimpl<T: Ord> Held<T> {\n    fn a(&self) {}\n    pub(crate) const fn b() {}\n}\n\
+    let source =
+        "use crate::{swim::Swim, wire::{frame, hash}};\nlet x = crate::time::Timestamp::ZERO;\n\
+                  // crate::cli\n/// [`crate::admin`]\nimpl<T: Ord> Held<T> {\n    fn a(&self) {}\n
+                  // pub(crate) const fn b() {}\n}\n\
                   impl Clone for Held<u8> {\n    fn clone(&self) {}\n}\n\
                   #[cfg(test)]\nmod tests {\n    use crate::node;\n}\n";
     let code = without_tests(source);

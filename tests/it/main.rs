@@ -1,10 +1,8 @@
-//! Tests of the public API on loopback sockets, with newly created certificates. No test uses fixed
-//! ports or sleeps. Each waits for a condition, with a generous time limit.
+//! Integration tests of the library, the binary and the book. They use loopback sockets and newly
+//! created certificates. No test uses fixed ports or sleeps. Each waits for a condition, with a
+//! generous timeout.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "in a test that is how a surprise is reported"
-)]
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod api;
 mod architecture;

@@ -25,7 +25,7 @@ DOCKER = ROOT / "docs/deploy/docker"
 PROJECT = "phalanxtest"
 IMAGE = "localhost/phalanx:test"
 BASE = "localhost/phalanx-base:bookworm"
-PATIENCE = 60
+TIMEOUT = 60
 TOKEN = "8d6bff1b2c0e4a7f93"
 
 
@@ -52,7 +52,7 @@ def main():
         "PHALANX_DASHBOARD": f"127.0.0.1:{DASHBOARD_PORT}",
     }
     try:
-        tell(engine)
+        run_scenario(engine)
     except BaseException:
         engine.compose("logs", check=False)
         raise
@@ -60,22 +60,22 @@ def main():
         engine.compose("down", check=False)
 
 
-def tell(engine):
+def run_scenario(engine):
     """Starts the brokers, disturbs them, and stops one."""
     engine.compose("up", "-d")
     brokers = [engine.container(f"broker-{number}") for number in range(3)]
     for broker in brokers:
-        broker.until_seen({"0": "alive", "1": "alive", "2": "alive"})
+        broker.wait_for_states({"0": "alive", "1": "alive", "2": "alive"})
         broker.check_health()
     print("three brokers see each other, and are healthy")
     with brokers[0].page() as page:
-        live_through(brokers, page)
+        inject_faults(brokers, page)
 
-    told = brokers[0].events()
+    events = brokers[0].events()
     for member in ["1", "2"]:
         for kind in ["MemberJoined", "MemberSuspected", "MemberDied"]:
-            assert (kind, member) in told, f"no {kind} of {member} among {told}"
-    brokers[0].until_measured({'phalanx_members{state="alive"}': 3})
+            assert (kind, member) in events, f"no {kind} of {member} among {events}"
+    brokers[0].wait_for_metrics({'phalanx_members{state="alive"}': 3})
     print("the events of broker 0 have both deaths, and its metrics have three members")
 
     began = time.monotonic()
@@ -84,44 +84,44 @@ def tell(engine):
     assert brokers[0].exit_code() == 0, f"exit code {brokers[0].exit_code()}"
     assert took < 15, f"it took {took:.1f} s to stop"
     for broker in brokers[1:]:
-        broker.until_seen({"0": "left"})
+        broker.wait_for_states({"0": "left"})
     print(f"the stopped broker left and ended with code 0 within {took:.1f} s")
 
 
 ONE_IS_DEAD = {'phalanx_members{state="alive"}': 2, 'phalanx_members{state="dead"}': 1}
 
 
-def live_through(brokers, page):
+def inject_faults(brokers, page):
     """Kills one broker and cuts another one off. Both return, and the dashboard shows that."""
     page.until("#verdict", "All 3 members are alive")
 
     brokers[2].kill()
     for broker in brokers[:2]:
-        broker.until_seen({"2": "dead"})
+        broker.wait_for_states({"2": "dead"})
     page.until("#members tr[data-member='2']", "dead")
     page.until("#verdict", "2 of 3 members are alive")
     for broker in brokers[:2]:
-        broker.until_measured(ONE_IS_DEAD)
+        broker.wait_for_metrics(ONE_IS_DEAD)
     suspicions = sum(broker.metrics()["phalanx_suspicions_total"] for broker in brokers[:2])
     assert suspicions > 0, "nobody has suspected the one that was killed"
     print("the others see the killed broker as dead, also in their metrics")
     brokers[2].start()
     for broker in brokers:
-        broker.until_seen({"0": "alive", "1": "alive", "2": "alive"})
+        broker.wait_for_states({"0": "alive", "1": "alive", "2": "alive"})
     page.until("#verdict", "All 3 members are alive")
     print("the killed broker is back after a restart")
 
     with brokers[1].cut_off():
-        brokers[0].until_seen({"1": "dead", "2": "alive"})
-        brokers[1].until_seen({"0": "dead", "2": "dead"})
+        brokers[0].wait_for_states({"1": "dead", "2": "alive"})
+        brokers[1].wait_for_states({"0": "dead", "2": "dead"})
         page.until("#members tr[data-member='1']", "dead")
         page.until("#attention", "1 has been dead since")
-        brokers[0].until_measured(ONE_IS_DEAD)
-        brokers[1].until_measured({'phalanx_members{state="dead"}': 2})
+        brokers[0].wait_for_metrics(ONE_IS_DEAD)
+        brokers[1].wait_for_metrics({'phalanx_members{state="dead"}': 2})
         assert brokers[1].metrics()["phalanx_suspicions_total"] > 0
         print("both sides of the cut see each other as dead")
     for broker in brokers:
-        broker.until_seen({"0": "alive", "1": "alive", "2": "alive"})
+        broker.wait_for_states({"0": "alive", "1": "alive", "2": "alive"})
     page.until("#members tr[data-member='1']", "alive")
     page.until("#verdict", "All 3 members are alive")
     for words in ["1 is dead, says", "2 is dead, says", "1 joined", "2 joined"]:
@@ -130,16 +130,16 @@ def live_through(brokers, page):
 
 
 def find_engine():
-    if shutil.which("docker") and quiet(["docker", "info"]):
-        if quiet(["docker", "compose", "version"]):
+    if shutil.which("docker") and succeeds(["docker", "info"]):
+        if succeeds(["docker", "compose", "version"]):
             return Engine("docker", ["docker", "compose"])
     if shutil.which("podman"):
         venv = ROOT / "target/podman-compose"
         compose = venv / "bin/podman-compose"
         if not compose.exists():
-            quiet([sys.executable, "-m", "venv", venv])
-            quiet([venv / "bin/pip", "install", "--quiet", "podman-compose==1.*"])
-        if quiet([compose, "--version"]):
+            succeeds([sys.executable, "-m", "venv", venv])
+            succeeds([venv / "bin/pip", "install", "--quiet", "podman-compose==1.*"])
+        if succeeds([compose, "--version"]):
             return Engine("podman", [compose])
     return None
 
@@ -162,10 +162,10 @@ class Engine:
 
     def base(self, work):
         """Returns the base image of the Dockerfile, or makes one if no registry has it."""
-        if quiet([self.command, "image", "inspect", BASE]):
+        if succeeds([self.command, "image", "inspect", BASE]):
             return BASE
         official = "docker.io/library/debian:bookworm-slim"
-        if quiet([self.command, "pull", "-q", official]):
+        if succeeds([self.command, "pull", "-q", official]):
             return official
         print("no registry has the base image, so debootstrap makes one", flush=True)
         system = work / "base"
@@ -220,9 +220,9 @@ class Container:
         return int(state.stdout)
 
     def check_health(self):
-        """Asks as the engine does, with the image's own command."""
-        asked = self.run("inspect", "--format", "{{json .Config.Healthcheck.Test}}", self.name)
-        form, *command = json.loads(asked.stdout)
+        """Runs the image's own health check, as the engine does."""
+        result = self.run("inspect", "--format", "{{json .Config.Healthcheck.Test}}", self.name)
+        form, *command = json.loads(result.stdout)
         assert form == "CMD", form
         self.run("exec", self.name, *command)
 
@@ -234,41 +234,41 @@ class Container:
                 return Cut(interface.name)
         sys.exit(f"no link of the host has index {index}")
 
-    def until_seen(self, expected):
+    def wait_for_states(self, expected):
         """Waits until the broker sees these members in these states."""
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + TIMEOUT
         while True:
             seen = self.members()
             if all(seen.get(member) == state for member, state in expected.items()):
                 return
             if time.monotonic() > deadline:
-                raise SystemExit(f"{self.name} sees {seen}, not {expected}, after {PATIENCE} s")
+                raise SystemExit(f"{self.name} sees {seen}, not {expected}, after {TIMEOUT} s")
             time.sleep(0.2)
 
     def members(self):
         command = [self.engine.command, "exec", self.name]
-        asked = subprocess.run(
+        result = subprocess.run(
             command + ["phalanx", "members", "--format", "json"], capture_output=True, text=True
         )
-        if asked.returncode != 0:
-            return {"error": asked.stderr.strip()}
-        return {member["id"]: member["state"] for member in json.loads(asked.stdout)}
+        if result.returncode != 0:
+            return {"error": result.stderr.strip()}
+        return {member["id"]: member["state"] for member in json.loads(result.stdout)}
 
     def events(self):
         """Returns the kind and the member of each of this broker's events."""
-        answer = self.run("exec", self.name, "phalanx", "events", "--format", "json")
-        return {(event["kind"], event["member"]) for event in json.loads(answer.stdout)}
+        response = self.run("exec", self.name, "phalanx", "events", "--format", "json")
+        return {(event["kind"], event["member"]) for event in json.loads(response.stdout)}
 
-    def until_measured(self, expected):
+    def wait_for_metrics(self, expected):
         """Waits until a scraper reads these values."""
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + TIMEOUT
         while True:
             metrics = self.metrics()
             seen = {name: metrics.get(name) for name in expected}
             if seen == expected:
                 return
             if time.monotonic() > deadline:
-                raise SystemExit(f"{self.name} measures {seen}, not {expected}, after {PATIENCE} s")
+                raise SystemExit(f"{self.name} measures {seen}, not {expected}, after {TIMEOUT} s")
             time.sleep(0.2)
 
     def metrics(self):
@@ -313,8 +313,8 @@ class Page:
     """The dashboard in a browser on this machine, which is driven by WebDriver (W3C)."""
 
     def __init__(self):
-        deadline = time.monotonic() + PATIENCE
-        while self.ask("GET", "/status", None) is None:
+        deadline = time.monotonic() + TIMEOUT
+        while self.request("GET", "/status", None) is None:
             if time.monotonic() > deadline:
                 raise SystemExit("chromedriver does not start")
             time.sleep(0.2)
@@ -322,40 +322,40 @@ class Page:
         wanted = {
             "alwaysMatch": {"goog:chromeOptions": {"args": options}, "acceptInsecureCerts": True}
         }
-        opened = self.ask("POST", "/session", {"capabilities": wanted})
+        opened = self.request("POST", "/session", {"capabilities": wanted})
         if opened is None:
             raise SystemExit("chromium does not start")
         self.session = f"/session/{opened['sessionId']}"
-        self.ask("POST", f"{self.session}/url", {"url": f"https://127.0.0.1:{DASHBOARD_PORT}/"})
+        self.request("POST", f"{self.session}/url", {"url": f"https://127.0.0.1:{DASHBOARD_PORT}/"})
         self.until("#verdict", "This node requires its token")
         unlock = "document.getElementById('token').value = arguments[0]; document.getElementById('unlock').requestSubmit()"
-        self.ask("POST", f"{self.session}/execute/sync", {"script": unlock, "args": [TOKEN]})
+        self.request("POST", f"{self.session}/execute/sync", {"script": unlock, "args": [TOKEN]})
 
     def until(self, selector, words):
-        """Waits until the element says these words."""
+        """Waits until the element contains these words."""
         script = "return document.querySelector(arguments[0])?.innerText ?? ''"
-        asked = {"script": script, "args": [selector]}
-        deadline = time.monotonic() + PATIENCE
+        body = {"script": script, "args": [selector]}
+        deadline = time.monotonic() + TIMEOUT
         while True:
-            text = self.ask("POST", f"{self.session}/execute/sync", asked) or ""
+            text = self.request("POST", f"{self.session}/execute/sync", body) or ""
             if words in text:
                 return
             if time.monotonic() > deadline:
-                raise SystemExit(f"{selector} does not say {words!r} after {PATIENCE} s: {text}")
+                raise SystemExit(f"{selector} does not contain {words!r} after {TIMEOUT} s: {text}")
             time.sleep(0.2)
 
     def close(self):
-        self.ask("DELETE", self.session, None)
+        self.request("DELETE", self.session, None)
 
-    def ask(self, method, path, body):
-        """Returns the driver's answer, or None if there is none."""
+    def request(self, method, path, body):
+        """Returns the driver's response, or None if there is none."""
         data = None if body is None else json.dumps(body).encode()
         url = f"http://127.0.0.1:{DRIVER_PORT}{path}"
         headers = {"Content-Type": "application/json"}
         request = urllib.request.Request(url, data, headers, method=method)
         try:
-            with urllib.request.urlopen(request, timeout=PATIENCE) as answer:
-                return json.load(answer)["value"]
+            with urllib.request.urlopen(request, timeout=TIMEOUT) as response:
+                return json.load(response)["value"]
         except OSError:
             return None
 
@@ -391,7 +391,7 @@ def run(command, **options):
     return subprocess.run([str(part) for part in command], text=True, **options)
 
 
-def quiet(command):
+def succeeds(command):
     command = [str(part) for part in command]
     try:
         outcome = subprocess.run(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)

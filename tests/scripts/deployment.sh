@@ -17,14 +17,14 @@ if command -v systemd-analyze >/dev/null; then
     # path.
     copy=target/phalanx-broker.service
     sed "s|/usr/local/bin/phalanx|$binary|" "$unit" >"$copy"
-    said=$(systemd-analyze verify "$copy" 2>&1) || { echo "$said"; exit 1; }
+    output=$(systemd-analyze verify "$copy" 2>&1) || { echo "$output"; exit 1; }
     # systemd before version 254 does not know growing intervals. It ignores both keys, and prints a
     # warning.
-    said=$(grep -vE "Unknown key (name )?'Restart(Steps|MaxDelaySec)'" <<<"$said" || true)
-    [ -z "$said" ] || { echo "$said"; exit 1; }
+    output=$(grep -vE "Unknown key (name )?'Restart(Steps|MaxDelaySec)'" <<<"$output" || true)
+    [ -z "$output" ] || { echo "$output"; exit 1; }
     echo "systemd finds nothing wrong with $unit"
 else
-    echo "skipped: no systemd-analyze to judge $unit"
+    echo "skipped: no systemd-analyze to check $unit"
 fi
 
 manifest=docs/deploy/kubernetes/phalanx.yaml
@@ -38,5 +38,5 @@ if [ -x "$venv/bin/kubernetes-validate" ]; then
         { ! grep -v " passed for resource "; } || exit 1
     echo "Kubernetes' schemas find nothing wrong with $manifest"
 else
-    echo "skipped: kubernetes-validate cannot be installed to judge $manifest"
+    echo "skipped: kubernetes-validate cannot be installed to check $manifest"
 fi

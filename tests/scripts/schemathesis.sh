@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Sends a node of a cluster random requests that its OpenAPI document allows, and others. No answer
+# Sends a node of a cluster random requests that its OpenAPI document allows, and others. No response
 # may have a status of 5xx, and none may differ from the document. Member 1 is alive and member 2 is
 # dead, so that there are members to list and to forget. schemathesis is installed from PyPI into
 # target/schemathesis. If that fails, this script says so and skips the test.
@@ -28,13 +28,13 @@ export ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH=$(ls "$dir"/certs/*.pe
 export ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH=$(ls "$dir"/certs/*.key | head -n 1)
 export MANAGEMENT_SERVER_PORT=0 MANAGEMENT_SERVER_TOKEN=$token PHALANX_ADMIN_TOKEN=$token
 
-# The text that a node logs when it runs.
-said() { sed -n "s/.*\"$2\":\"\([^\"]*\)\".*/\1/p" "$dir/log$1" | head -n 1; }
+# Prints a field of a node's JSON log.
+log_field() { sed -n "s/.*\"$2\":\"\([^\"]*\)\".*/\1/p" "$dir/log$1" | head -n 1; }
 start() {
     ZEEBE_BROKER_CLUSTER_NODEID=$1 "$binary" broker --log-format json 2>"$dir/log$1" &
     nodes+=($!)
     for _ in $(seq 600); do
-        [ -n "$(said "$1" management)" ] && return
+        [ -n "$(log_field "$1" management)" ] && return
         kill -0 "${nodes[$1]}" || break
         sleep 0.1
     done
@@ -43,10 +43,10 @@ start() {
     exit 1
 }
 start 0
-export ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS=$(said 0 advertised)
+export ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS=$(log_field 0 advertised)
 start 1
 start 2
-url=http://$(said 0 management)
+url=http://$(log_field 0 management)
 "$binary" members --admin "$url" --until 1=alive,2=alive >/dev/null
 kill -9 "${nodes[2]}"
 wait "${nodes[2]}" 2>/dev/null || true
@@ -58,22 +58,22 @@ expect() {
     shift
     local got
     got=$(status "$@")
-    [ "$got" = "$wanted" ] || { echo "$* answers $got, not $wanted"; exit 1; }
+    [ "$got" = "$wanted" ] || { echo "$* returns $got, not $wanted"; exit 1; }
 }
 auth=(-H "Authorization: Bearer $token")
 
 # Sends random requests that name this member, or any member.
-ask() {
+fuzz_api() {
     local id=$1
     shift
     { [ -z "$id" ] || printf '[parameters]\nid = "%s"\n' "$id"; } >schemathesis.toml
     "$venv/bin/schemathesis" run "$url/openapi.json" --header "Authorization: Bearer $token" --max-examples 25 --seed 1 --no-color "$@"
 }
-# These paths are excluded. A stream of events has no end, and a node that has left answers no more
+# These paths are excluded. A stream of events has no end, and a node that has left serves no more
 # requests.
-ask 1 --exclude-path /events --exclude-path /leave
-ask 2 --include-path-regex '^/members/'
-ask '' --include-path-regex '^/members/'
+fuzz_api 1 --exclude-path /events --exclude-path /leave
+fuzz_api 2 --include-path-regex '^/members/'
+fuzz_api '' --include-path-regex '^/members/'
 expect 409 "${auth[@]}" -X POST "$url/members/1/forget"
 expect 404 "${auth[@]}" -X POST "$url/members/2/forget"
 echo "a live member is not forgotten, and a dead one was"

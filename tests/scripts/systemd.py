@@ -13,7 +13,7 @@ import sys
 import time
 from pathlib import Path
 
-from containers import ROOT, Engine, quiet, run
+from containers import ROOT, Engine, run, succeeds
 
 NAME = "phalanxsystemd"
 IMAGE = "localhost/phalanx-systemd:test"
@@ -22,7 +22,7 @@ UNIT = "phalanx-broker.service"
 GROUP = 871
 # The watchdog needs half a minute to notice a stopped process, and systemd restarts the broker
 # after two seconds.
-PATIENCE = 90
+TIMEOUT = 90
 WITH_SYSTEMD = """
 ARG BASE
 FROM ${BASE}
@@ -43,15 +43,15 @@ def main():
     binary = Path(sys.argv[1]).resolve()
     install(binary, work)
     build(work)
-    quiet(["podman", "rm", "-f", NAME])
+    succeeds(["podman", "rm", "-f", NAME])
     try:
         boot(work)
-        tell()
+        run_scenario()
     except BaseException:
         inside("journalctl", "--no-pager", "-n", "50", stdout=None, check=False)
         raise
     finally:
-        quiet(["podman", "rm", "-f", NAME])
+        succeeds(["podman", "rm", "-f", NAME])
 
 
 def install(binary, work):
@@ -101,7 +101,7 @@ def boot(work):
     until("systemd runs", lambda: systemctl("is-system-running") == "running")
 
 
-def tell():
+def run_scenario():
     """Starts the broker, lets it hang, and stops it."""
     # The command returns after the broker has reported that it is ready.
     inside("systemctl", "enable", "--quiet", "--now", UNIT)
@@ -110,36 +110,36 @@ def tell():
     print("systemd has started the broker, and waited until it was ready")
 
     inside("systemctl", "kill", "--signal=STOP", UNIT)
-    until("the watchdog has barked", lambda: shown("NRestarts") == "1")
+    until("the watchdog has restarted it", lambda: unit_property("NRestarts") == "1")
     until("it is active again", lambda: systemctl("is-active", UNIT) == "active")
     inside("phalanx", "ready")
     print("systemd has killed and restarted a broker that hung")
 
     inside("systemctl", "stop", UNIT)
-    ended = [shown(name) for name in ["ActiveState", "Result", "ExecMainCode", "ExecMainStatus"]]
+    ended = [unit_property(name) for name in ["ActiveState", "Result", "ExecMainCode", "ExecMainStatus"]]
     # CLD_EXITED is 1.
     assert ended == ["inactive", "success", "1", "0"], ended
-    said = inside("journalctl", "--no-pager", "-o", "cat", "-u", UNIT).stdout
-    assert "left the cluster" in said, said
+    log = inside("journalctl", "--no-pager", "-o", "cat", "-u", UNIT).stdout
+    assert "left the cluster" in log, log
     print("the stopped broker left and ended with code 0")
 
 
-def until(what, is_so):
-    deadline = time.monotonic() + PATIENCE
-    while not is_so():
+def until(what, condition):
+    deadline = time.monotonic() + TIMEOUT
+    while not condition():
         if time.monotonic() > deadline:
-            raise SystemExit(f"not within {PATIENCE} s: {what}")
+            raise SystemExit(f"not within {TIMEOUT} s: {what}")
         time.sleep(0.2)
 
 
-def shown(name):
+def unit_property(name):
     return systemctl("show", "-P", name, UNIT)
 
 
 def systemctl(*arguments):
     # The command fails until systemd runs.
-    asked = inside("systemctl", *arguments, check=False, stderr=subprocess.DEVNULL)
-    return asked.stdout.strip()
+    result = inside("systemctl", *arguments, check=False, stderr=subprocess.DEVNULL)
+    return result.stdout.strip()
 
 
 def inside(*command, **options):

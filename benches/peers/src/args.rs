@@ -1,13 +1,13 @@
-//! [`BenchArgs`]: the chosen measures, and their length.
+//! [`BenchArgs`]: the selected benchmarks, and their length.
 
 use std::env;
 
-/// The normal number of rounds of a measure.
+/// The normal number of rounds of a benchmark.
 const ROUNDS: usize = 21;
 /// The number of rounds with `--short`.
 const ROUNDS_SHORT: usize = 3;
 
-/// The arguments of the command line: names that select measures, and `--short`.
+/// The arguments of the command line: names that select benchmarks, and `--short`.
 #[derive(Clone, Debug)]
 pub struct BenchArgs {
     names: Vec<String>,
@@ -27,7 +27,7 @@ impl BenchArgs {
         }
     }
 
-    /// Returns whether a measure with this name is selected.
+    /// Returns whether a benchmark with this name is selected.
     #[must_use]
     pub fn wants(&self, name: &str) -> bool {
         self.names.is_empty() || self.names.iter().any(|it| name.contains(it.as_str()))

@@ -67,7 +67,7 @@ pub async fn tls(
     if suite == Some(SUITE) {
         Ok((dialer, listener))
     } else {
-        Err(format!("the peer speaks {suite:?}").into())
+        Err(format!("the peer uses {suite:?}").into())
     }
 }
 
@@ -109,8 +109,8 @@ async fn quic(fixture: &BenchFixture) -> Result<StreamEnds, BoxError> {
     ))
 }
 
-/// Returns the settings of `phalanx_node::transport::quic` for a proven connection, but with a larger
-/// window for the stream.
+/// Returns the settings of `phalanx_node::transport::quic` for an authenticated connection, but
+/// with a larger window for the stream.
 fn quic_transport() -> TransportConfig {
     let mut config = TransportConfig::default();
     config

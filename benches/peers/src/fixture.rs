@@ -1,4 +1,5 @@
-//! [`BenchFixture`]: one CA, and the certificates and cipher suite that both sides of a comparison use.
+//! [`BenchFixture`]: one CA, and the certificates and cipher suite that both sides of a comparison
+//! use.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +39,7 @@ pub enum TransportMode {
 }
 
 impl TransportMode {
-    /// Returns the word for it in the name of a measure.
+    /// Returns its part of a benchmark's name.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -83,7 +84,7 @@ impl BenchFixture {
     /// If a node does not start.
     pub async fn nodes(&self, mode: TransportMode, count: usize) -> Result<Vec<Node>, BoxError> {
         let messaging = MessagingConfig {
-            // This is longer than any measure.
+            // This is longer than any benchmark.
             idle_timeout: Duration::from_secs(3_600),
             ..MessagingConfig::default()
         };

@@ -2,7 +2,7 @@
 //!
 //! | module | owns |
 //! |---|---|
-//! | `args` | the chosen measures, and their length |
+//! | `args` | the selected benchmarks, and their length |
 //! | `baseline` | the same sockets without Phalanx: TCP, TLS, QUIC |
 //! | `ratio` | rounds in which two sides take turns, and their results |
 //! | `fixture` | certificates, and nodes that know each other |
@@ -15,5 +15,5 @@ pub mod ratio;
 pub use args::BenchArgs;
 pub use bytes::Bytes;
 
-/// The reason why a measure failed.
+/// The error of a benchmark.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;

@@ -1,5 +1,5 @@
-//! [`RatioBenchmark`]: rounds in which two sides take turns, so that a busy machine slows both, and their
-//! results.
+//! [`RatioBenchmark`]: rounds in which two sides take turns, so that a busy machine slows both, and
+//! their results.
 //!
 //! ```text
 //! ratio NAME MEDIAN [P10 P90]  goal >= 0.90: met    ours 1.2 GiB/s, bare 1.3 GiB/s
@@ -31,10 +31,10 @@ pub enum MeasurementUnit {
     Seconds,
 }
 
-/// A measure, which is our figure divided by the other side's for each round.
+/// A benchmark that divides our result by the baseline's in each round.
 #[derive(Clone, Debug)]
 pub struct RatioBenchmark {
-    /// The name of the measure.
+    /// The name of the benchmark.
     pub name: String,
     /// The name of the other side.
     pub peer: &'static str,
@@ -46,7 +46,7 @@ pub struct RatioBenchmark {
 }
 
 impl RatioBenchmark {
-    /// Creates a measure without results.
+    /// Creates a benchmark without results.
     #[must_use]
     pub fn new(
         name: impl Into<String>,

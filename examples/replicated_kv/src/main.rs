@@ -9,7 +9,7 @@
 //! | `state_machine` | the values |
 //! | `service` | the port for clients |
 //!
-//! Phalanx finds the members, proves their identity, encrypts their messages, and reports which
+//! Phalanx finds the members, authenticates them, encrypts their messages, and reports which
 //! members join and leave. With openraft, they agree on one log. Raft's node ids are Phalanx's
 //! member ids, which are numbers here. Raft needs no addresses. The first node of a new cluster is
 //! started with `--found`. All others join it, and the leader makes them voters.

@@ -36,7 +36,7 @@ pub(crate) struct PeerClient {
     id: RaftNodeId,
 }
 
-/// Answers the other members, as long as the registrations are kept.
+/// Handles Raft's calls from other members, as long as the guards are kept.
 pub(crate) fn serve(messenger: &Messenger, raft: &Raft) -> [HandlerGuard; 3] {
     [
         messenger.handle_with(APPEND, raft.clone(), async |raft, request| {

@@ -1,12 +1,12 @@
-//! The port for clients. They send lines over TCP to any node. Only the leader can answer, so the
-//! other nodes forward requests to it.
+//! The port for clients. They send lines over TCP to any node. Only the leader can execute them, so
+//! the other nodes forward requests to it.
 //!
-//! | line | answer |
+//! | line | response |
 //! |---|---|
 //! | `put KEY VALUE` | `ok`: the value is on the disks of a majority |
 //! | `get KEY` | `value VALUE`, or `none` |
 //! | `status` | `leader ID voters ID,ID,ID`, as this node sees them |
-//! | | `refused WHY`: nothing was changed, so ask again |
+//! | | `refused WHY`: nothing was changed, so retry |
 //! | | `unknown WHY`: the change may have happened, may happen later, or may never happen |
 //!
 //! This port is only for demonstration, because it has no TLS and trusts everybody. The nodes
@@ -47,8 +47,7 @@ enum KvCommand {
 }
 
 impl KvService {
-    /// Answers requests that other members forward to this one, as long as the registration is
-    /// kept.
+    /// Handles requests that other members forward to this one, as long as the guard is kept.
     pub(crate) fn serve_members(&self) -> HandlerGuard {
         let messenger = &self.messenger;
         let service = self.clone();

@@ -1,5 +1,5 @@
-//! [`LogStore`]: the Raft log, the vote, the id of the last committed entry, and the last snapshot, in
-//! one file. Raft learns of a change only when it is on the disk.
+//! [`LogStore`]: the Raft log, the vote, the id of the last committed entry, and the last snapshot,
+//! in one file. Raft learns of a change only when it is on the disk.
 
 use std::error::Error;
 use std::fmt::Debug;
@@ -88,8 +88,8 @@ impl LogStore {
     }
 }
 
-/// Runs `operation`, which may wait for the disk. Meanwhile, another thread runs the other tasks of this
-/// one.
+/// Runs `operation`, which may wait for the disk. Meanwhile, another thread runs the other tasks of
+/// this one.
 fn run_blocking<T>(
     verb: ErrorVerb,
     operation: impl FnOnce() -> StoreResult<T>,
@@ -146,9 +146,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     // openraft works without this function, but this program needs it. A leader that starts again
-    // continues to lead at once. If it had forgotten the last committed entry, it would answer
-    // reads before it had applied all changes that its clients know. Raft saves this id before it
-    // applies an entry, and applies the entry before it answers.
+    // continues to lead at once. If it had forgotten the last committed entry, it would serve reads
+    // before it had applied all changes that its clients know. Raft saves this id before it applies
+    // an entry, and applies the entry before it responds.
     async fn save_committed(
         &mut self,
         up_to: Option<LogId<RaftNodeId>>,

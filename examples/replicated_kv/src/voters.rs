@@ -1,5 +1,5 @@
 //! Raft's voters. Each live member becomes a voter, and stays one until it leaves. A dead member
-//! stays a voter, because its process comes back with its log. If each crash made the majority
+//! stays a voter, because its process restarts with its log. If each crash made the majority
 //! smaller, two groups of members could each have one.
 
 use std::collections::BTreeSet;

@@ -20,7 +20,7 @@ const KEYS: usize = 200;
 const ROUNDS: usize = 10;
 const WRITERS: usize = 2;
 
-/// The members that clients can ask.
+/// The members that clients can use.
 struct CacheCluster {
     network: Testbed,
     caches: Mutex<Vec<Arc<Cache>>>,
@@ -42,7 +42,7 @@ impl CacheCluster {
         leaving.join_all().await;
     }
 
-    /// Asks a random member.
+    /// Sends the request to a random member.
     async fn access(&self, rng: &mut Pcg64, key: &str, new: Option<&str>) -> String {
         loop {
             let cache = {

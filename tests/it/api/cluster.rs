@@ -44,8 +44,8 @@ async fn identity_rule_binds_certificate_to_member_id() {
     assert_eq!(first.members().len(), 2);
 }
 
-/// The contact point is dialled by name, and the certificate of the node that answers must have
-/// that name.
+/// The contact point is dialed by name, and the certificate of the node that accepts must have that
+/// name.
 #[tokio::test]
 async fn hostname_verification_rejects_name_mismatch() {
     let ca = TestCa::new();
@@ -85,8 +85,7 @@ async fn hostname_verification_rejects_name_mismatch() {
     );
 }
 
-/// Listeners that require a client certificate, listeners that ask for one, and listeners that do
-/// not ask form one cluster.
+/// Listeners with required, optional and no client authentication form one cluster.
 #[tokio::test]
 async fn listener_applies_its_client_auth_mode() {
     let ca = TestCa::new();
@@ -159,7 +158,7 @@ async fn until_live(node: &Node, count: usize) {
     with_timeout(live).await.unwrap();
 }
 
-/// Returns the code with which a node was refused for good.
+/// Returns the code with which a node was permanently refused.
 async fn refusal_code(node: &Node) -> RefusalCode {
     match with_timeout(node.joined()).await {
         Err(NodeStopped(StopReason::Refused { code, .. })) => code,

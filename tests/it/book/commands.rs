@@ -15,9 +15,10 @@ use regex::Regex;
 use super::page::{CodeBlock, MarkdownPage, pages};
 use super::shell::{PortMapping, SHELLS, ShellSession};
 
-/// The reasons why a block is not run. `.ci/run` has those with `cargo`, and `tests/scripts/deployment.sh`
-/// has those with `docker`. An `endless` one goes on until it is interrupted, a `long` one takes
-/// minutes, and one with `yours` has hosts, files or names of the reader.
+/// The reasons why a block is not run. `.ci/run` has those with `cargo`, and
+/// `tests/scripts/deployment.sh` has those with `docker`. An `endless` one goes on until it is
+/// interrupted, a `long` one takes minutes, and one with `yours` has hosts, files or names of the
+/// reader.
 const SKIP_REASONS: &[&str] = &[
     "cargo",
     "docker",

@@ -34,6 +34,6 @@ fn browser_renders_readme_simulation_report() {
     assert!(ran.unwrap().success());
     let page = dir.path().join("pages/halves-1.html");
     assert!(browser.dump(&page, "").contains(r#"class="pass">PASS<"#));
-    // The picture ends below the lane of the last node.
+    // The screenshot ends below the lane of the last node.
     save_screenshot("simulation", &browser.screenshot(&page, 580));
 }

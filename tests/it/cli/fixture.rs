@@ -1,5 +1,5 @@
-//! [`BrokerFixture`]: the brokers of one test, with their ports and certificates. [`BrokerProcess`]: a running
-//! broker.
+//! [`BrokerFixture`]: the brokers of one test, with their ports and certificates.
+//! [`BrokerProcess`]: a running broker.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -26,7 +26,7 @@ pub(crate) struct BrokerFixture {
     size: usize,
 }
 
-/// Plaintext, or TLS with these files. Their paths may be relative to the site's directory.
+/// Plaintext, or TLS with these files. Their paths may be relative to the fixture's directory.
 #[derive(Clone, Debug)]
 pub(crate) enum BrokerSecurity {
     Plain,
@@ -34,7 +34,7 @@ pub(crate) enum BrokerSecurity {
 }
 
 impl BrokerFixture {
-    /// Creates a site for `size` brokers.
+    /// Creates a fixture for `size` brokers.
     pub(crate) fn new(size: u16) -> Self {
         Self {
             directory: tempfile::tempdir().unwrap(),
@@ -188,7 +188,7 @@ pub(crate) struct BrokerProcess {
 
 impl BrokerProcess {
     /// Returns the state of each member in its view, itself included, or an error if it does not
-    /// answer.
+    /// respond.
     pub(crate) fn states(&self) -> Result<MemberStates, String> {
         let response = self.get("/members")?;
         let members = response.as_array().ok_or("no array")?;
@@ -218,7 +218,7 @@ impl BrokerProcess {
         });
     }
 
-    /// Returns an answer from its management port.
+    /// Returns a JSON response from its admin port.
     pub(crate) fn get(&self, path: &str) -> Result<Value, String> {
         let (head, body) = request(self.admin_port, "GET", path)?;
         if head.starts_with("HTTP/1.0 200") {
@@ -278,7 +278,7 @@ pub(crate) fn phalanx(variables: &[(&str, String)]) -> Command {
     command
 }
 
-/// Sends a request to a management port. Returns the head and the body of the answer.
+/// Sends a request to a admin port. Returns the head and the body of the response.
 pub(crate) fn request(port: u16, method: &str, path: &str) -> Result<(String, String), String> {
     request_with(port, method, path, "")
 }

@@ -1,6 +1,6 @@
-//! The figures that Phalanx promises, measured in virtual time with the state machine of
-//! production. Each test prints its results (`cargo test -- --nocapture performance::membership::`), and its seed if
-//! it fails.
+//! The published performance figures, measured in virtual time with the state machine of
+//! production. Each test prints its results
+//! (`cargo test -- --nocapture performance::membership::`), and its seed if it fails.
 
 use std::fmt::Display;
 use std::thread;
@@ -69,7 +69,7 @@ fn mass_join(count: u32, seed: u64) -> Duration {
     let known = network
         .run_until(secs(60), POLL_INTERVAL, Network::views_are_complete)
         .unwrap();
-    known.expect("everybody knows everybody within a minute")
+    known.expect("the views converge within a minute")
 }
 
 /// A description, and the function that measures the result and checks its limits.

@@ -1,4 +1,4 @@
-//! The most expensive figures with TLS. Every node verifies every record and every introduction.
+//! The most expensive figures with TLS. Every node verifies every record and every signed identity.
 
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ fn mass_join(count: u32) -> Duration {
     let known = network
         .run_until(secs(60), POLL_INTERVAL, Network::views_are_complete)
         .unwrap()
-        .expect("everybody knows everybody within a minute");
+        .expect("the views converge within a minute");
     let records = nodes
         .iter()
         .map(|node| network.membership(*node).unwrap().stats().records);
@@ -66,9 +66,7 @@ fn mass_join(count: u32) -> Duration {
         millis(&[known]),
     );
     print_figure(
-        &format!(
-            "TLS, {count} nodes: records verified and introductions fetched, of {pairs} pairs"
-        ),
+        &format!("TLS, {count} nodes: records verified and identities fetched, of {pairs} pairs"),
         format!("{verified}, {fetched}"),
     );
     known
@@ -80,7 +78,7 @@ fn hundred_tls_nodes_converge_within_15s() {
 }
 
 /// This takes a minute of processor time and a gigabyte of memory, because each node stores the
-/// introduction and the signature of every other one.
+/// signed identity and the signature of every other one.
 #[test]
 #[ignore = "takes a minute and a gigabyte: cargo test --release -- --ignored thousand_tls"]
 fn thousand_tls_nodes_converge_within_15s() {
@@ -164,7 +162,7 @@ fn known_update_is_never_verified_twice() {
         format!("{verified}, {}", since - verified),
     );
     assert_eq!(since, verified, "with {} datagrams", more - received);
-    assert!(more - received > 30 * 120, "nobody has spoken");
+    assert!(more - received > 30 * 120, "too few datagrams");
 }
 
 /// The figures are for a record with an id of four digits and an IPv4 address.
@@ -197,7 +195,7 @@ fn datagram_fits_eight_signed_records() {
     assert_eq!(
         signed - plain,
         SIGNATURE_LEN + 16,
-        "a signature and the name of an introduction"
+        "a signature and an identity digest"
     );
     assert!(updates[1] >= 8, "{updates:?}");
 }

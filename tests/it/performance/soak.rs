@@ -36,7 +36,7 @@ const MEMBERS: usize = 4;
 const WORKERS: usize = 8;
 /// The time that a request, a message or the opening of a stream may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-/// The most time by which a time limit may be exceeded on a busy machine.
+/// The most time by which a timeout may be exceeded on a busy machine.
 const LATENESS_MAX: Duration = Duration::from_secs(10);
 /// The longest wait for anything else. It allows for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -48,7 +48,7 @@ const SUBJECTS: [&str; 8] = [
     "echo",
     "echo",
     "slow",
-    "news",
+    "notify",
     "never",
     "fails",
     "nobody handles this",
@@ -81,7 +81,7 @@ async fn member_churn_leaks_no_memory_or_files() {
     let after = cluster.usage_when_idle(before).await;
     let outcomes = cluster.outcomes.lock().unwrap();
     println!("soak: {kills} kills; {before:?} before, {after:?} after; {outcomes:#?}");
-    for subject in ["echo", "slow", "news", "stream"] {
+    for subject in ["echo", "slow", "notify", "stream"] {
         assert!(
             outcomes.contains_key(&format!("{subject}: done")),
             "{subject}"
@@ -225,7 +225,7 @@ impl ResourceUsage {
     }
 }
 
-/// Answers the subjects that have a handler.
+/// Registers the handlers of the test's subjects.
 fn register_handlers(messenger: &Messenger) {
     let echo = async |request: Request| Ok::<_, HandlerError>(request.into_payload());
     messenger.handle("echo", echo).forever();
@@ -241,8 +241,8 @@ fn register_handlers(messenger: &Messenger) {
     messenger.handle("never", never).forever();
     let fails = async |_| Err::<Vec<u8>, _>(HandlerError::new("as it must"));
     messenger.handle("fails", fails).forever();
-    let news = async |_| Ok::<_, HandlerError>("");
-    messenger.handle("news", news).forever();
+    let notify = async |_| Ok::<_, HandlerError>("");
+    messenger.handle("notify", notify).forever();
     let hash = async |stream: IncomingStream| {
         let mut stream = stream.accept();
         let mut bytes = Vec::new();
@@ -293,7 +293,7 @@ impl TrafficGenerator {
         }
         let messenger = &self.messenger;
         let began = Instant::now();
-        let ended = if subject == "news" {
+        let ended = if subject == "notify" {
             messenger
                 .send_with_timeout(REQUEST_TIMEOUT, to, subject, bytes)
                 .await

@@ -1,5 +1,6 @@
 //! Tests that published results hold for our state machine. These are short versions of
-//! `cargo bench --bench papers`. `docs/explanation/measured-results.md` has the results of the long versions.
+//! `cargo bench --bench papers`. `docs/explanation/measured-results.md` has the results of the long
+//! versions.
 
 #[path = "../../../benches/papers/lifeguard.rs"]
 #[expect(dead_code, reason = "the long form uses all of it")]

@@ -9,7 +9,7 @@ use super::is_installed;
 
 const NAMES: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "chrome"];
 
-/// Writes a picture into the directory in `PHALANX_PICTURES`, if this variable is set.
+/// Writes a screenshot into the directory in `PHALANX_PICTURES`, if this variable is set.
 /// `PHALANX_PICTURES=docs/pictures cargo test --test it ::browser_` updates the pictures of the
 /// documentation.
 pub(crate) fn save_screenshot(name: &str, picture: &[u8]) {
@@ -34,14 +34,14 @@ impl HeadlessBrowser {
         found.map(Self)
     }
 
-    /// Returns the page as HTML, after its script has run. `fragment` is the text after the `#` of the
-    /// address.
+    /// Returns the page as HTML, after its script has run. `fragment` is the text after the `#` of
+    /// the address.
     pub(crate) fn dump(&self, file: &Path, fragment: &str) -> String {
         let output = self.run(&["--dump-dom"], file, fragment);
         String::from_utf8(output.stdout).expect("a page is UTF-8")
     }
 
-    /// Returns a picture of the first `height` pixels of the page, as the bytes of a PNG.
+    /// Returns a screenshot of the first `height` pixels of the page, as the bytes of a PNG.
     pub(crate) fn screenshot(&self, file: &Path, height: u32) -> Vec<u8> {
         let dir = TempDir::new().expect("a place for the picture");
         let picture = dir.path().join("page.png");

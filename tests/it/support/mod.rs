@@ -1,5 +1,5 @@
-//! Parts for tests with real processes: processes that end with the test, free ports, and waits
-//! that report the last state.
+//! Test helpers: child processes, free ports, waits with a timeout, browsers, and the generated
+//! tables of the book.
 
 #[cfg(feature = "daemon")]
 pub(crate) mod browser;

@@ -62,8 +62,8 @@ impl ChildProcess {
         assert!(status.success(), "kill -{signal} {}", self.name);
     }
 
-    /// Pauses the process, and waits until it stands still. Its threads may go on for a moment
-    /// after the signal.
+    /// Pauses the process, and waits until it is stopped. Its threads may go on for a moment after
+    /// the signal.
     #[cfg(feature = "daemon")]
     pub(crate) fn stop(&self) {
         self.signal("STOP");
@@ -76,7 +76,7 @@ impl ChildProcess {
                 .trim()
                 .to_owned()
         };
-        let what = format!("{} stands still", self.name);
+        let what = format!("{} is stopped", self.name);
         wait_until(&what, Duration::from_secs(60), || match state().as_str() {
             "T" => Ok(()),
             other => Err(other.to_owned()),

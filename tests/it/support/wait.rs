@@ -1,4 +1,4 @@
-//! Functions that wait for a condition, with a time limit.
+//! Functions that wait for a condition, with a timeout.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -35,10 +35,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// This is longer than anything takes. Only a test that hangs waits so long.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Waits for a future.
+/// Waits for a future, and panics after [`TIMEOUT`].
 pub(crate) async fn with_timeout<T>(future: impl Future<Output = T>) -> T {
     let done = tokio::time::timeout(TIMEOUT, future).await;
-    done.expect("it does not take that long")
+    done.expect("the future completes in time")
 }
 
 /// Waits until `condition` returns true.

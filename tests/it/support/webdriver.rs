@@ -1,5 +1,6 @@
 //! A page in a real browser, which the test controls. It reads texts, presses keys and takes
-//! pictures. The protocol is WebDriver (W3C), with commands of Chromium where WebDriver has none.
+//! screenshots. The protocol is WebDriver (W3C), with commands of Chromium where WebDriver has
+//! none.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
@@ -102,7 +103,7 @@ impl BrowserPage {
 
     /// Waits until the text of an element has these words.
     pub(crate) fn wait_for(&self, selector: &str, words: &str) {
-        let what = format!("{selector} says {words:?}");
+        let what = format!("{selector} contains {words:?}");
         wait_until(&what, TIMEOUT, || {
             let text = self.text(selector);
             let is_found = !text.is_empty() && text.contains(words);
@@ -144,7 +145,7 @@ impl BrowserPage {
         self.chromium("Emulation.setDeviceMetricsOverride", &size);
     }
 
-    /// Returns a picture as the bytes of a PNG.
+    /// Returns a screenshot as the bytes of a PNG.
     pub(crate) fn screenshot(&self) -> Vec<u8> {
         let capture = self.chromium("Page.captureScreenshot", &json!({ "format": "png" }));
         Base64::decode_vec(capture["data"].as_str().unwrap()).unwrap()
@@ -188,7 +189,7 @@ impl Drop for BrowserPage {
     }
 }
 
-/// Sends a request to the driver, and returns the value of its answer.
+/// Sends a request to the driver, and returns the value of its response.
 fn driver_request(
     port: u16,
     method: &str,

@@ -1,4 +1,4 @@
-//! The openssl commands of two public instructions. A cluster must form with the resulting files.
+//! Two published openssl recipes. A cluster must form with the resulting files.
 //!
 //! Questions are answered as a person would do it, with Enter or with a common name. The files are
 //! unusual. The certificates have version 1, no names to check, one common subject and one serial
@@ -14,10 +14,10 @@ use tempfile::TempDir;
 
 use crate::support::{is_installed, now};
 
-/// The files that the instructions create, in a directory that exists as long as this.
+/// The files that a recipe creates, in a directory that exists as long as this.
 pub(crate) struct OpensslRecipe {
     directory: TempDir,
-    /// The nodes in the order of the walk-through.
+    /// The nodes in the order of the recipe.
     pub(crate) nodes: Vec<NodeCertFiles>,
 }
 
@@ -35,7 +35,7 @@ pub(crate) struct NodeCertFiles {
 /// The answers to openssl's questions for names. With them, every certificate has the same subject.
 const ENTER: &str = "\n\n\n\n\n\n\n\n\n";
 
-/// The place of the root certificate in the second instructions.
+/// The location of the root certificate in Cribl's recipe.
 #[cfg(feature = "daemon")]
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum RootLocation {

@@ -1,5 +1,5 @@
-//! The transport: ports, the `door` in both directions, and links. Raw sockets are the other end,
-//! so the tests use the real bytes.
+//! The transport: ports, the handshake in both directions, and links. Raw sockets are the other
+//! end, so the tests use the real bytes.
 
 use std::any::Any;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -261,7 +261,7 @@ async fn tls_dialer_detects_plaintext_listener_by_alert() {
     assert_eq!(
         code(with_timeout(result).await.0),
         Some(RefusalCode::SecurityMismatch),
-        "both sides say the same"
+        "both sides report the same code"
     );
 }
 
@@ -566,7 +566,7 @@ fn code(result: Result<SecuredStream, Option<LinkError>>) -> Option<RefusalCode>
     result.err().unwrap().map(|error| error.code)
 }
 
-/// The listening side of the `door`.
+/// The listening side of the handshake.
 struct TestListener {
     listener: ClusterListener,
     security: TransportSecurity,
@@ -593,7 +593,7 @@ impl TestListener {
         stream
     }
 
-    /// Answers one connection in the background.
+    /// Accepts one connection in the background.
     fn accept(self) -> impl Future<Output = (Result<SecuredStream, Option<LinkError>>, Self)> {
         let task = tokio::spawn(async move {
             let accepted = self.listener.accept().await.unwrap();
@@ -647,7 +647,7 @@ impl TestLink {
         (Self::open(dialed), Self::open(accepted))
     }
 
-    /// Like `pair`, but also for plaintext, where the `door` waits for the dialer's first byte.
+    /// Like `pair`, but also for plaintext, where the listener waits for the dialer's first byte.
     async fn secured_pair(security: &TransportSecurity) -> (Self, Self) {
         if let TransportSecurity::Tls(_) = security {
             return Self::pair(security).await;

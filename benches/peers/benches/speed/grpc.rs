@@ -64,7 +64,7 @@ impl EchoClient {
     }
 }
 
-/// The server's end of the connection. tonic accepts any type that tells the peer's address.
+/// The server's end of the connection. tonic accepts any type that reports the peer's address.
 struct ServerStream(TlsStream<TcpStream>);
 
 impl Connected for ServerStream {

@@ -15,7 +15,7 @@ use crate::grpc::EchoClient;
 
 /// The number of requests in a round.
 const COUNT: usize = 16_000;
-/// The number of concurrent requests, in measures with many.
+/// The number of concurrent requests in the throughput benchmarks.
 const CONCURRENCY: usize = 64;
 
 pub(crate) async fn measure(
@@ -113,8 +113,8 @@ async fn compare_with_grpc(
     ratio.measure(args, round).await
 }
 
-/// Returns how many requests are answered per second, if `tasks` tasks send `count` requests each,
-/// one after another.
+/// Returns how many requests complete per second, if `tasks` tasks send `count` requests each, one
+/// after another.
 async fn rate<F>(tasks: usize, count: usize, new_task: impl Fn() -> F) -> Result<f64, BoxError>
 where
     F: Future<Output = Result<(), BoxError>> + Send + 'static,

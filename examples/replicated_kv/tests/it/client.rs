@@ -1,4 +1,4 @@
-//! Clients that record their calls and the answers.
+//! Clients that record their calls and the responses.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::linearizability::{ClientCall, Operation, Time};
 
-/// A time that is longer than a node tries to answer.
+/// This is longer than a node's own timeout for a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// The number of keys that all clients share.
 const SHARED_KEYS: usize = 3;
@@ -23,7 +23,7 @@ pub(crate) struct KvClient {
     connection: Option<BufReader<TcpStream>>,
 }
 
-/// The reason why there is no answer.
+/// The reason why there is no response.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum RequestError {
     /// The connection failed, so the node has not received the request.
@@ -61,8 +61,7 @@ impl KvClient {
         Ok(response.trim_end().to_owned())
     }
 
-    /// Repeats a request until it is answered with a value or with `none`. Panics if this takes too
-    /// long.
+    /// Repeats a request until the response is a value or `none`. Panics if this takes too long.
     pub(crate) async fn read(&mut self, key: &str) -> Option<String> {
         let deadline = Instant::now() + 4 * REQUEST_TIMEOUT;
         loop {
@@ -96,7 +95,7 @@ impl CallLog {
         self.calls.lock().unwrap().push(call);
     }
 
-    /// Returns the number of calls with an answer.
+    /// Returns the number of calls with a response.
     pub(crate) fn completed(&self) -> usize {
         self.completed.load(Ordering::Relaxed)
     }

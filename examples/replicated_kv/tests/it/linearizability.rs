@@ -46,8 +46,8 @@ pub(crate) fn check_linearizable(history: &[ClientCall]) -> Result<(usize, usize
     Ok((by_key.len(), history.len()))
 }
 
-/// Returns whether the search needs a call. Without an answer, it needs only writes whose value was
-/// read.
+/// Returns whether the search needs a call. Of the calls without a response, it needs only writes
+/// whose value was read.
 fn is_relevant(call: &ClientCall, history: &[ClientCall]) -> bool {
     let Operation::Write(value) = &call.operation else {
         return call.ended.is_some();

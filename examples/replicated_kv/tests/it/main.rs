@@ -2,7 +2,7 @@
 //! leaders are killed. No acknowledged write may be lost, and the clients' history must be
 //! linearizable.
 
-#![expect(clippy::unwrap_used, reason = "what a test needs to go well")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod client;
 mod cluster;
@@ -21,7 +21,7 @@ use linearizability::{ClientCall, Operation, check_linearizable};
 /// The number of leaders that are killed.
 const KILLS: usize = 4;
 const CLIENTS: u64 = 6;
-/// The number of answers before a leader is killed, and again before it comes back.
+/// The number of responses before a leader is killed, and again before it restarts.
 const RESPONSES_PER_PHASE: usize = 150;
 const SEED: u64 = 1;
 
@@ -54,8 +54,8 @@ async fn kill_leaders(transport: &'static str) {
         let leader = cluster.wait_for_leader("0,1,2").await;
         cluster.kill(leader).await;
         println!("{:?}: leader {leader} is killed", start.elapsed());
-        // Every second time, the node comes back at once. Then openraft lets it continue to lead,
-        // if no other node has begun to lead.
+        // Every second time, the node restarts at once. Then openraft lets it continue to lead, if
+        // no other node has begun to lead.
         if round % 2 == 0 {
             wait_for_responses("answers without it").await;
         }
@@ -92,11 +92,11 @@ async fn kill_leaders(transport: &'static str) {
     let (keys, calls) = checked.unwrap_or_else(|why| panic!("{why}\n{}", cluster.logs()));
     let unknown = history.iter().filter(|call| call.ended.is_none()).count();
     println!(
-        "{calls} calls on {keys} keys, {unknown} of unknown fate, {KILLS} leaders killed: linearizable"
+        "{calls} calls on {keys} keys, {unknown} with unknown result, {KILLS} leaders killed: linearizable"
     );
 
     check_linearizable(&with_stale_read(history))
-        .expect_err("the judge sees a stale read in this very history");
+        .expect_err("the checker finds a stale read in this history");
 }
 
 async fn read_everything(ports: Vec<u16>, start: Instant, log: &CallLog) {

@@ -195,7 +195,7 @@ async fn handler_is_cancelled_when_caller_gives_up() {
         let expected = MessageError::TimedOut { delivery: Unknown };
         assert_eq!(timed_out, Err(expected));
         until(|| counters.dropped() == 1).await;
-        // A caller can also give up.
+        // A caller can also cancel its request.
         let waits = tokio::spawn(async move { messenger.request(&id("2"), "never", "x").await });
         until(|| counters.started() == 2).await;
         waits.abort();
@@ -230,7 +230,7 @@ async fn aborted_node_fails_pending_requests() {
         let error = send_request(&two, "1", "x", "").await.unwrap_err();
         assert!(matches!(error, MessageError::NodeStopped { .. }), "{error}");
         assert_eq!(error.delivery(), NotSent);
-        // The node still counts as a member, but no process answers.
+        // The node still counts as a member, but its process is gone.
         let error = send_request(&one, "2", "x", "").await.unwrap_err();
         let is_gone = matches!(
             error,
@@ -241,7 +241,7 @@ async fn aborted_node_fails_pending_requests() {
     }
 }
 
-/// A stranger uses the protocol of messages correctly, but has not proven who it is.
+/// The peer follows the messaging protocol, but has not authenticated.
 #[tokio::test]
 async fn unauthenticated_peer_cannot_send_requests() {
     for fixture in NodeFixture::all() {
@@ -288,9 +288,9 @@ impl Inbox for NullInbox {
     fn stream(&self, _: OfferedStream) {}
 }
 
-/// Returns a stranger that trusts the cluster's CA, but has a self-signed certificate.
+/// Returns a TLS context that trusts the cluster's CA, but has a self-signed certificate.
 pub(super) fn self_signed_context(ca_pem: &str) -> TlsContext {
-    let generated = rcgen::generate_simple_self_signed(["stranger".to_owned()]).unwrap();
+    let generated = rcgen::generate_simple_self_signed(["untrusted".to_owned()]).unwrap();
     let chain = generated.cert.pem();
     let key = generated.signing_key.serialize_pem();
     let pem = TlsPem {

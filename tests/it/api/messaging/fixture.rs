@@ -57,7 +57,7 @@ impl NodeFixture {
         self.ca = Self::tls().ca;
     }
 
-    /// Returns sites with plaintext, TLS over TCP, and QUIC.
+    /// Returns fixtures with plaintext, TLS over TCP, and QUIC.
     pub(super) fn all() -> [Self; 3] {
         [Self::plain(), Self::tls(), Self::quic()]
     }

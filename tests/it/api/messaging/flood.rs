@@ -31,8 +31,8 @@ const HANDSHAKES: usize = 500;
 /// The least number of probes that each member makes during the test.
 const PROBES: u64 = 3;
 
-/// Strangers make handshakes and close the connection, write random data, or send nothing.
-/// Meanwhile, existing connections stay open, and heartbeats, probes and requests are answered.
+/// Unauthenticated peers make a handshake and close the connection, write garbage, or send nothing.
+/// Meanwhile, existing connections stay open, and heartbeats, probes and requests succeed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn handshake_flood_disturbs_no_connection_or_probe() {
     let fixture = NodeFixture::tls();
@@ -82,7 +82,7 @@ async fn handshake_flood_disturbs_no_connection_or_probe() {
 }
 
 /// Twelve members share a key that the receiver does not have, as during a renewal. Their requests
-/// wait for busy handlers, and are all answered later.
+/// wait for busy handlers, and all succeed later.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_sharing_one_key_share_memory_budget() {
     const LEN: usize = 4 << 20;

@@ -33,7 +33,7 @@ async fn messages_flow_regardless_of_dial_direction() {
             let name = node.local().record().id.to_string();
             node.messenger().handle("echo", move |request: Request| {
                 let payload = String::from_utf8_lossy(request.payload()).into_owned();
-                let reply = format!("{name} heard {payload} from {}", request.sender());
+                let reply = format!("{name} received {payload} from {}", request.sender());
                 async move { Ok::<_, HandlerError>(reply) }
             })
         });
@@ -46,7 +46,7 @@ async fn messages_flow_regardless_of_dial_direction() {
         ] {
             let reply = send_request(from, to, "echo", "x").await.unwrap();
             let sender = from.local().record().id.clone();
-            assert_eq!(reply, format!("{to} heard x from {sender}"));
+            assert_eq!(reply, format!("{to} received x from {sender}"));
         }
         // Both ends use one connection for each pair.
         assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 2);
@@ -64,15 +64,15 @@ async fn messages_flow_regardless_of_dial_direction() {
         assert_eq!((stats.calls, stats.waiting, stats.subjects), (0, 0, 1));
         assert!(stats.bytes_in > 0 && stats.bytes_out > 0);
 
-        let (news, mut received) = tokio::sync::mpsc::unbounded_channel();
-        let _news = two.messenger().handle("news", move |request: Request| {
-            let sent = news.send((request.wants_reply(), request.into_payload()));
+        let (notify, mut received) = tokio::sync::mpsc::unbounded_channel();
+        let _notify = two.messenger().handle("notify", move |request: Request| {
+            let sent = notify.send((request.wants_reply(), request.into_payload()));
             async move {
                 sent.map(|()| "nobody reads this")
                     .map_err(HandlerError::from)
             }
         });
-        with_timeout(three.messenger().send(&id("2"), "news", "it rains"))
+        with_timeout(three.messenger().send(&id("2"), "notify", "it rains"))
             .await
             .unwrap();
         let (wants_reply, payload) = with_timeout(received.recv()).await.unwrap();
@@ -80,8 +80,7 @@ async fn messages_flow_regardless_of_dial_direction() {
     }
 }
 
-/// The handler sees the member that has proven who it is, and the certificate that the member has
-/// used for that.
+/// The handler sees the authenticated member id, and the member's certificate.
 #[tokio::test]
 async fn handler_sees_sender_id_and_certificate() {
     for fixture in NodeFixture::all() {

@@ -119,7 +119,7 @@ async fn blocked_udp_falls_back_to_tcp() {
     proxy.abort();
 }
 
-/// A node that has not proven who it is cannot send messages, neither over QUIC nor over TCP.
+/// An unauthenticated peer cannot send messages, neither over QUIC nor over TCP.
 #[tokio::test]
 async fn unauthenticated_quic_peer_cannot_send_requests() {
     let fixture = NodeFixture::quic();

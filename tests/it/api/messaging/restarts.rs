@@ -10,7 +10,7 @@ use super::echo;
 use super::fixture::{NodeFixture, TIMEOUT, id, send_request, until, wait_converged, with_timeout};
 use phalanx_node::AdminHandle;
 
-/// A member comes back in a new generation at another address. The same messenger reaches it there.
+/// A member restarts with a new generation at another address. The same messenger reaches it there.
 #[tokio::test]
 async fn requests_reach_member_restarted_at_new_address() {
     for fixture in NodeFixture::all() {
@@ -131,7 +131,7 @@ async fn rotate_credentials_under_load(mut fixture: NodeFixture) {
     for caller in callers {
         with_timeout(caller).await.unwrap();
     }
-    // Connections with former certificates are closed.
+    // Connections with previous certificates are closed.
     until(|| AdminHandle::new(&nodes[0]).stats().messaging.connections <= 4).await;
     let _who = nodes[0]
         .messenger()
@@ -143,8 +143,8 @@ async fn rotate_credentials_under_load(mut fixture: NodeFixture) {
     assert_eq!(who[..], fixture.certificate("2").unwrap());
 }
 
-/// Returns the introduction of each member, as each node knows it. Each certificate has its own
-/// introduction.
+/// Returns the identity digest of each member, as each node knows it. The digest changes with the
+/// certificate.
 fn identity_digests(nodes: &[Node]) -> Vec<Option<phalanx_gossip::member::IdentityDigest>> {
     nodes
         .iter()

@@ -48,7 +48,7 @@ async fn stream_supports_half_close() {
         let _refuses = two
             .messenger()
             .handle_streams("full", async |stream: IncomingStream| {
-                stream.refuse(HandlerError::new("no room"));
+                stream.refuse(HandlerError::new("queue full"));
             });
         let mut stream = open(&one, "2", "upper").await.unwrap();
         stream.write_all(b"half ").await.unwrap();
@@ -61,7 +61,7 @@ async fn stream_supports_half_close() {
         assert_eq!(reply, "HALF CLOSED");
         drop(stream);
         let refused = open(&one, "2", "full").await.err();
-        let message = "no room".to_owned();
+        let message = "queue full".to_owned();
         assert_eq!(refused, Some(MessageError::HandlerFailed { message }));
         until(|| AdminHandle::new(&one).stats().messaging.streams == 0).await;
         until(|| AdminHandle::new(&two).stats().messaging.streams == 0).await;
@@ -162,7 +162,7 @@ async fn stalled_stream_does_not_block_others() {
                 sends.write_bytes(chunk.into()).await.unwrap();
             }
             sends.finish().unwrap();
-            // Both directions must have an end. Otherwise the stream would count as given up.
+            // Both directions must have an end. Otherwise the stream would be reset.
             assert_eq!(sends.read_bytes().await.unwrap(), None);
         });
         let mut read = Vec::with_capacity(LEN);
@@ -185,7 +185,7 @@ async fn stalled_stream_does_not_block_others() {
     }
 }
 
-/// When the node begins to leave, the last bytes are still on their way.
+/// When the node begins to leave, the last bytes are still in flight.
 #[tokio::test]
 async fn leaving_node_flushes_stream_to_slow_reader() {
     const LEN: usize = 600 << 10;

@@ -1,5 +1,5 @@
 //! Some handlers do not finish. Their waiting requests delay no others, and are dropped when their
-//! callers give up.
+//! callers time out.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;

@@ -82,7 +82,7 @@ fn alert_rules_pass_promtool_tests() {
         assert_eq!(
             tests.matches(&format!("alertname: {name}\n")).count(),
             2,
-            "{name} is tried quiet and told"
+            "{name} is tested both inactive and firing"
         );
     }
     if !is_installed("promtool") {
@@ -108,7 +108,7 @@ fn alert_rules_pass_promtool_tests() {
     promtool(&["check", "rules", "--lint=none"], &panels);
 }
 
-/// Returns the metrics of one of two nodes, after it has refused a stranger.
+/// Returns the metrics of one of two nodes, after it has refused a plaintext broker.
 fn scrape() -> String {
     let fixture = BrokerFixture::new(3);
     let security = fixture.certificates();

@@ -87,7 +87,7 @@ fn assert_connectivity_check(page: &BrowserPage) {
     );
 }
 
-/// The stranger uses plaintext, and comes again and again.
+/// A plaintext broker tries to join the TLS cluster.
 fn assert_refusal_is_shown(page: &BrowserPage, fixture: &BrokerFixture) {
     let mut plaintext_broker = fixture.start_with(3, &BrokerSecurity::Plain, &[0]);
     assert_eq!(plaintext_broker.wait().code(), Some(4));
@@ -235,7 +235,7 @@ fn browser_dashboard_keeps_token_in_session_storage() {
     assert_refusals_are_collapsed(&page, &fixture);
 }
 
-/// Each stranger comes from another port.
+/// Each connection has another source port.
 fn assert_refusals_are_collapsed(page: &BrowserPage, fixture: &BrokerFixture) {
     for _ in 0..30 {
         send_and_close(fixture.port(0), b"GET / HTTP/1.1\r\n\r\n");
@@ -247,7 +247,7 @@ fn assert_refusals_are_collapsed(page: &BrowserPage, fixture: &BrokerFixture) {
     page.wait_for("#timeline", "1 joined");
 }
 
-/// Returns the spoken texts of the cells of one kind, in order.
+/// Returns the ARIA labels of the cells of one kind, in order.
 fn cells(page: &BrowserPage, kind: &str) -> Vec<String> {
     let script = format!(
         "return [...document.querySelectorAll('#matrix td.{kind}')].map((cell) => cell.getAttribute('aria-label'))"

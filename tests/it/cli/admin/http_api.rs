@@ -1,4 +1,4 @@
-//! The management port, and the commands that use it.
+//! The admin port, and the commands that use it.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
@@ -255,7 +255,7 @@ fn admin_server_needs_token_beyond_loopback() {
     for named in ["management.server.address", "management.server.token"] {
         assert!(err.contains(named), "{named}: {err}");
     }
-    // The configurations of Camunda's charts have no certificate for the management port.
+    // The configurations of Camunda's charts have no certificate for the admin port.
     variables.push(("MANAGEMENT_SERVER_TOKEN", TOKEN.to_owned()));
     let broker = fixture.start_with_env(0, &variables);
     wait_until("it warns", TIMEOUT, || {
@@ -427,7 +427,7 @@ fn median(values: &mut [f64]) -> f64 {
     values[values.len() / 2]
 }
 
-/// Returns the average time of the next `count` answers to a broker's probes, in seconds.
+/// Returns the average time of the next `count` acks of a broker's probes, in seconds.
 fn mean_round_trip(port: u16, count: u32) -> f64 {
     let read = |part| metric(port, &format!("phalanx_probe_round_trip_seconds_{part}"));
     let count_before = read("count");
@@ -528,7 +528,7 @@ fn url(fixture: &BrokerFixture, id: usize) -> String {
     format!("http://127.0.0.1:{}", fixture.admin_port(id))
 }
 
-/// Runs a command that asks a broker.
+/// Runs a command against the admin port of a broker.
 fn run_admin(fixture: &BrokerFixture, id: usize, args: &[&str]) -> (Option<i32>, String, String) {
     run(phalanx(&[]).args(args).args(["--admin", &url(fixture, id)]))
 }

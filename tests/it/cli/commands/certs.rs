@@ -524,7 +524,7 @@ fn failed_certs_command_writes_no_files() {
     }
 }
 
-/// People may write the text of a key where its path belongs, and the error may end in a log.
+/// Users may paste the text of a key where its path belongs, and the error may end in a log.
 #[test]
 fn certs_error_never_echoes_private_key() {
     let key = KeyPair::generate().unwrap().serialize_pem();

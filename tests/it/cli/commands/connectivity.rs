@@ -1,5 +1,5 @@
-//! Tests of `phalanx doctor --admin` and `phalanx certs check`. These commands ask the members
-//! of a running cluster to test each other, and to test certificates that one of them will get.
+//! Tests of `phalanx doctor --admin` and `phalanx certs check`. These commands ask the members of a
+//! running cluster to test each other, and to test certificates that one of them will get.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -32,7 +32,7 @@ fn start_cluster(fixture: &BrokerFixture, security: &[BrokerSecurity]) -> Vec<Br
     brokers
 }
 
-/// Runs a command that asks broker 0. Returns its JSON output and its exit code.
+/// Runs a command against broker 0. Returns its JSON output and its exit code.
 fn run_admin(fixture: &BrokerFixture, args: &[&str]) -> (Vec<Value>, Option<i32>) {
     let admin = format!("http://127.0.0.1:{}", fixture.admin_port(0));
     let output: Output = phalanx(&[])
@@ -188,7 +188,7 @@ fn certs_check_rejects_certificate_of_untrusted_ca() {
     assert_eq!(failures(&found), expected, "{found:#?}");
 
     // First all nodes trust the new CA. Then one gets the new certificate, and its file also has
-    // the former CA.
+    // the previous CA.
     let current_chain = |id: usize| fs::read_to_string(&files(&security[id]).chain).unwrap();
     let both: PathBuf = fixture.directory().join("both.pem");
     fs::write(&both, new.clone() + &ca_certificates(&current_chain(0))).unwrap();

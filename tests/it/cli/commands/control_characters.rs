@@ -1,4 +1,4 @@
-//! Commands print no control characters of a hostile management port.
+//! Commands print no control characters of a malicious admin server.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
@@ -21,7 +21,7 @@ const COMMANDS: [&str; 7] = [
     "metadata remove a",
 ];
 
-/// Starts a server that answers each path with a status and a body. Returns its address.
+/// Starts a server that responds to each path with a status and a body. Returns its address.
 fn serve(handler: impl Fn(&str) -> (u16, String) + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -38,14 +38,14 @@ fn serve(handler: impl Fn(&str) -> (u16, String) + Send + 'static) -> String {
     };
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            // A command may end before it has read the answer.
+            // A command may end before it has read the response.
             let _ = respond(stream);
         }
     });
     address
 }
 
-/// Replaces the free texts of a real answer with the payload.
+/// Replaces the free texts of a real response with the payload.
 fn inject(value: &mut Value) {
     match value {
         Value::Array(elements) => elements.iter_mut().for_each(inject),

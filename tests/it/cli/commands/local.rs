@@ -39,7 +39,8 @@ fn local_check_reports_join_and_leave_times() {
             // Before that, nodes may warn that they are alone, and that their certificates are for
             // development.
             let (_, end) = log.rsplit_once("member joined").unwrap();
-            // On a slow machine, the dial-back for a second join can arrive after that join has ended.
+            // On a slow machine, the dial-back for a second join can arrive after that join has
+            // ended.
             let is_unexpected =
                 |line: &str| line.contains(" WARN ") && !line.contains("code=NotPending");
             assert!(!end.lines().any(is_unexpected), "{end}");
@@ -139,7 +140,7 @@ fn commands_exit_when_stdout_is_closed() {
         assert_eq!(status.code(), Some(0));
     };
     let (local, reader, _) = first_line(&["local", "--nodes", "2", "--base-port", &base_port]);
-    // The cluster is at rest when both nodes see each other.
+    // The cluster is idle when both nodes see each other.
     let admin = format!("127.0.0.1:{}", base + 5);
     let mut members = phalanx(&[]);
     members.args(["members", "--admin", &admin, "--until", "0=alive,1=alive"]);
@@ -190,7 +191,7 @@ fn members_command_waits_for_expected_states() {
     assert!(text.starts_with("error: no answer from http:"), "{text}");
     assert!(text.contains("Is the node running"), "{text}");
 
-    // The command also waits for the node to answer.
+    // The command also waits for the node to respond.
     let mut command = members(&["--until", "0=alive,1=alive"]);
     let mut waits = ChildProcess::spawn("waits", &mut command, fixture.directory());
     let brokers = fixture.start_cluster(&fixture.certificates());

@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::cli::fixture::{BrokerFixture, TIMEOUT, phalanx, request_with};
 use crate::support::wait_until;
 
-/// Asks broker 0. Returns the exit code, standard output and standard error.
+/// Runs a command against broker 0. Returns the exit code, standard output and standard error.
 fn run_admin(fixture: &BrokerFixture, args: &[&str]) -> (Option<i32>, String, String) {
     let admin = format!("127.0.0.1:{}", fixture.admin_port(0));
     let output = phalanx(&[])

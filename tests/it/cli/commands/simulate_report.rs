@@ -1,4 +1,4 @@
-//! Tests of a run's page in a real browser.
+//! Tests of the HTML report of `phalanx simulate` in a real browser.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -20,7 +20,7 @@ fn partitioned_run() -> Network {
     let nodes = network.add_plain_nodes(5);
     let run = |network: &mut Network, secs| {
         let ran = network.run_for(Duration::from_secs(secs));
-        ran.expect("no promise is broken");
+        ran.expect("no invariant is violated");
     };
     network.start_all();
     run(&mut network, 5);
@@ -81,7 +81,7 @@ fn browser_renders_simulation_report_timeline() {
 
     let picture = browser.screenshot(&file, 900);
     assert!(picture.starts_with(b"\x89PNG"));
-    // The picture of an empty page with this size has about 6 kB.
+    // The screenshot of an empty page with this size has about 6 kB.
     assert!(picture.len() > 20_000, "{} bytes", picture.len());
 }
 

@@ -1,4 +1,4 @@
-//! The commands that ask a node, for a person who uses them for the first time, and for scripts.
+//! The usability of the client commands: addresses, usage errors, and output for scripts.
 
 use std::fs;
 
@@ -28,7 +28,7 @@ fn admin_address_comes_from_flag_or_env() {
         assert!(out.contains("this node"), "{out}");
     }
 
-    // The node has answered, but it refuses the command.
+    // The node is reachable, but it refuses the command.
     let (code, _, err) = run(phalanx(&by_variable).args(["forget", "0"]));
     assert_eq!(code, Some(1));
     assert!(
@@ -81,7 +81,7 @@ fn top_command_survives_node_restart() {
     };
     more_than(0);
     drop(brokers);
-    wait_until("it says so", TIMEOUT, || {
+    wait_until("it reports the outage", TIMEOUT, || {
         let stderr = top.stderr();
         stderr
             .contains("no answer since 20")

@@ -24,7 +24,7 @@ const POD: [(&str, &str); 8] = [
     ("ZEEBE_GATEWAY_PORT_26500_TCP", "tcp://10.96.0.1:26500"),
 ];
 
-/// The token that opens the management port to other machines, as probes and scrapers need.
+/// The token that opens the admin port to other machines, as probes and scrapers need.
 const TOKEN: (&str, &str) = ("MANAGEMENT_SERVER_TOKEN", "a token of 23 characters");
 
 /// The variables of a broker in the charts 8.3 to 8.7.
@@ -227,19 +227,19 @@ fn tls_names() -> [String; 3] {
 
 fn paths(security: &BrokerSecurity) -> (String, String) {
     let BrokerSecurity::Tls(files) = security else {
-        panic!("the site makes certificates");
+        panic!("the fixture makes certificates");
     };
     let text = |path: &Path| path.display().to_string();
     (text(&files.chain), text(&files.key))
 }
 
-/// Returns the contact points for the first `size` brokers of a site.
+/// Returns the contact points for the first `size` brokers of a fixture.
 fn contacts(fixture: &BrokerFixture, size: usize) -> String {
     let contact = |id| format!("127.0.0.1:{}", fixture.port(id));
     (0..size).map(contact).collect::<Vec<_>>().join(",")
 }
 
-/// Starts a broker for each certificate of the site, and waits until they are one cluster.
+/// Starts a broker for each certificate of the fixture, and waits until they are one cluster.
 fn expect_tls_cluster(
     fixture: &BrokerFixture,
     start: impl FnMut((usize, BrokerSecurity)) -> BrokerProcess,

@@ -1,5 +1,5 @@
-//! A refused connection has the same name at both ends. It is in both logs, in the refusals and
-//! events of the refusing node, and in the last line of the refused one.
+//! A refused connection has the same correlation id at both ends. It is in both logs, in the
+//! refusals and events of the refusing node, and in the last line of the refused one.
 
 use std::collections::BTreeSet;
 
@@ -195,10 +195,10 @@ fn trusting(
     })
 }
 
-/// Waits until both ends have refused with this code, and checks that both use the same name for
-/// the connection.
+/// Waits until both ends have refused with this code, and checks that both log the same correlation
+/// id.
 fn expect_same_correlation_id(member: &BrokerProcess, joiner: BrokerProcess, code: &str) {
-    let found = wait_until(&format!("both say {code}"), TIMEOUT, || {
+    let found = wait_until(&format!("both log {code}"), TIMEOUT, || {
         let member_side = correlation_ids(member, code);
         let joiner_side = correlation_ids(&joiner, code);
         let common: BTreeSet<_> = member_side.intersection(&joiner_side).cloned().collect();
@@ -222,7 +222,7 @@ fn expect_same_correlation_id(member: &BrokerProcess, joiner: BrokerProcess, cod
     expect_final_log_line(joiner, member, code);
 }
 
-/// Returns the names that the log gives to the connections that were refused with `code`.
+/// Returns the logged correlation ids of the connections that were refused with `code`.
 fn correlation_ids(broker: &BrokerProcess, code: &str) -> BTreeSet<String> {
     lines(broker)
         .iter()
@@ -239,9 +239,10 @@ fn lines(broker: &BrokerProcess) -> Vec<Value> {
     whole.lines().map(object).collect()
 }
 
-/// Checks that the member's refusals and events have names that are also in the joiner's log.
+/// Checks that the member's refusals and events have correlation ids that are also in the joiner's
+/// log.
 fn expect_listed(member: &BrokerProcess, joiner: &BrokerProcess, code: &str) {
-    wait_until("refusals and events say so", TIMEOUT, || {
+    wait_until("refusals and events have the id", TIMEOUT, || {
         let joiner_side = correlation_ids(joiner, code);
         let response = member.get("/refusals")?;
         let listed = response
@@ -262,7 +263,7 @@ fn expect_listed(member: &BrokerProcess, joiner: &BrokerProcess, code: &str) {
             Ok(())
         } else {
             Err(format!(
-                "listed: {listed:?}, told: {has_event}, there: {joiner_side:?}"
+                "listed: {listed:?}, event: {has_event}, joiner: {joiner_side:?}"
             ))
         }
     });
@@ -303,7 +304,7 @@ fn expect_spans(member: &BrokerProcess, joiner: &BrokerProcess, found: &BTreeSet
     }
 }
 
-/// Checks that a node that is refused for good has the name in its last line.
+/// Checks that a node that is permanently refused has the correlation id in its last line.
 fn expect_final_log_line(mut joiner: BrokerProcess, member: &BrokerProcess, code: &str) {
     if code == "DialBackFailed" {
         return;

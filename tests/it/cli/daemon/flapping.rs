@@ -1,4 +1,5 @@
-//! A broker is paused again and again. The test checks what an operator sees.
+//! A broker is paused repeatedly. Events, commands, metrics and the dashboard must show that it
+//! flaps.
 
 use crate::cli::admin::dashboard::visit;
 use crate::cli::fixture::{

@@ -1,5 +1,5 @@
-//! Strangers cannot fill a log, however often they repeat something. Each kind of line is logged a
-//! few times, and after that only the number of further ones. The counters go on.
+//! Unauthenticated peers cannot flood the log, however often they repeat something. Each kind of
+//! line is logged a few times, and after that only the number of further ones. The counters go on.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -19,8 +19,8 @@ use crate::support::wait_until;
 const REPETITIONS: usize = 60;
 /// The most lines of one kind in the log within a minute.
 const LINES_MAX: usize = 10;
-/// The number of strangers that connect after a death. It is above the number of events that a node
-/// keeps.
+/// The number of unauthenticated connections after a death. It is above the number of events that a
+/// node keeps.
 const FLOOD_CONNECTIONS: u64 = 1_200;
 
 #[test]
@@ -54,7 +54,7 @@ fn connection_flood_logging_is_rate_limited() {
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     for port in [fixture.port(0), fixture.port(0) + 1] {
         for length in 0..REPETITIONS {
-            // The datagram may be lost, because the node must neither answer nor log it.
+            // The datagram may be lost, because the node must neither reply to it nor log it.
             let _ = socket.send_to(&[0xC3].repeat(length * 20), (Ipv4Addr::LOCALHOST, port));
         }
     }
@@ -96,13 +96,13 @@ fn connection_flood_logging_is_rate_limited() {
 
     // There are only a few lines of each kind, and none about connections without data.
     let kinds = kinds(&broker, before);
-    assert!(!kinds.is_empty(), "it is told");
+    assert!(!kinds.is_empty(), "the flood is logged");
     for (kind, lines) in &kinds {
         assert!(*lines <= LINES_MAX, "{lines} lines of {kind}");
     }
     assert!(kinds.len() <= 6, "{kinds:?}");
     wait_until(
-        "the rest is told as a number",
+        "the suppressed lines are counted",
         Duration::from_secs(90),
         || {
             let log = broker.process.stderr();

@@ -23,7 +23,7 @@ const BROKEN_OUTPUTS: [BrokenOutput; 3] = [
 ];
 
 impl BrokenOutput {
-    /// Returns an output of this kind. It also returns the reader that stands still, because the
+    /// Returns an output of this kind. It also returns the reader of a blocked pipe, because the
     /// pipe must stay open.
     fn open(self) -> (Stdio, Option<PipeReader>) {
         if self == Self::FullDisk {
@@ -114,7 +114,7 @@ fn local_cluster_survives_unwritable_output() {
         let base = *free_ports(16).start();
         let mut command = phalanx(&[]);
         command.args(["local", "--nodes", "2", "--base-port", &base.to_string()]);
-        // The command ends if the reader of its picture is gone.
+        // The command exits if its standard output is closed.
         let (stdout, _reader) = match log {
             BrokenOutput::ClosedPipe => (Stdio::null(), None),
             log => log.open(),

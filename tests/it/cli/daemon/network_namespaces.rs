@@ -136,7 +136,7 @@ impl NamespaceNetwork {
         });
     }
 
-    /// Waits until a node has this standing.
+    /// Waits until a node has this quorum status.
     fn wait_for_quorum(&self, number: u32, quorum: &str) {
         let args = ["members", "--format", "json"];
         wait_until(&format!("{quorum} at node {number}"), TIMEOUT, || {
@@ -234,7 +234,7 @@ fn tls_cluster_forms_despite_mtu_black_hole() {
     );
 }
 
-/// The scenarios of partitions promise the same results, but with a model of the network.
+/// The partition scenarios expect the same results, but with a model of the network.
 #[test]
 fn real_partition_heals_like_simulated_one() {
     let Some(network) = NamespaceNetwork::new(NODES, &["10.77.0.N/24 dev eth0"]) else {
@@ -276,7 +276,7 @@ fn real_partition_heals_like_simulated_one() {
     assert_eq!(deaths.collect::<Vec<_>>(), [1, 1, 2]);
 
     // A process that was paused does not lose the majority. It asks the others again before it
-    // answers.
+    // responds.
     brokers[2].stop();
     network.wait_until_seen(1, &["0=alive", "1=alive", "2=dead"]);
     network.wait_for_quorum(1, "majority");
@@ -289,7 +289,7 @@ fn real_partition_heals_like_simulated_one() {
     assert_eq!(warnings.count(), 1, "{log}");
 }
 
-/// The testbed promises the same results.
+/// The tests on the simulated network expect the same results.
 #[test]
 fn requests_during_real_outage_match_simulation() {
     const WITHIN: &str = "PHALANX_TEST_WITHIN";

@@ -1,4 +1,4 @@
-//! Brokers die, pause, leave and come back, with Zeebe's default timings.
+//! Brokers die, pause, leave and restart, with Zeebe's default timings.
 //!
 //! These tests print their times and do not limit them, because real times depend on the machine.
 //! The scenarios in `simulations/basics` limit them in virtual time.

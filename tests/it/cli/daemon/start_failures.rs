@@ -47,7 +47,7 @@ const CASES: &[(i32, &str, &str, &[&str])] = &[
     (
         3,
         "zeebe.broker.network.security.certificateChainPath",
-        "sound.key",
+        "valid.key",
         &["PRIVATE KEY", "swapped"],
     ),
     (
@@ -65,14 +65,14 @@ const CASES: &[(i32, &str, &str, &[&str])] = &[
     (
         3,
         "zeebe.broker.network.security.privateKeyPath",
-        "sound.pem",
+        "valid.pem",
         &["CERTIFICATE", "swapped"],
     ),
     (
         3,
         "zeebe.broker.network.security.privateKeyPath",
         "other.key",
-        &["does not belong", "CN=sound", "Use the key"],
+        &["does not belong", "CN=valid", "Use the key"],
     ),
     (
         3,
@@ -177,7 +177,7 @@ fn startup_errors_name_setting_and_remedy() {
             trusted: None,
         })
     };
-    let valid = made("sound", now());
+    let valid = made("valid", now());
     made("other", now());
     let old = made("old", Timestamp::from_secs(1_600_000_000));
     let write = |name: &str, text: &str| fs::write(fixture.directory().join(name), text).unwrap();

@@ -18,7 +18,7 @@ fn start(fixture: &BrokerFixture, id: usize, watchdog: &str) -> (BrokerProcess, 
 
 fn next_notification(socket: &UnixDatagram) -> String {
     let mut buffer = [0; 256];
-    let len = socket.recv(&mut buffer).expect("systemd is told something");
+    let len = socket.recv(&mut buffer).expect("a notification arrives");
     String::from_utf8(buffer[..len].to_vec()).unwrap()
 }
 

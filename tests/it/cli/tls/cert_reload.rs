@@ -33,7 +33,7 @@ fn broker_reloads_certificates_on_request() {
 
     replace(&files[0], &issue(&fixture, &ca, 0, "second"));
     brokers[0].signal("HUP");
-    wait_until("the log says so", TIMEOUT, || {
+    wait_until("the log reports it", TIMEOUT, || {
         let log = brokers[0].process.stderr();
         if log.contains("the certificate files are loaded") && log.contains("second-0") {
             Ok(())
@@ -227,7 +227,7 @@ fn reload_logs_each_failure_and_recovery() {
             (&good, "the certificate files have no error any more"),
         ] {
             fs::write(&files.chain, chain).unwrap();
-            wait_until("the log says so", TIMEOUT, || {
+            wait_until("the log reports it", TIMEOUT, || {
                 let log = broker.process.stderr();
                 if log.matches(text).count() == times {
                     Ok(())
@@ -239,7 +239,7 @@ fn reload_logs_each_failure_and_recovery() {
     }
 }
 
-/// A running node also reloads the join token and the token of the management port.
+/// A running node also reloads the join token and the token of the admin port.
 #[test]
 fn reload_applies_changed_tokens() {
     const OLD: &str = "8d6bff1b2c0e4a7f93";
@@ -279,7 +279,7 @@ fn reload_applies_changed_tokens() {
     joiner.push(("ZEEBE_BROKER_CLUSTER_TOKEN", NEW.to_owned()));
     joiner.push(("ZEEBE_BROKER_CLUSTER_JOINRETRYREFUSED", "true".to_owned()));
     let _joiner = fixture.start_with_env(1, &joiner);
-    wait_until("the newcomer is let in", TIMEOUT, || {
+    wait_until("the joiner is admitted", TIMEOUT, || {
         let (_, members) = get_members(NEW)?;
         members
             .contains("\"id\":\"1\"")

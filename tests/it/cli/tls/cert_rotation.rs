@@ -59,8 +59,8 @@ impl MountedSecret<'_> {
         }
     }
 
-    /// Replaces the files of these brokers by one new certificate. If `with_ca` is true, the file also
-    /// has the CA.
+    /// Replaces the files of these brokers by one new certificate. If `with_ca` is true, the file
+    /// also has the CA.
     fn replace(&self, ids: &[usize], issuer: &IssuingCa, with_ca: bool) {
         let mut params = params("zeebe");
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -194,7 +194,7 @@ fn broker_restarted_during_ca_rotation_rejoins() {
     brokers[1].signal("TERM");
     brokers[1].wait();
     brokers[1] = secret.start(1);
-    wait_until("it says why it is not in", TIMEOUT, || {
+    wait_until("it logs the refusal", TIMEOUT, || {
         let log = brokers[1].process.stderr();
         if log.contains("code=CertificateOutdated") {
             Ok(())
@@ -206,7 +206,7 @@ fn broker_restarted_during_ca_rotation_rejoins() {
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
 }
 
-/// The key of a CA has leaked, and a stranger has joined with a certificate of this CA. It is
+/// The key of a CA has leaked, and an intruder has joined with a certificate of this CA. It is
 /// excluded as soon as an operator ends the trust.
 #[test]
 fn reload_without_overlap_distrusts_old_ca() {
@@ -219,7 +219,7 @@ fn reload_without_overlap_distrusts_old_ca() {
     secret.replace(&[0, 1], &new, true);
     let with_intruder = alive([0, 1, 2]);
     for broker in &brokers[..2] {
-        wait_until("it waits for the stranger", TIMEOUT, || {
+        wait_until("it waits for the intruder", TIMEOUT, || {
             let seen = broker.get("/certificates")?;
             if seen["next"]["distrusted_by"][0]["member"] == "2" {
                 Ok(())

@@ -93,8 +93,8 @@ fn retrying_joiner_logs_remedy_once() {
     );
 }
 
-/// This is the most common mistake with instructions whose questions are answered with Enter. The
-/// chain files lack the CA, and all certificates have the same name.
+/// This is the most common mistake with openssl recipes whose questions are answered with Enter.
+/// The chain files lack the CA, and all certificates have the same name.
 #[test]
 fn missing_ca_is_reported_at_both_ends() {
     if !is_installed("openssl") {
@@ -170,7 +170,7 @@ fn missing_ca_is_reported_at_both_ends() {
     ] {
         assert!(last.contains(words), "{words}: {log}");
     }
-    wait_until("the contact point says it too", TIMEOUT, || {
+    wait_until("the contact point logs it too", TIMEOUT, || {
         let log = contact.process.stderr();
         let is_logged =
             log.contains("UnknownIssuer") && log.contains("does not trust C=AU, O=Widgits");

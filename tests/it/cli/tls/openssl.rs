@@ -1,4 +1,4 @@
-//! Tests of a node's port with independent programs.
+//! Tests of a node's TLS with `openssl s_client`.
 
 use std::process::{Command, Stdio};
 

@@ -1,5 +1,5 @@
-//! Clusters with the files of public instructions. The brokers need nothing but these files and
-//! environment variables.
+//! Clusters with the files of published openssl recipes. The brokers need nothing but these files
+//! and environment variables.
 
 use crate::cli::fixture::{BrokerFixture, BrokerSecurity};
 use crate::tls::openssl_recipes::{NodeCertFiles, OpensslRecipe, RootLocation};
@@ -33,7 +33,7 @@ fn cluster_forms_with_zeebe_openssl_recipe() {
     }
 }
 
-/// The commands are from other instructions, for a leader and two workers that share a certificate.
+/// The commands are from Cribl's blog, for a leader and two workers that share a certificate.
 #[test]
 fn cluster_forms_with_cribl_openssl_recipe() {
     for root in [RootLocation::InChainFile, RootLocation::Separate] {

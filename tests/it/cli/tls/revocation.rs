@@ -95,7 +95,7 @@ fn revoked_certificate_stays_refused_after_restart() {
     );
     until_refused(&brokers);
 
-    // The owner of the certificate comes back as soon as it has another one.
+    // The owner of the certificate rejoins as soon as it has another one.
     replace(&own, &issue("new"));
     wait_for_view(&[&brokers[2]], &all_but(0..SIZE, 3, "dead"));
     brokers[2].signal("TERM");
@@ -123,7 +123,7 @@ fn revoked_certificate_stays_refused_after_restart() {
     let mut open = OpenOptions::new().append(true).open(&revoked).unwrap();
     open.write_all(b"0123456789abcdef\n").unwrap();
     drop(open);
-    wait_until("the log says so", TIMEOUT, || {
+    wait_until("the log reports it", TIMEOUT, || {
         let log = brokers[0].process.stderr();
         if log.contains("keeping the old certificates") {
             Ok(())

@@ -94,8 +94,8 @@ fn rolling_update_to_tls_sends_no_plaintext() {
     assert!(now().saturating_since(last_restart) < Duration::from_secs(20));
 }
 
-/// Checks that the brokers from `first` on have sent only TLS records, tagged datagrams, and the
-/// fixed answer to plaintext dialers. `it::capture::cluster` shows that such a check finds
+/// Checks that the brokers from `first` on have sent only TLS records, datagrams with a MAC, and
+/// the fixed refusal of plaintext dialers. `packet_capture::cluster` shows that such a check finds
 /// plaintext.
 fn assert_no_plaintext(capture: &PacketCapture, first: usize) {
     let have_tls: Vec<IpAddr> = (first..SIZE).map(address).collect();

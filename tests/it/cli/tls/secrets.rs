@@ -23,10 +23,10 @@ const WRONG_TOKEN: &str = "planted-wrong-token-314159";
 const WRONG_PASSWORD: &str = "planted-wrong-password-42";
 
 /// Three brokers form a cluster. Their keys come from a key store, an encrypted key file, and texts
-/// in the environment. Then the test searches everything that they have printed, answered or sent
-/// for these secrets. The logs have the highest level and both formats. The search includes the
-/// output of the command line for the same configuration and for a wrong one, and every packet if
-/// tcpdump is installed.
+/// in the environment. Then the test searches everything that they have printed, served or sent for
+/// these secrets. The logs have the highest level and both formats. The search includes the output
+/// of the command line for the same configuration and for a wrong one, and every packet if tcpdump
+/// is installed.
 #[test]
 fn secrets_never_appear_in_output_or_traffic() {
     if !is_installed("openssl") {

@@ -1,5 +1,5 @@
-//! Makes one connection through the real `door`. One end presents certificates, and the other
-//! judges them. Returns the result at both ends.
+//! Makes one connection with the real handshake code. One end presents certificates, and the other
+//! verifies them. Returns the result at both ends.
 
 use std::io;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 /// The end that presents certificates. It can be the dialer or the listener.
 pub(crate) enum CertPresenter {
-    /// A file that is sent unchanged, with any key and without any check. A hostile or careless
+    /// A file that is sent unchanged, with any key and without any check. A malicious or careless
     /// program can do this.
     Files {
         server: Arc<ServerConfig>,
@@ -40,7 +40,7 @@ pub(crate) enum CertPresenter {
 /// The result at both ends.
 #[derive(Debug)]
 pub(crate) struct HandshakeOutcome {
-    /// The reason of the refusal in the judge's log, and the code of the refusal.
+    /// The reason of the refusal in the verifier's log, and the code of the refusal.
     pub(crate) refused: Option<(&'static str, RefusalCode)>,
     /// The code that the presenter has received.
     pub(crate) received: Option<RefusalCode>,
@@ -71,7 +71,7 @@ impl CertPresenter {
         }
     }
 
-    /// Answers one connection. Returns the code that it has received.
+    /// Accepts one connection. Returns the code that it has received.
     async fn accept(self, listener: &ClusterListener) -> Option<RefusalCode> {
         let stream = listener.accept().await.unwrap().stream;
         match self {
@@ -83,7 +83,7 @@ impl CertPresenter {
                 let security = TransportSecurity::Tls(trust);
                 match handshake::accept(stream, &security, TIMEOUT).await {
                     Ok(secured) => read_link_refusal(secured).await,
-                    Err(error) => Some(error.expect("the judge has spoken").code),
+                    Err(error) => Some(error.expect("the verifier has sent data").code),
                 }
             }
         }
@@ -108,7 +108,7 @@ impl CertPresenter {
     }
 }
 
-/// Connects a judge and a presenter. `role` is the role of the presenter.
+/// Connects a verifier and a presenter. `role` is the role of the presenter.
 pub(crate) async fn handshake(
     verifier: &TlsContext,
     presenter: CertPresenter,
@@ -128,7 +128,7 @@ pub(crate) async fn handshake(
             let verified = async {
                 let stream = listener.accept().await.unwrap().stream;
                 let accepted = handshake::accept(stream, &security, TIMEOUT).await;
-                drop_secured(accepted.map_err(|error| error.expect("it speaks")))
+                drop_secured(accepted.map_err(|error| error.expect("the presenter has sent data")))
             };
             tokio::join!(verified, presenter.dial(addr))
         }
@@ -156,7 +156,7 @@ fn drop_secured(
 ) -> Result<(), (&'static str, RefusalCode)> {
     let error = match result {
         Ok(secured) => {
-            assert!(secured.peer.is_some(), "let in without a verified peer");
+            assert!(secured.peer.is_some(), "accepted without a verified peer");
             return Ok(());
         }
         Err(error) => error,
@@ -180,7 +180,7 @@ fn drop_secured(
 async fn read_raw_refusal(mut stream: impl AsyncRead + Unpin) -> Option<RefusalCode> {
     let mut bytes = Vec::new();
     match stream.read_to_end(&mut bytes).await {
-        // The judge closes the connection. If it has not read our session tickets, the system
+        // The verifier closes the connection. If it has not read our session tickets, the system
         // resets the connection.
         Err(error)
             if matches!(
@@ -252,7 +252,7 @@ impl ServerCertVerifier for AcceptAnyServerCert {
         _: &CertificateDer<'_>,
         _: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        unreachable!("only TLS 1.3 is spoken")
+        unreachable!("only TLS 1.3 is enabled")
     }
 
     fn verify_tls13_signature(

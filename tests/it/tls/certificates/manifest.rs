@@ -131,11 +131,11 @@ impl CertCase {
         self.key.as_deref().expect("the case has a key")
     }
 
-    /// Returns the identity rules of the judge.
+    /// Returns the identity rules of the verifier.
     ///
-    /// A system root signs certificates for anybody. Therefore a judge that trusts one must have a
-    /// rule, or a contact point that the certificate names. One case has neither, and gets the rule
-    /// that fits its certificate.
+    /// A system root signs certificates for anybody. Therefore a verifier that trusts one must have
+    /// a rule, or a contact point that the certificate names. One case has neither, and gets the
+    /// rule that fits its certificate.
     pub(crate) fn identity(&self) -> PeerIdentityConfig {
         let mut rules = PeerIdentityConfig {
             common_name: self.identity.cn.clone(),

@@ -1,10 +1,10 @@
-//! The table of certificates. openssl creates every case of `tests/certs/generate.sh` again, and the
-//! real code judges it.
+//! The certificate corpus. openssl creates every case of `tests/certs/generate.sh` again, and the
+//! real code verifies it.
 //!
-//! * `handshake` cases run over TLS 1.3 on loopback sockets, through the real `door`. First the
-//!   dialer judges a server that sends its file unchanged. Then the listener judges a client, which
-//!   is a node if a node starts with these files. The refused end must read the code that the other
-//!   end uses.
+//! * `handshake` cases run over TLS 1.3 on loopback sockets, with the real handshake code. First
+//!   the dialer verifies a server that sends its file unchanged. Then the listener verifies a
+//!   client, which is a node if a node starts with these files. The refused end must read the code
+//!   that the other end uses.
 //! * `load` cases test the loader, and `verify` cases only the verifier, at the time in the case.
 
 pub(crate) mod handshake;
@@ -122,7 +122,7 @@ async fn run_handshake(
 ) -> Result<(), String> {
     let verifier = load_verifier(corpus, case)?;
     counts.handshakes += 1;
-    // The other node judges this one as well, so this node trusts that node's certificates.
+    // The other node verifies this one as well, so this node trusts that node's certificates.
     let mut files = own_files(corpus, case.chain(), case.key());
     let verifier_chain = corpus.join(std::slice::from_ref(
         case.own_chain.as_ref().expect("own_chain"),
@@ -153,7 +153,7 @@ async fn run_handshake(
     Ok(())
 }
 
-/// Compares the answer of `phalanx certs verify` with the expected result of the case.
+/// Compares the output of `phalanx certs verify` with the expected result of the case.
 fn check_with_cli(corpus: &CertCorpus, case: &CertCase) -> Result<(), String> {
     let own = |file: &Option<String>| corpus.path(file.as_deref().expect("it is a handshake"));
     let output = Command::new(env!("CARGO_BIN_EXE_phalanx"))
@@ -165,7 +165,7 @@ fn check_with_cli(corpus: &CertCorpus, case: &CertCase) -> Result<(), String> {
         .output()
         .unwrap();
     if output.stdout.is_empty() && case.expect == ExpectedResult::Reject {
-        // The judging node does not start with such files.
+        // The verifying node does not start with such files.
         return Ok(());
     }
     let output_json: serde_json::Value = serde_json::from_slice(&output.stdout)
@@ -188,15 +188,15 @@ fn check_outcome(case: &CertCase, outcome: &HandshakeOutcome) -> Result<(), Stri
         Ok(())
     } else {
         Err(format!(
-            "refused with {code:?}, told {:?}",
+            "refused with {code:?}, but the peer received {:?}",
             outcome.received
         ))
     }
 }
 
-/// Returns the judging node. It starts with the files of the case. If it does not start because of
-/// the error that the case tests, it gets its own credentials, and trusts the certificates in these
-/// files.
+/// Returns the verifying node. It starts with the files of the case. If it does not start because
+/// of the error that the case tests, it gets its own credentials, and trusts the certificates in
+/// these files.
 fn load_verifier(corpus: &CertCorpus, case: &CertCase) -> Result<TlsContext, String> {
     let (options, _extra) = verifier_files(corpus, case);
     match TlsContext::load(&options, now()) {
@@ -206,10 +206,10 @@ fn load_verifier(corpus: &CertCorpus, case: &CertCase) -> Result<TlsContext, Str
                 && case.own_chain.as_deref() == Some(case.chain()) =>
         {
             check(case, Some(error.reason()))
-                .map_err(|found| format!("the judge's own start: {found}"))?;
+                .map_err(|found| format!("the verifier's own start: {found}"))?;
             Ok(verifier_trusting(&corpus.read_all(&case.trust)))
         }
-        Err(error) => Err(format!("the judge does not start: {error}")),
+        Err(error) => Err(format!("the verifier does not start: {error}")),
     }
 }
 
@@ -314,7 +314,7 @@ fn expect_reason(reason: Option<&str>, expected: &[&str]) -> Result<(), String> 
     }
 }
 
-/// Returns the files of the judging node in a case. One of them exists only as long as the second
+/// Returns the files of the verifying node in a case. One of them exists only as long as the second
 /// value.
 fn verifier_files(corpus: &CertCorpus, case: &CertCase) -> (TlsConfig, Option<NamedTempFile>) {
     let mut options = own_files(

@@ -1,8 +1,9 @@
 //! The traffic of a cluster of three nodes, from the first packet until the last node has left.
 //!
 //! With TLS, every TCP stream begins with a TLS handshake record in both directions. Every datagram
-//! is a tagged datagram of `docs/reference/protocol.md`, whose messages have no field for application bytes.
-//! The same check of a cluster without TLS finds neither, which shows that the check works.
+//! has a MAC and the format in `docs/reference/protocol.md`, whose messages have no field for
+//! application bytes. The same check of a cluster without TLS finds neither, which shows that the
+//! check works.
 
 use std::time::Duration;
 
@@ -137,7 +138,7 @@ async fn capture_of_nodes(
             .member_id(number.to_string())
             .bind(addr)
             .transport(transport)
-            .metadata("said", METADATA);
+            .metadata("note", METADATA);
         for contact in &contacts {
             builder = builder.contact_point(contact);
         }
@@ -217,7 +218,7 @@ async fn until_metadata_propagated(node: &Node) {
     let mut events = node.events();
     let is_known = |id: &MemberId| {
         let metadata = node.metadata(id);
-        metadata.is_some_and(|known| known.entries.get("said") == Some(METADATA))
+        metadata.is_some_and(|known| known.entries.get("note") == Some(METADATA))
     };
     let satisfied = async {
         while !node.members().iter().all(|member| is_known(member.id())) {
@@ -225,7 +226,7 @@ async fn until_metadata_propagated(node: &Node) {
         }
     };
     let outcome = tokio::time::timeout(TIMEOUT, satisfied).await;
-    assert!(outcome.is_ok(), "it does not know what all say");
+    assert!(outcome.is_ok(), "the metadata has not propagated");
 }
 
 /// The content of the messages between members.
