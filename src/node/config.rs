@@ -1,7 +1,7 @@
 //! [`NodeConfig`]: all settings of a node.
 //!
 //! [`NodeConfig::validate`] checks all settings before anything is opened. A [`StartError`] names
-//! the wrong setting.
+//! the invalid field.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -55,10 +55,10 @@ pub struct NodeConfig {
     pub cluster: String,
     /// The cluster's id, with up to 128 bytes. If both nodes have one, the two must be equal.
     pub cluster_id: Option<String>,
-    /// The host to bind, which is an address or a name. `0.0.0.0` stands for all IPv4 addresses,
-    /// and `::` for all addresses.
+    /// The host to bind, which is an address or a name. `0.0.0.0` means all IPv4 addresses, and
+    /// `::` for all addresses.
     pub bind_host: String,
-    /// The port to bind, for TCP and UDP. 0 stands for any port that is free for both.
+    /// The port to bind, for TCP and UDP. 0 means any port that is free for both.
     pub bind_port: u16,
     /// The host at which other nodes reach this one. With `None`, it is the bound host. If that is
     /// a wildcard, it is the address from which packets to a contact point leave. Without contact
@@ -68,12 +68,12 @@ pub struct NodeConfig {
     pub advertised_port: Option<u16>,
     /// The contact points. Without any other node, the node starts a cluster.
     pub contact_points: Vec<ContactPoint>,
-    /// True if the node goes on trying after every contact point has refused it permanently.
+    /// True if the node keeps trying after every contact point has refused it permanently.
     /// Otherwise it stops. If it has TLS and they refuse it because they use plaintext, the node is
-    /// ready in the meantime. Therefore a rolling update from plaintext to TLS can go on.
+    /// ready meanwhile. Therefore a rolling update from plaintext to TLS can continue.
     pub join_retry_refused: bool,
     /// True if plaintext is an explicit setting and not only the default. If so, a rolling update
-    /// from TLS to plaintext can go on in the same way. This has no effect with TLS.
+    /// from TLS to plaintext can continue in the same way. This has no effect with TLS.
     pub explicit_plaintext: bool,
     /// The number of live members that the node must know before it is ready for the first time,
     /// itself included.
@@ -88,9 +88,9 @@ pub struct NodeConfig {
     /// The transport of messages and byte streams. [`Transport::Quic`] requires TLS, and uses QUIC
     /// for members that have it too. Everything else uses TCP.
     pub transport: Transport,
-    /// The UDP port for [`Transport::Quic`]. 0 stands for any free port. With `None`, it is the
-    /// port after [`NodeConfig::bind_port`], or any free port if that is 0. Other nodes must reach
-    /// this node at the same port number.
+    /// The UDP port for [`Transport::Quic`]. 0 means any free port. With `None`, it is the port
+    /// after [`NodeConfig::bind_port`], or any free port if that is 0. Other nodes must reach this
+    /// node at the same port number.
     pub quic_port: Option<u16>,
     /// The buffers of all sockets.
     pub sockets: SocketOptions,
@@ -205,7 +205,7 @@ impl NodeConfig {
     ///
     /// # Errors
     ///
-    /// [`StartError::Invalid`] for the first wrong setting.
+    /// [`StartError::Invalid`] for the first invalid field.
     pub fn validate(&self) -> Result<(), StartError> {
         let name = |text: &str| match text.len() {
             0 => Err(ConfigFieldError::Empty),

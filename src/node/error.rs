@@ -17,7 +17,7 @@ use phalanx_protocol::membership::ConnectivityCheckError;
 use phalanx_time::ErrorChain;
 use phalanx_trust::CertLoadError;
 
-/// A setting of [`super::NodeConfig`], with its name in errors.
+/// A field of [`super::NodeConfig`], with its name in errors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ConfigField {
@@ -167,7 +167,7 @@ pub enum ConfigFieldError {
         /// The largest value.
         max: u64,
     },
-    /// The address is a wildcard, which stands for all addresses of the machine.
+    /// The address is a wildcard, which means all addresses of the machine.
     #[error("others cannot reach a wildcard address")]
     Wildcard,
     /// The value is zero, which has no meaning here.
@@ -257,7 +257,7 @@ impl From<CertLoadError> for StartError {
 }
 
 impl StartError {
-    /// Returns the wrong setting if it is in [`super::NodeConfig`]. [`CertLoadError`] names the
+    /// Returns the invalid field if it is in [`super::NodeConfig`]. [`CertLoadError`] names the
     /// settings of TLS.
     #[must_use]
     pub const fn field(&self) -> Option<ConfigField> {
@@ -301,7 +301,7 @@ impl StartError {
     }
 }
 
-/// The end of a node.
+/// The reason why a node has stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StopReason {

@@ -1,7 +1,7 @@
 //! A running node: sockets, a clock and tokio around the state machines of `phalanx-protocol` and
 //! `phalanx-messages`, and the handle [`Node`] that applications hold.
 //!
-//! The package decides nothing about members. It carries out the outputs of
+//! The package decides nothing about members. It handles the outputs of
 //! [`Membership`](phalanx_protocol::membership::Membership), and reports their results.
 //!
 //! # Where to start

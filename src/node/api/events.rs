@@ -16,7 +16,7 @@ use phalanx_gossip::swim::Member;
 use phalanx_protocol::membership::Event;
 use phalanx_time::Timestamp;
 
-/// An event for the application.
+/// An item of an [`EventStream`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum StreamItem {

@@ -51,7 +51,7 @@ impl Node {
 
     /// Waits until the node is ready. It is ready if it knows another member, or if it has no
     /// contact point except itself. It is also ready if it has tried every contact point once and
-    /// none has refused it. The node goes on dialing in any case.
+    /// none has refused it. The node keeps dialing in any case.
     ///
     /// The node learns about further members a moment later. Therefore a request to one of them may
     /// still fail with [`MessageError::NotAMember`](crate::MessageError::NotAMember). Use
@@ -289,8 +289,8 @@ impl Node {
     /// Finishes open work, leaves the cluster and stops. Returns the stop reason, which is not
     /// [`StopReason::Left`] if the node was already stopping for another reason.
     ///
-    /// Handlers, requests and streams in both directions can go on for up to `timeout`. After that,
-    /// they are cancelled. In the meantime, other members give this node no new work, but its
+    /// Handlers, requests and streams in both directions can continue for up to `timeout`. After
+    /// that, they are cancelled. In the meantime, other members give this node no new work, but its
     /// handlers can still send requests to others. Then the node tells the other members that it
     /// leaves. This takes a round trip, or up to half a second if no member acknowledges it.
     ///

@@ -196,8 +196,7 @@ impl Driver {
             .collect()
     }
 
-    /// Closes a link, unless the state machine has already done that, and tells the state machine
-    /// the reason.
+    /// Closes a link, unless the state machine has already done that, and reports the reason to it.
     pub(super) fn close_link(&mut self, id: LinkId, change: LinkChange) {
         if self.remove_link(id).is_some() {
             self.feed(|core, now| core.handle_link(now, id, change));

@@ -22,7 +22,7 @@ use phalanx_time::ErrorChain;
 const LOOPBACK_BUFFER_LEN: usize = 256 * 1024;
 
 impl Driver {
-    /// Carries out a request of the pool.
+    /// Handles a request of the pool.
     pub(super) fn handle_node_task(&mut self, task: PoolNodeTask) {
         match task {
             PoolNodeTask::ConnectLocally(connection) => self.connect_locally(connection),

@@ -1,5 +1,5 @@
 //! [`Driver`]: the only loop around a [`Membership`]. It waits, passes on exactly one input, and
-//! carries out all outputs.
+//! handles all outputs.
 //!
 //! ```text
 //!    datagram ─┐
@@ -70,7 +70,7 @@ use tasks::{DialConfig, TaskResult};
 const CATCH_UP_DATAGRAMS_MAX: usize = 4_096;
 /// The time that the tasks of the links get to read after a late wakeup.
 const CATCH_UP_DELAY: Duration = Duration::from_millis(10);
-/// The longest wait for acknowledgements that the node leaves, if its last handle was dropped.
+/// The maximum wait for acknowledgements that the node leaves, if its last handle was dropped.
 const DROP_LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The capacity of the queue of link events. A link stops reading while the queue is full.
 const LINK_EVENTS_MAX: usize = 256;
@@ -112,7 +112,7 @@ pub(super) struct DriverSetup {
     pub(super) reload_interval: Duration,
     /// The expected number of members.
     pub(super) cluster_size: usize,
-    /// The least delay of a wakeup after which the loop reads the sockets first.
+    /// The minimum delay of a wakeup after which the loop reads the sockets first.
     pub(super) late_threshold: Duration,
 }
 
@@ -490,7 +490,7 @@ impl Driver {
         self.wakeup.is_some_and(|at| self.clock.now() >= at + delay)
     }
 
-    /// Gives the state machine one input, and carries out all outputs.
+    /// Gives the state machine one input, and handles all outputs.
     fn feed(&mut self, input: impl FnOnce(&mut Membership, Timestamp)) {
         let shared = Arc::clone(&self.shared);
         let mut core = shared.core();

@@ -1,4 +1,4 @@
-//! Carries out the outputs of the state machine. It sends frames and datagrams, starts tasks, and
+//! Handles the outputs of the state machine. It sends frames and datagrams, starts tasks, and
 //! reports events.
 
 use tracing::Instrument;
@@ -11,7 +11,7 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::{Event, Membership, Output};
 
 impl Driver {
-    /// Carries out one output of the state machine.
+    /// Handles one output of the state machine.
     pub(super) fn handle_output(&mut self, core: &Membership, output: Output) {
         match output {
             Output::CheckPort { check, addr } => {

@@ -39,7 +39,7 @@ const SIGN_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The result of a task.
 pub(crate) enum TaskResult {
-    /// The system could not accept a connection. The node goes on accepting.
+    /// The system could not accept a connection. The node keeps accepting.
     AcceptFailed(io::Error),
     /// A connection was accepted and secured.
     Accepted {
@@ -255,7 +255,7 @@ pub(crate) async fn resolve(
 }
 
 /// Signs the node's signed identity with the certificate's key. If that fails, tries again, because
-/// the node cannot go on without it.
+/// the node cannot continue without it.
 pub(crate) async fn sign(
     runtime: Arc<dyn NodeRuntime>,
     tls: TlsContext,

@@ -56,7 +56,7 @@ pub(super) struct HandlerLimits {
     pub(super) accepted_len: usize,
 }
 
-/// One handler.
+/// A handler with its queue and its concurrency limit.
 pub(super) struct HandlerQueue {
     handler: Box<Handler>,
     limits: HandlerLimits,
@@ -143,7 +143,7 @@ impl HandlerQueue {
     }
 
     /// Polls the handler once on the task that received the message. If it does not finish, a new
-    /// task goes on.
+    /// task continues.
     fn run(self: Arc<Self>, job: QueuedCall) {
         // From here on, the handler counts as active.
         let stop = self.stop.subscribe();
@@ -297,7 +297,7 @@ impl HandlerQueueState {
 impl RunningCall {
     /// Polls the handler once. Returns the rest of the work, or `None` if the handler has ended.
     fn start(mut self) -> Option<Self> {
-        // This waker wakes nothing. Therefore the task that goes on must first poll the handler.
+        // This waker wakes nothing. Therefore the task that continues must first poll the handler.
         let mut cx = Context::from_waker(Waker::noop());
         match poll_guarded(&mut self.future, &mut cx) {
             Poll::Ready(reply) => {

@@ -196,7 +196,7 @@ impl ChannelPool {
 
 // Called by the driver.
 impl ChannelPool {
-    /// Gives the [`ConnectionPool`] one input, and carries out its outputs.
+    /// Gives the [`ConnectionPool`] one input, and handles its outputs.
     pub(crate) fn feed<T>(&self, input: impl FnOnce(&mut ConnectionPool, Timestamp) -> T) -> T {
         self.with(|state, now| input(&mut state.pool, now))
     }
@@ -230,7 +230,7 @@ impl ChannelPool {
         });
     }
 
-    /// Carries out the work that is due, until it is dropped.
+    /// Handles the work that is due, until it is dropped.
     pub(super) async fn run_timers(&self) {
         loop {
             let next = {

@@ -227,7 +227,7 @@ impl IncomingStream {
         &self.subject
     }
 
-    /// Accepts the stream. If the other end has gone in the meantime, reading and writing fail.
+    /// Accepts the stream. If the other end has gone meanwhile, reading and writing fail.
     #[must_use]
     pub fn accept(mut self) -> ByteStream {
         self.take().accept()

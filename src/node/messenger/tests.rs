@@ -290,7 +290,7 @@ async fn request_all_runs_concurrently_and_keeps_order() {
     assert!(unhandled.into_iter().all(no_handler));
 }
 
-/// Work that goes on until the gate opens, and then needs another member.
+/// Work that continues until the gate opens, and then needs another member.
 #[derive(Clone)]
 struct GatedJob {
     begun: Arc<Semaphore>,

@@ -2,8 +2,8 @@
 //! program.
 //!
 //! The state machine counts in plain integers, and returns them on request. Therefore metrics delay
-//! no datagram. One table, [`METRICS`], has the name, the meaning and the reading of each metric.
-//! The admin server adds its own [`MetricDefinition`]s, and a test writes
+//! no datagram. One table, [`METRICS`], has the name, the meaning and the read function of each
+//! metric. The admin server adds its own [`MetricDefinition`]s, and a test writes
 //! `docs/reference/metrics.md` from both.
 //!
 //! | module | owns |
@@ -41,13 +41,13 @@ pub struct Metric {
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum MetricValue {
-    /// A number that only rises, from 0 at the start of the node.
+    /// A counter that only increases, from 0 at the start of the node.
     Counter(f64),
-    /// A number that rises and falls.
+    /// A gauge that can increase and decrease.
     Gauge(f64),
-    /// A distribution of times.
+    /// A histogram of durations.
     Histogram {
-        /// The upper limits of the classes in seconds, each with the number of times up to that
+        /// The upper bounds of the buckets in seconds, each with the number of times up to that
         /// limit.
         buckets: Vec<(f64, u64)>,
         /// The number of times.
@@ -73,11 +73,11 @@ pub struct MetricDefinition<R> {
 /// The kind of a metric, and the function that reads it from an `R`.
 #[derive(Debug)]
 pub enum MetricKind<R> {
-    /// A number that only rises.
+    /// A counter that only increases.
     Counter(ReadMetric<R>),
-    /// A number that rises and falls.
+    /// A gauge that can increase and decrease.
     Gauge(ReadMetric<R>),
-    /// A distribution of times.
+    /// A histogram of durations.
     Histogram(fn(&R) -> RttHistogram),
 }
 

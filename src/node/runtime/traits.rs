@@ -28,7 +28,7 @@ pub trait NodeRuntime: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     ///
-    /// The error of the system.
+    /// The I/O error.
     fn random_bytes(&self) -> io::Result<[u8; 32]>;
 
     /// Returns the source of the random bytes that TLS sends in the clear. `None` means the
@@ -51,18 +51,18 @@ pub trait NodeRuntime: fmt::Debug + Send + Sync {
         port: u16,
     ) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>>;
 
-    /// Accepts connections at an address. Port 0 stands for any free port.
+    /// Accepts connections at an address. Port 0 means any free port.
     ///
     /// # Errors
     ///
-    /// The error of the system. In most cases, the port is in use.
+    /// The I/O error. In most cases, the port is in use.
     fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn AsyncTcpListener>>;
 
     /// Dials an address, from `source` if the target is reachable from there. There is no timeout.
     ///
     /// # Errors
     ///
-    /// The error of the system.
+    /// The I/O error.
     fn connect(
         &self,
         addr: SocketAddr,
@@ -73,7 +73,7 @@ pub trait NodeRuntime: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     ///
-    /// The error of the system. In most cases, the port is in use.
+    /// The I/O error. In most cases, the port is in use.
     fn bind(&self, addr: SocketAddr) -> io::Result<Box<dyn AsyncUdpSocket>>;
 }
 
@@ -129,7 +129,7 @@ pub trait AsyncTcpListener: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     ///
-    /// The error of the system.
+    /// The I/O error.
     fn local_addr(&self) -> io::Result<SocketAddr>;
 }
 
@@ -153,13 +153,13 @@ pub trait AsyncUdpSocket: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     ///
-    /// The error of the system. The datagram is lost.
+    /// The I/O error. The datagram is lost.
     fn send(&self, to: SocketAddr, payload: &[u8]) -> io::Result<()>;
 
     /// Returns the bound address.
     ///
     /// # Errors
     ///
-    /// The error of the system.
+    /// The I/O error.
     fn local_addr(&self) -> io::Result<SocketAddr>;
 }

@@ -9,8 +9,8 @@ use phalanx_protocol::membership::SoonestExpiry;
 use phalanx_time::{Timestamp, UtcDateTime};
 use phalanx_trust::{Fingerprint, PreviousAnchor, TlsContext};
 
-/// The times before the end of a node's own certificate. The node warns once at each of them. The
-/// last one is the end itself.
+/// The times before the expiry of a node's own certificate at which it warns, once each. The last
+/// one is the expiry itself.
 const WARNING_THRESHOLDS: [Duration; 7] = [
     Duration::from_secs(30 * 86_400),
     Duration::from_secs(14 * 86_400),
@@ -21,7 +21,7 @@ const WARNING_THRESHOLDS: [Duration; 7] = [
     Duration::ZERO,
 ];
 
-/// The ends of the certificates of a node and of its cluster.
+/// The expiry of the certificates of a node and of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CertificateStatus {

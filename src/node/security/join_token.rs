@@ -21,7 +21,7 @@ use phalanx_trust::Secret;
 const FILE_LEN_MAX: usize = 4 * TOKEN_LEN_MAX;
 /// The shortest token that causes no warning, in bytes.
 const STRONG_LEN: usize = 16;
-/// The least number of different characters in a token that causes no warning.
+/// The minimum number of different characters in a token that causes no warning.
 const STRONG_CHARACTERS: usize = 8;
 /// Words from examples and manuals, and other common words. A token with one of them is weak.
 const WEAK_WORDS: [&str; 12] = [
@@ -59,7 +59,7 @@ pub enum TokenLoadError {
     Read {
         /// The file.
         file: PathBuf,
-        /// The error of the system.
+        /// The I/O error.
         source: io::Error,
     },
     /// The text is not a valid token.

@@ -1,4 +1,4 @@
-//! [`NodeBuilder`]: builds a node from single settings.
+//! [`NodeBuilder`]: builds a node from individual settings.
 
 use std::sync::Arc;
 
@@ -22,8 +22,8 @@ impl Node {
     }
 }
 
-/// Builds a node from single settings. It keeps the first error, and [`NodeBuilder::start`] reports
-/// it.
+/// Builds a node from individual settings. It keeps the first error, and [`NodeBuilder::start`]
+/// reports it.
 #[derive(Debug)]
 #[must_use]
 pub struct NodeBuilder {
@@ -71,8 +71,8 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets the address to bind as `host:port` (default: `0.0.0.0:26502`). Port 0 stands for any
-    /// free port.
+    /// Sets the address to bind as `host:port` (default: `0.0.0.0:26502`). Port 0 means any free
+    /// port.
     pub fn bind(mut self, addr: impl ToString) -> Self {
         let addr = addr.to_string();
         match host_and_port(&addr) {

@@ -61,7 +61,7 @@ pub(crate) struct DriverCounters {
     pub(crate) datagram_errors: Arc<AtomicU64>,
 }
 
-/// The progress of the node.
+/// Whether the node is ready, and why it has stopped.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NodeStatus {
     pub(crate) is_ready: bool,
@@ -202,8 +202,8 @@ impl LiveViewPublisher {
     }
 
     /// Creates a new view if an input may have changed it. The driver passes each output to this
-    /// function before it carries the output out. Therefore every reader of an event finds its
-    /// effect in the view.
+    /// function before it handles it. Therefore every reader of an event finds its effect in the
+    /// view.
     pub(crate) fn update_from(&self, core: &Membership, output: &Output) {
         let is_last = matches!(output, Output::Wait(_));
         let is_change = match output {

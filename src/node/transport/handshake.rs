@@ -22,9 +22,9 @@ use phalanx_trust::VerifiedPeer;
 
 /// A connection that may carry frames.
 pub struct SecuredStream {
-    /// Its bytes.
+    /// The byte stream.
     pub stream: BoxedStream,
-    /// Its properties.
+    /// Its channel binding and certificates, or plaintext.
     pub security: LinkSecurity,
     /// The verified certificate from the TLS handshake. Servers always send one. Clients send one
     /// only if they are asked and have it.

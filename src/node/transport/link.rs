@@ -12,8 +12,8 @@
 //!   bytes in its own buffer, and only a flush sends them for certain. Without it, one link in tens
 //!   of thousands would stall.
 //! * `Ready` is the last frame of a handshake. After it, nothing is read until the driver has
-//!   decided how the stream is used. The stream may go on with frames. The driver may also take it
-//!   back with all bytes that were read after them ([`LinkHandle::detach`]).
+//!   decided how the stream is used. The stream may continue with frames. The driver may also take
+//!   it back with all bytes that were read after them ([`LinkHandle::detach`]).
 //! * If a handle is dropped, its link closes. First, the queued frames are sent, the sending half
 //!   is shut, and the peer's last bytes are read and dropped. This takes at most [`LINGER`], and
 //!   lets the peer read a refusal.
@@ -74,7 +74,7 @@ pub struct LinkHandle {
 
 /// The stream of a link that no longer carries frames.
 pub struct DetachedStream {
-    /// Its bytes.
+    /// The byte stream.
     pub stream: BoxedStream,
     /// Bytes that were read after the last frame.
     pub buffered: Vec<u8>,
@@ -165,7 +165,7 @@ pub fn open<Id: Copy>(
     )
 }
 
-/// The end of a link.
+/// The reason why a link task exits.
 enum LinkExit {
     Broken(LinkError),
     /// The handle was dropped.
@@ -262,7 +262,7 @@ async fn read_frame(
 }
 
 /// The sending half. Its progress is stored here and not in a future. Therefore a write can be
-/// cancelled within a frame, and can go on later.
+/// cancelled within a frame, and can continue later.
 struct FrameWriter {
     stream: WriteHalf<BoxedStream>,
     frames: mpsc::UnboundedReceiver<Vec<u8>>,

@@ -54,7 +54,7 @@ use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_trust::{TlsContext, VerifyError};
 
-/// The longest wait for the last bytes of a refused peer. If a socket closes with unread bytes, the
+/// The maximum wait for the last bytes of a refused peer. If a socket closes with unread bytes, the
 /// connection is reset, and the peer does not get the refusal.
 pub const LINGER: Duration = Duration::from_secs(1);
 /// The maximum number of bytes that are read and dropped after a refusal.
@@ -102,7 +102,7 @@ impl fmt::Display for Transport {
 #[derive(Debug, thiserror::Error)]
 #[error("{code}")]
 pub struct LinkError {
-    /// The code.
+    /// The refusal code.
     pub code: RefusalCode,
     /// The error of the socket or of TLS.
     pub source: Option<io::Error>,

@@ -29,7 +29,7 @@ const QUIC_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time after which QUIC is tried again if it did not work. It doubles each time, because each
 /// attempt costs up to [`QUIC_HANDSHAKE_TIMEOUT`].
 const RETRY_DELAY: Duration = Duration::from_secs(60);
-/// The longest such time.
+/// The maximum retry delay.
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(60 * 60);
 /// The maximum number of members that are remembered as unreachable over QUIC. Others are tried
 /// each time.

@@ -18,7 +18,7 @@ use phalanx_trust::{
 #[derive(Debug, thiserror::Error)]
 #[error("{code}")]
 pub struct IdentityVerifyError {
-    /// The code.
+    /// The refusal code.
     pub code: RefusalCode,
     /// The error of `trust`, if the certificates were checked.
     pub source: Option<VerifyError>,

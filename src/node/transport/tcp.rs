@@ -1,7 +1,7 @@
 //! Binds, accepts and dials TCP sockets.
 //!
 //! TCP and UDP share one port number, so that a member has only one address. Segments are short, so
-//! that connections work even if the network does not report the greatest length of a packet.
+//! that connections work even if the network does not report the maximum length of a packet.
 
 use std::future::poll_fn;
 use std::io;
@@ -66,14 +66,14 @@ pub struct BindError {
     pub protocol: &'static str,
     /// The requested address.
     pub addr: SocketAddr,
-    /// The error of the system.
+    /// The I/O error.
     pub source: io::Error,
 }
 
 phalanx_time::debug_as_text! { BindError; }
 
-/// Binds TCP, and UDP if requested, to `addr`, with the same port number. Port 0 stands for any
-/// port that is free for both.
+/// Binds TCP, and UDP if requested, to `addr`, with the same port number. Port 0 means any port
+/// that is free for both.
 ///
 /// # Errors
 ///
@@ -140,8 +140,8 @@ impl ClusterListener {
     ///
     /// # Errors
     ///
-    /// The error of the system if it accepts no connection at all. In most cases, there is no free
-    /// file descriptor. Errors of a single connection are skipped.
+    /// The I/O error if it accepts no connection at all. In most cases, there is no free file
+    /// descriptor. Errors of a single connection are skipped.
     pub async fn accept(&self) -> io::Result<AcceptedTcp> {
         loop {
             match poll_fn(|context| self.socket.poll_accept(context)).await {
@@ -162,7 +162,7 @@ impl ClusterListener {
     /// Returns the bound address.
     ///
     /// # Errors
-    /// The error of the system.
+    /// The I/O error.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.socket.local_addr()
     }
@@ -186,7 +186,7 @@ pub(crate) fn listen(addr: SocketAddr, options: &SocketOptions) -> io::Result<Tc
 /// node with one bound address at that address.
 ///
 /// # Errors
-/// The error of the system. [`super::handshake::dial`] adds a deadline.
+/// The I/O error. [`super::handshake::dial`] adds a deadline.
 pub async fn connect(
     addr: SocketAddr,
     source: IpAddr,

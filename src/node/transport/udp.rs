@@ -40,7 +40,7 @@ impl GossipSocket {
     ///
     /// # Errors
     ///
-    /// The error of the system. Most often, the port is in use.
+    /// The I/O error. Most often, the port is in use.
     pub fn bind(addr: SocketAddr, runtime: &dyn NodeRuntime) -> io::Result<Self> {
         Ok(Self {
             socket: runtime.bind(addr)?,
@@ -85,7 +85,7 @@ impl GossipSocket {
     ///
     /// # Errors
     ///
-    /// The error of the system.
+    /// The I/O error.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.socket.local_addr()
     }

@@ -111,9 +111,9 @@ impl Node {
     /// member may still use an old view. Therefore forward requests for a key to its new owner.
     /// `live().owner` returns it, because this node is in no view any more.
     ///
-    /// Members that die or leave in the meantime do not count. If some members do not confirm
-    /// within `timeout`, they are in [`DrainResult::unconfirmed`]. You can then call this again to
-    /// go on waiting. If you drop the future, the node drains all the same.
+    /// Members that die or leave meanwhile do not count. If some members do not confirm within
+    /// `timeout`, they are in [`DrainResult::unconfirmed`]. You can then call this again to keep
+    /// waiting. If you drop the future, the node drains all the same.
     ///
     /// If the node has not joined yet, it joins first. See [`Node::joined`].
     #[doc(alias = "decommission")]
@@ -186,7 +186,7 @@ impl Node {
                 biased;
                 Some(Ok(member)) = requests.join_next() => drop(confirmed.insert(member)),
                 () = &mut expiry => {}
-                // Members may have died or joined in the meantime.
+                // Members may have died or joined meanwhile.
                 () = sleep(RETRY_DELAY_MAX) => {}
             }
         }

@@ -26,7 +26,7 @@ pub struct ClockSkew {
     pub is_exact: bool,
 }
 
-/// The information from a contact point.
+/// Evidence about the clock of a contact point.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum SkewEvidence<'a> {
     /// The contact point's time.

@@ -79,7 +79,7 @@ pub struct DryRunFailure {
     /// (both ends prove their identity), `validate` (the contact point checks the join) or
     /// `dial back` (it connects to the advertised address).
     pub step: &'static str,
-    /// The code.
+    /// The refusal code.
     pub code: RefusalCode,
     /// The reason why the contact point could not connect back.
     pub cause: Option<RefusalCode>,

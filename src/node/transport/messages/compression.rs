@@ -6,7 +6,7 @@ use bytes::Bytes;
 use crate::runtime::traits::NodeRuntime;
 use phalanx_messages::{Compression, DecompressError, EncodedPayload};
 
-/// The least length of a payload that is worth another thread. It takes about a millisecond.
+/// The minimum length of a payload that is worth another thread. It takes about a millisecond.
 const LONG_LEN_MIN: usize = 64 * 1024;
 
 /// Returns whether it takes long to decompress this message.

@@ -24,7 +24,7 @@ pub struct IncomingCall {
     wants_reply: bool,
     deadline: Instant,
     is_accepted: bool,
-    /// True if the connection keeps the payload in the meantime.
+    /// True if the connection keeps the payload meanwhile.
     is_parked: bool,
 }
 
@@ -104,7 +104,7 @@ impl IncomingCall {
         self.is_wanted()
     }
 
-    /// Marks a message that has to wait for a handler. If the caller gives up in the meantime, the
+    /// Marks a message that has to wait for a handler. If the caller gives up meanwhile, the
     /// payload is dropped at once, and the peer can use the slot and the bytes again. Returns
     /// `false` if the caller has already gone. In that case, drop the message.
     pub fn park(&mut self) -> bool {

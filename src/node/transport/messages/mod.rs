@@ -1,5 +1,5 @@
-//! Connections for messages. One task runs a [`messaging::Session`](phalanx_messages::Session) on a
-//! real connection.
+//! Connections for messages. One task runs a [`MessageSession`](phalanx_messages::MessageSession)
+//! on a real connection.
 //!
 //! | module | owns |
 //! |---|---|
@@ -58,7 +58,7 @@ const FULL_WINDOWS_MAX: usize = 2;
 
 /// A connection whose ends are authenticated, as the driver hands it over.
 pub struct MessageIo {
-    /// Its bytes.
+    /// The byte stream.
     pub io: BoxedStream,
     /// Bytes that were read after the handshake.
     pub buffered: Vec<u8>,
@@ -88,7 +88,7 @@ pub trait Inbox: Send + Sync {
     fn stream(&self, stream: OfferedStream);
 }
 
-/// The end of a message connection.
+/// The reason why a message connection has closed.
 #[derive(Debug)]
 pub struct ChannelClosed {
     /// The code, and the cause of the end.

@@ -200,7 +200,7 @@ impl SharedSession {
         EncodedPayload::compressed(payload, self.compression, supported)
     }
 
-    /// Carries out the action for an event. The lock is not held.
+    /// Handles the action for an event. The lock is not held.
     pub(super) fn perform(&self, action: DeferredAction, inbox: Option<&dyn super::Inbox>) {
         match (action, inbox) {
             (DeferredAction::Reply(caller, result), _) => drop(caller.send(result)),

@@ -67,7 +67,7 @@ impl OfferedStream {
         &self.subject
     }
 
-    /// Accepts the stream. If the other end has gone in the meantime, reading and writing fail.
+    /// Accepts the stream. If the other end has gone meanwhile, reading and writing fail.
     #[must_use]
     pub fn accept(mut self) -> ByteStream {
         self.is_answered = true;

@@ -30,15 +30,15 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_messages::{CloseCause, CloseReason, SendBuffer};
 use phalanx_time::Timestamp;
 
-/// The least number of bytes for one write. A new message waits behind all of them.
+/// The minimum number of bytes for one write. A new message waits behind all of them.
 const BURST_LEN_MIN: usize = 16 * 1024;
 /// The maximum number of bytes for one write, if the network takes them at once.
 const BURST_LEN_MAX: usize = 256 * 1024;
 /// A network is slow if it takes longer than this for a burst.
 const BURST_TIME_MAX: Duration = Duration::from_millis(20);
-/// The least length of the buffer for reading.
+/// The minimum length of the buffer for reading.
 const READ_LEN_MIN: usize = 16 * 1024;
-/// The greatest length of the buffer for reading. A payload that is passed on without a copy keeps
+/// The maximum length of the buffer for reading. A payload that is passed on without a copy keeps
 /// this much memory in use.
 const READ_LEN_MAX: usize = 256 * 1024;
 /// The connections of one foreign key divide this length among their buffers for reading.
@@ -123,8 +123,8 @@ impl SessionTask {
     /// Runs the connection until it has ended and all callers have their replies.
     ///
     /// This runs one round, or two if the first was for only one message. If there is more to do,
-    /// other tasks run first, because this round may have woken some of them. The task may then go
-    /// on in another thread.
+    /// other tasks run first, because this round may have woken some of them. The task may then
+    /// continue in another thread.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<SocketFailure> {
         let mut read = if self.shared.take_woken() {
             Poll::Ready(Ok(()))
@@ -150,8 +150,8 @@ impl SessionTask {
         }
     }
 
-    /// Passes new bytes to the session, carries out its events, and writes. Returns how the
-    /// connection has ended, if it has.
+    /// Passes new bytes to the session, handles its events, and writes. Returns how the connection
+    /// has ended, if it has.
     fn round(
         &mut self,
         cx: &mut Context<'_>,
@@ -168,7 +168,7 @@ impl SessionTask {
         None
     }
 
-    /// Passes new bytes to the session, and carries out its events. Returns whether the session has
+    /// Passes new bytes to the session, and handles its events. Returns whether the session has
     /// ended.
     fn drive_session(&mut self, cx: &Context<'_>, is_broken: bool, may_fire: bool) -> bool {
         let mut now = self.shared.now();

@@ -54,19 +54,19 @@ const VERSION: u32 = 1;
 /// The maximum number of bytes that an unauthenticated peer may send, apart from the TLS handshake.
 /// QUIC itself limits that.
 const HANDSHAKE_WINDOW: u32 = super::link::HANDSHAKE_LEN_MAX as u32;
-/// The maximum number of bytes on the way from a authenticated peer, in all streams together.
+/// The maximum number of bytes in flight from a authenticated peer, in all streams together.
 const WINDOW: u32 = 16 << 20;
 /// Replaces [`WINDOW`] if many connections share a foreign key.
 const SMALL_WINDOW: u32 = 128 << 10;
-/// The maximum number of bytes on the way in one byte stream. The session's credit limits them too.
+/// The maximum number of bytes in flight in one byte stream. The session's credit limits them too.
 const STREAM_WINDOW: u32 = 768 << 10;
 /// The maximum number of incoming connections that wait, and of buffered bytes for each.
 const INCOMING_MAX: usize = 1_024;
 const INCOMING_LEN_MAX: u64 = 16 << 10;
 /// The interval at which `close` checks whether the port is free.
 const PORT_POLL_INTERVAL: Duration = Duration::from_millis(1);
-/// The length of the connection id that a dialer chooses for the listener. It is the greatest
-/// possible length, and the one that quinn uses.
+/// The length of the connection id that a dialer chooses for the listener. It is the maximum
+/// length, and the one that quinn uses.
 const FIRST_ID_LEN: usize = 20;
 /// The range of QUIC's error codes for TLS alerts (RFC 9001 §4.8).
 const CRYPTO_ERRORS: std::ops::Range<u64> = 0x100..0x200;
@@ -102,8 +102,7 @@ pub struct QuicConnection(quinn::Connection);
 struct QuicSetupError;
 
 impl QuicEndpoint {
-    /// Binds the UDP address `addr`. Port 0 stands for any free port. Call this within a tokio
-    /// runtime.
+    /// Binds the UDP address `addr`. Port 0 means any free port. Call this within a tokio runtime.
     ///
     /// # Errors
     ///

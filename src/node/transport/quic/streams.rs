@@ -85,7 +85,7 @@ const fn is_opener(side: Side, id: u64) -> bool {
     matches!(side, Side::Dialer) == id.is_multiple_of(2)
 }
 
-/// One stream.
+/// A byte stream and the QUIC stream that carries it.
 struct CarriedStream {
     id: StreamId,
     send: SendStream,

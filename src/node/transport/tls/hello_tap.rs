@@ -12,7 +12,7 @@ use phalanx_gossip::wire::correlation_id::CorrelationId;
 /// The number of first bytes that may be the beginning of a ClientHello.
 const HELLO_PREFIX_LEN: usize = 64;
 
-/// The id of a connection, as soon as it is known. Clones share it.
+/// The correlation id of a connection, as soon as it is known. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CorrelationSlot(Arc<OnceLock<CorrelationId>>);
 

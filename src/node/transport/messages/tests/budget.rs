@@ -287,7 +287,7 @@ async fn nested_requests_do_not_deadlock_on_budget() {
         let handler = Arc::clone(&handler);
         tokio::spawn(async move {
             let call = listener.calls.recv().await.unwrap();
-            // All other requests arrive or wait in the meantime.
+            // All other requests arrive or wait meanwhile.
             sleep(Duration::from_millis(10)).await;
             let _busy = handler.lock().await;
             let (payload, responder) = call.begin().unwrap();
