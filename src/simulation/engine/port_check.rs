@@ -14,8 +14,9 @@
 use std::net::SocketAddr;
 
 use super::input::{DriverResponse, NodeInput, PortCheckSyn, ScheduledEvent};
-use super::tcp::{SYN_RETRANSMIT_TIMEOUT, is_path_open};
-use crate::model::fabric::NetContext;
+use super::net_context::NetContext;
+use super::tcp::is_path_open;
+use crate::model::fabric::SYN_RETRANSMIT_TIMEOUT;
 use crate::model::nodes::NodeId;
 use crate::model::traffic::PacketKind;
 use crate::transcript::{PacketOutcome, SentPacket};

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use super::input::{NodeInput, ScheduledEvent};
-use crate::model::fabric::NetContext;
+use super::net_context::NetContext;
 use crate::model::nodes::NodeId;
 use crate::model::rng::SimRng;
 use crate::model::traffic::PacketKind;

@@ -21,11 +21,12 @@ use super::event_queue::EventQueue;
 use super::hosts::HostTable;
 use super::input::{DriverResponse, NodeInput, PortCheckSyn, ScheduledEvent};
 use super::invariants::{CheckContext, InvariantChecker};
+use super::net_context::NetContext;
 use super::options::NetworkOptions;
 use super::process::SimProcess;
 use super::tcp::{ResumeMode, TcpStack};
 use super::udp::UdpStack;
-use crate::model::fabric::{Fabric, NetContext};
+use crate::model::fabric::Fabric;
 use crate::model::nodes::NodeId;
 use crate::model::rng::SimRng;
 use crate::model::traffic::PacketKind;
@@ -46,7 +47,7 @@ pub(crate) struct World {
     pub(crate) seed: u64,
     pub(crate) queue: EventQueue<ScheduledEvent>,
     pub(crate) hosts: HostTable,
-    pub(crate) fabric: Fabric,
+    pub(crate) fabric: Fabric<ScheduledEvent>,
     pub(crate) udp: UdpStack,
     pub(crate) tcp: TcpStack,
     pub(crate) transcript: Transcript,
@@ -303,7 +304,7 @@ impl World {
         }
     }
 
-    /// Executes the requests of a node until it has no more. This ends the node's turn.
+    /// Executes the requests of a node until it has no more. This ends the node's step.
     pub(crate) fn run_to_quiescence(&mut self, node: NodeId) {
         if let Some(process) = self.hosts.process(node) {
             self.checker

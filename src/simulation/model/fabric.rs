@@ -15,9 +15,6 @@ use super::link::{Bandwidth, FlowState, LinkConfig, LossModel};
 use super::nodes::NodeId;
 use super::rng::{PacketRngs, SimRng};
 use super::traffic::{NodeTraffic, PacketKind};
-use crate::engine::event_queue::EventQueue;
-use crate::engine::hosts::HostTable;
-use crate::engine::input::ScheduledEvent;
 use crate::transcript::{FaultPhase, PacketOutcome, SentPacket, Transcript, TranscriptEntry};
 use phalanx_time::Timestamp;
 
@@ -27,20 +24,14 @@ const TCP_HEADERS_LEN: usize = 20 + 20;
 const UDP_HEADERS_LEN: usize = 20 + 8;
 /// The MTU of Ethernet, for links without an MTU of their own.
 const MTU: usize = 1_500;
+/// The timeout before a lost segment is retransmitted. It doubles each time (RFC 6298 §5.5).
+pub(crate) const RETRANSMIT_TIMEOUT: Duration = Duration::from_millis(200);
+/// The same timeout for the first segments of a handshake (RFC 6298 §2.1).
+pub(crate) const SYN_RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The parts of the world that the UDP and TCP models borrow for one call.
+/// The network between the hosts. `Arrival` is the event of a datagram that a rule can hold.
 #[derive(Debug)]
-pub(crate) struct NetContext<'a> {
-    pub(crate) fabric: &'a mut Fabric,
-    pub(crate) hosts: &'a HostTable,
-    pub(crate) queue: &'a mut EventQueue<ScheduledEvent>,
-    pub(crate) transcript: &'a mut Transcript,
-}
-
-/// The network between the hosts. `ObservedRecord` is the arrival of a datagram, which a rule can
-/// hold back.
-#[derive(Debug)]
-pub(crate) struct Fabric<Arrival = ScheduledEvent> {
+pub(crate) struct Fabric<Arrival> {
     seed: u64,
     default_link: LinkConfig,
     links: BTreeMap<(NodeId, NodeId), LinkConfig>,

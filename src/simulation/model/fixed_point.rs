@@ -63,11 +63,11 @@ pub(crate) const fn div(one: FixedPoint, other: FixedPoint) -> FixedPoint {
 const ROOTS: [u64; PRECISION_BITS] = {
     let mut roots = [0; PRECISION_BITS];
     let mut power: u128 = 1 << 63;
-    let mut place = 0;
-    while place < PRECISION_BITS {
+    let mut bit = 0;
+    while bit < PRECISION_BITS {
         power = (power << 62).isqrt();
-        roots[place] = power as u64;
-        place += 1;
+        roots[bit] = power as u64;
+        bit += 1;
     }
     roots
 };

@@ -8,7 +8,7 @@
 //!
 //! | module | owns |
 //! |---|---|
-//! | `timeline` | the step from entries to drawn values: states, lanes, the curve |
+//! | `timeline` | the series that the chart draws: process states, lanes, convergence |
 //! | `data` | the data of the page, as JSON |
 //! | `page.html`, `page.css`, `page.js` | the page itself |
 
@@ -17,9 +17,8 @@ mod timeline;
 
 use std::time::Duration;
 
-use super::scenario::ScenarioFailure;
+use super::scenario::{FaultSpan, ScenarioFailure};
 use super::transcript::Transcript;
-use crate::model::nodes::NodeId;
 use data::data;
 
 /// The parts of a page that do not come from the transcript.
@@ -37,21 +36,6 @@ pub struct ReportMeta<'a> {
     pub duration: Duration,
     /// The faults of nodes. The faults that the transcript has are drawn anyway.
     pub fault_spans: Vec<FaultSpan>,
-}
-
-/// A fault of nodes, with its begin and end since the start of the run.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FaultSpan {
-    /// The row in the chart. Spans of one row are drawn side by side.
-    pub row: String,
-    /// A description of the fault.
-    pub text: String,
-    /// The time at which it begins.
-    pub from: Duration,
-    /// The time at which it ends, or `None` if it lasts.
-    pub to: Option<Duration>,
-    /// The nodes that have the fault.
-    pub nodes: Vec<NodeId>,
 }
 
 /// Returns the HTML page of a run.

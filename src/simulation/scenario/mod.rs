@@ -33,7 +33,7 @@ use serde_json::{Value as Json, json};
 use serde_saphyr::{Error as YamlError, UserMessageFormatter};
 
 pub use execution::evaluate::RunOutcome;
-pub use execution::plan::{EntrySpan, FaultAction, PlanStep, RunPlan};
+pub use execution::plan::{EntrySpan, FaultAction, FaultSpan, PlanStep, RunPlan};
 pub use execution::runner::{GossipKeyState, Observation, Runner, run};
 pub use execution::shrink::{ShrinkResult, shrink};
 pub use execution::sim_runner::SimRunner;
@@ -59,7 +59,6 @@ pub use spec::timeline::{FaultSchedule, TimeRef, TimelineEntry};
 pub use spec::units::{BitRate, ByteSize, DurationSpec, Percentage, Ppm};
 
 use crate::NodeId;
-use crate::report::FaultSpan;
 use phalanx_config::ConfigError;
 use spec::selector::NodeTable;
 

@@ -24,9 +24,8 @@ use tokio::sync::Notify;
 use tokio::sync::mpsc::{Sender, UnboundedSender};
 use tokio::time::Instant;
 
-use crate::engine::tcp::{RETRANSMIT_TIMEOUT, SYN_RETRANSMIT_TIMEOUT};
 use crate::model::ca::{CertValidity, CertificateAuthority, NodeCertificate};
-use crate::model::fabric::Fabric;
+use crate::model::fabric::{Fabric, RETRANSMIT_TIMEOUT, SYN_RETRANSMIT_TIMEOUT};
 use crate::model::fault_rule::{FaultEffect, FaultRule, RuleId};
 use crate::model::link::LinkConfig;
 use crate::model::nodes::NodeId;

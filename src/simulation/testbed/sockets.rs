@@ -17,7 +17,7 @@ use tokio::sync::mpsc::{Receiver, UnboundedReceiver, channel, unbounded_channel}
 use tokio::time::sleep;
 
 use super::net::{ChunkReceiver, SimNet, SocketId};
-use crate::engine::tcp::SYN_RETRANSMIT_TIMEOUT;
+use crate::model::fabric::SYN_RETRANSMIT_TIMEOUT;
 use crate::model::nodes::NodeId;
 use crate::model::rng::SimRng;
 use phalanx_node::runtime::traits::{

@@ -128,7 +128,7 @@ fn metadata_is_mostly_fetched_from_non_owners() {
 }
 
 #[test]
-fn set_metadata_fails_when_oversized_or_left() {
+fn oversized_metadata_is_rejected() {
     let (mut network, nodes) = cluster(2, true);
     let too_long = vec![0; METADATA_LEN_MAX + 1];
     let result = network.command(nodes[0], |core, now| {
@@ -139,6 +139,11 @@ fn set_metadata_fails_when_oversized_or_left() {
     let mut kept = Metadata::default();
     kept.insert("number", "0").unwrap();
     assert_eq!(*known(&network, nodes[1], nodes[0]).unwrap().entries, kept);
+}
+
+#[test]
+fn set_metadata_fails_after_leave() {
+    let (mut network, nodes) = cluster(2, true);
     let result = network.command(nodes[0], |core, now| {
         core.leave(now, now + secs(5));
         core.set_metadata(now, "late", Some(Vec::new()))

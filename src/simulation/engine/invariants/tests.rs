@@ -211,7 +211,7 @@ fn graceful_leave(network: &mut Network) -> Result<(), InvariantViolation> {
     network.start_all();
     run(network, 5)?;
     network.leave(nodes[2]);
-    // This is one long step, because each halt checks a whole view.
+    // This is one long step, because the end of each step checks a whole view.
     network.run_for(15 * SECOND)?;
     heal_and_check(network)
 }

@@ -31,7 +31,8 @@ use super::input::{
 use super::options::NetworkOptions;
 use super::tcp_table::{TcpConnections, TcpState};
 use super::tls::{HostCredentials, records_len};
-use crate::model::fabric::NetContext;
+use crate::engine::net_context::NetContext;
+use crate::model::fabric::{RETRANSMIT_TIMEOUT, SYN_RETRANSMIT_TIMEOUT};
 use crate::model::nodes::NodeId;
 use crate::model::rng::SimRng;
 use crate::model::traffic::PacketKind;
@@ -51,10 +52,6 @@ const FINISHED: u8 = 4;
 
 /// The event that a process receives after a reset.
 const LOST: LinkChange = LinkChange::Closed(RefusalCode::Unreachable);
-/// The timeout before a lost segment is retransmitted. It doubles each time (RFC 6298 §5.5).
-pub(crate) const RETRANSMIT_TIMEOUT: Duration = Duration::from_millis(200);
-/// The same timeout for the first segments of a handshake (RFC 6298 §2.1).
-pub(crate) const SYN_RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// TCP on all hosts.
 #[derive(Debug)]

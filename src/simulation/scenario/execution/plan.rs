@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use super::expand::{DelayedActions, expand_fault, undo_action};
 use crate::model::rng::SimRng;
-use crate::report::FaultSpan;
 use crate::scenario::spec::certificate::CertificateSpec;
 use crate::scenario::spec::fault::{FaultSpec, RestartSpec, RollingRestartSpec};
 use crate::scenario::spec::scenario::{Scenario, StartSchedule};
@@ -93,6 +92,21 @@ pub struct EntrySpan {
     /// The time at which it last ends, or `None` if it lasts to the end of the run.
     pub end: Option<Duration>,
     /// The nodes that it affects.
+    pub nodes: Vec<NodeId>,
+}
+
+/// A fault of nodes, with its start and end since the start of the run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FaultSpan {
+    /// The row in the chart. Spans of one row are drawn side by side.
+    pub row: String,
+    /// A description of the fault.
+    pub text: String,
+    /// The time at which it begins.
+    pub from: Duration,
+    /// The time at which it ends, or `None` if it lasts.
+    pub to: Option<Duration>,
+    /// The nodes that have the fault.
     pub nodes: Vec<NodeId>,
 }
 

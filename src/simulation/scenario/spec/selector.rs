@@ -67,8 +67,8 @@ impl TryFrom<SelectorText> for NodeSelector {
             SelectorText::Several(texts) => texts,
         };
         let term = |text: &String| {
-            let takes = "n3, n2..n5, all, group:NAME, zone:NAME, random:2, random:25%, minority, majority or not:...";
-            parse(text).ok_or_else(|| format!("{text} is not a set of nodes; write {takes}"))
+            let syntax = "n3, n2..n5, all, group:NAME, zone:NAME, random:2, random:25%, minority, majority or not:...";
+            parse(text).ok_or_else(|| format!("{text} is not a set of nodes; write {syntax}"))
         };
         texts.iter().map(term).collect::<Result<_, _>>().map(Self)
     }

@@ -114,7 +114,7 @@ fn failed_dial_is_refused_or_times_out() {
             secs(5),
         ),
         (
-            "answers do not pass",
+            "responses do not pass",
             |network, listener| {
                 network.start(listener);
                 let links = crate::LinkSet::OutOf(listener.into());

@@ -110,7 +110,7 @@ fn first_delay_rule_wins_and_losses_compound() {
 }
 
 /// A fault has its own random generators. Therefore packets that it does not affect have the same
-/// fate as without it.
+/// delay as without it.
 #[test]
 fn loss_does_not_change_other_packet_latencies() {
     let random = LinkConfig {

@@ -29,7 +29,7 @@ fn check(network: &mut Network, [from, to]: [NodeId; 2]) -> (PortState, u128) {
             _ => {}
         }
     }
-    panic!("every check has an answer");
+    panic!("every check has a result");
 }
 
 /// Applies this effect to all packets on these paths.

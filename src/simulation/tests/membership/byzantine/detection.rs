@@ -45,26 +45,26 @@ const NONE: DetectionAttack = DetectionAttack {
 const ATTACKS: [DetectionAttack; 10] = [
     DetectionAttack {
         name: "accuses everybody of being suspect",
-        round: |liar, victim| liar.accuse_all_but(victim, AccusationKind::Suspect),
+        round: |attacker, victim| attacker.accuse_all_but(victim, AccusationKind::Suspect),
         ..NONE
     },
     DetectionAttack {
         name: "accuses everybody of being dead",
-        round: |liar, victim| liar.accuse_all_but(victim, AccusationKind::Dead),
+        round: |attacker, victim| attacker.accuse_all_but(victim, AccusationKind::Dead),
         ..NONE
     },
     DetectionAttack {
         name: "provokes refutations and shows them later",
-        round: |liar, victim| liar.force_refutation(victim),
+        round: |attacker, victim| attacker.force_refutation(victim),
         ..NONE
     },
     DetectionAttack {
         name: "asks for too much",
-        round: |liar, _| liar.flood_ping_reqs(),
+        round: |attacker, _| attacker.flood_ping_reqs(),
         ..NONE
     },
     DetectionAttack {
-        name: "answers no ping",
+        name: "acks no ping",
         interference: &[Interference::Output(drop_acks)],
         ..NONE
     },
@@ -79,7 +79,7 @@ const ATTACKS: [DetectionAttack; 10] = [
         ..NONE
     },
     DetectionAttack {
-        name: "answers for the dead",
+        name: "forges acks for the dead",
         interference: &[Interference::Input(forge_indirect_acks)],
         ..NONE
     },
@@ -90,10 +90,10 @@ const ATTACKS: [DetectionAttack; 10] = [
     },
     DetectionAttack {
         name: "does most of this",
-        round: |liar, victim| {
-            liar.accuse_all_but(victim, AccusationKind::Suspect);
-            liar.force_refutation(victim);
-            liar.flood_ping_reqs();
+        round: |attacker, victim| {
+            attacker.accuse_all_but(victim, AccusationKind::Suspect);
+            attacker.force_refutation(victim);
+            attacker.flood_ping_reqs();
         },
         interference: &[
             Interference::Output(drop_acks),
@@ -273,7 +273,7 @@ fn crash_detection_stays_fast_despite_byzantine_member() {
 #[test]
 fn false_accusations_do_not_kill_paused_member() {
     let nobody = MemberId::new("nobody").unwrap();
-    for (verdict, count, seed) in [
+    for (kind, count, seed) in [
         (AccusationKind::Dead, 4, 1),
         (AccusationKind::Suspect, 4, 2),
         (AccusationKind::Dead, 10, 3),
@@ -288,13 +288,13 @@ fn false_accusations_do_not_kill_paused_member() {
                 _ => {}
             }
             let accuse = |core: &mut Membership, now| {
-                ByzantineNode::new(core, now).accuse_all_but(&nobody, verdict);
+                ByzantineNode::new(core, now).accuse_all_but(&nobody, kind);
             };
             network.command(nodes[ATTACKER], accuse);
             network.run_for(ROUND).unwrap();
         }
         let mut changes = network.transcript().changes();
         let death = changes.find(|change| change.to.state == MemberState::Dead);
-        assert_eq!(death, None, "{verdict:?}, {count} members, seed {seed}");
+        assert_eq!(death, None, "{kind:?}, {count} members, seed {seed}");
     }
 }

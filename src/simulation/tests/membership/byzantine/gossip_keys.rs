@@ -162,13 +162,13 @@ fn junk_key_flood_does_not_block_rotation() {
 fn per_member_junk_keys_do_not_block_rotation() {
     for (count, has_rules) in [(3, false), (3, true), (4, false), (10, false)] {
         let mut attack = KeyAttack::with_rules(count, has_rules);
-        let lie = |attack: &mut KeyAttack| {
+        let advertise_junk = |attack: &mut KeyAttack| {
             let honest = attack.honest.clone();
             honest
                 .into_iter()
                 .for_each(|node| attack.advertise_junk_key(node));
         };
-        let during = [(); 3].map(|()| attack.rotate(lie));
+        let during = [(); 3].map(|()| attack.rotate(advertise_junk));
         println!("figure {count} members: rotated during the attack in {during:?}");
         assert!(during.iter().all(|took| *took < secs(70)), "{during:?}");
         let dropped = attack.dropped_datagrams();
@@ -239,10 +239,13 @@ fn joiner_via_attacker_converges_on_cluster_key() {
     for epoch in [1, 1 << 16, u64::MAX] {
         let mut attack = KeyAttack::new(4);
         let secret = [9; 32];
-        let lie = |core: &mut Membership, now| {
+        let use_own_key = |core: &mut Membership, now| {
             ByzantineNode::new(core, now).use_key(&WireKey { epoch, secret })
         };
-        attack.network.command(attack.attacker, lie).unwrap();
+        attack
+            .network
+            .command(attack.attacker, use_own_key)
+            .unwrap();
         let contact = plain_options(3).local.advertised;
         let trust = TestCa::new(1).trust(4, 0);
         let joiner = attack
@@ -314,7 +317,7 @@ fn datagram_mac_rejects_tampering_and_spoofing() {
         attack.network.command(from, seal).unwrap()
     };
     let valid = seal(other);
-    let lie = seal(attack.attacker);
+    let of_attacker = seal(attack.attacker);
     let from = ([127, 0, 0, 1], 9).into();
     for at in 0..valid.len() {
         let mut altered = valid.clone();
@@ -329,8 +332,8 @@ fn datagram_mac_rejects_tampering_and_spoofing() {
         );
     }
     // The attacker has the gossip key, and claims to be the other member.
-    let name = lie.len() - parse(&lie).unwrap().body.len() - 16 - 3;
-    let mut forged = lie;
+    let name = of_attacker.len() - parse(&of_attacker).unwrap().body.len() - 16 - 3;
+    let mut forged = of_attacker;
     assert_eq!(forged[name], b'2');
     forged[name] = b'1';
     let result = attack.network.inject(victim, from, &forged).unwrap();

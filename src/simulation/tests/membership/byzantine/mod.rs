@@ -207,12 +207,12 @@ fn forged_record_in_sync_page_is_rejected() {
     let known = fixture.owner_seen_by(fixture.victims[0]);
     for (what, tamper) in TAMPERINGS {
         for forgery in forgeries(&mut fixture, tamper) {
-            for verdict in [
+            for kind in [
                 None,
                 Some(WireAccusationKind::Suspect),
                 Some(WireAccusationKind::Dead),
             ] {
-                assert_eq!(fixture.send_sync_entry(&forgery, verdict), None, "{what}");
+                assert_eq!(fixture.send_sync_entry(&forgery, kind), None, "{what}");
                 let now = fixture.owner_seen_by(fixture.victims[0]);
                 assert_eq!(
                     (now.record(), now.state()),
@@ -271,11 +271,11 @@ fn unsolicited_metadata_closes_connection() {
 fn accusation_in_sync_page_causes_no_suspicion() {
     let mut fixture = ByzantineFixture::new();
     let known = fixture.owner_seen_by(fixture.victims[0]);
-    for verdict in [WireAccusationKind::Suspect, WireAccusationKind::Dead] {
+    for kind in [WireAccusationKind::Suspect, WireAccusationKind::Dead] {
         for _ in 0..20 {
             assert!(
                 fixture
-                    .send_sync_entry(known.encoded(), Some(verdict))
+                    .send_sync_entry(known.encoded(), Some(kind))
                     .is_some()
             );
             fixture.run(100);

@@ -165,7 +165,7 @@ fn sybils_do_not_delay_silent_host_detection() {
 }
 
 thread_local! {
-    /// The attacker, and the sybils for which it answers, by their numbers.
+    /// The attacker, and the sybils for which it sends acks, by their numbers.
     static ACKING_SYBILS: RefCell<Option<(NodeId, Vec<SybilMember>)>> = const { RefCell::new(None) };
 }
 
@@ -199,8 +199,8 @@ fn sybil_ack(world: &mut World, ping: &[u8]) -> Option<Vec<u8>> {
         mac: None,
     };
     let prober = MemberId::new(header.sender).ok()?;
-    ACKING_SYBILS.with_borrow_mut(|answering| {
-        let (attacker, sybils) = answering.as_mut()?;
+    ACKING_SYBILS.with_borrow_mut(|acking| {
+        let (attacker, sybils) = acking.as_mut()?;
         let sybil = sybils.get_mut(number.parse::<usize>().ok()?)?;
         let now = world.time_at(*attacker);
         let core = &mut world.hosts.process_mut(*attacker)?.membership;
@@ -299,7 +299,7 @@ const COUNT_TRAFFIC: Interference = Interference::Output(|_: &mut World, node, o
 });
 
 /// Asserts that only the attacker has sent more than a few packets to a third party that never
-/// answered.
+/// responded.
 fn assert_not_flooded(attacker: NodeId, third_party: SocketAddr) {
     SENT.with_borrow(|all| {
         for ((node, addr), sent) in all {
@@ -320,8 +320,7 @@ fn sybil_addresses_cannot_flood_third_party() {
     sybil_attack.create_sybils(100, |_| third_party);
     for _ in 0..60 {
         sybil_attack.continue_for(1);
-        // All honest members are asked to answer the sybils, and to probe them for
-        // others.
+        // All honest members get pings from the sybils, and ping-reqs for them.
         for number in 0..HONEST {
             let to = plain_options(number).local.id;
             let victim = sybil_attack.honest[number as usize];

@@ -1,0 +1,16 @@
+//! [`NetContext`]: what the UDP and TCP models need to send packets.
+
+use super::event_queue::EventQueue;
+use super::hosts::HostTable;
+use super::input::ScheduledEvent;
+use crate::model::fabric::Fabric;
+use crate::transcript::Transcript;
+
+/// The parts of the world that the UDP and TCP models borrow for one call.
+#[derive(Debug)]
+pub(crate) struct NetContext<'a> {
+    pub(crate) fabric: &'a mut Fabric<ScheduledEvent>,
+    pub(crate) hosts: &'a HostTable,
+    pub(crate) queue: &'a mut EventQueue<ScheduledEvent>,
+    pub(crate) transcript: &'a mut Transcript,
+}
