@@ -306,7 +306,7 @@ fn byzantine_member_cannot_disrupt_key_rotation() {
         }
         println!("figure {count} members use {} keys meanwhile", used.len());
         assert!(used.len() > 4, "{count}: {used:?}");
-        // From now on, the liar is silent, but stays a member.
+        // From now on, the Byzantine member is silent, but stays a member.
         let now = cluster.now;
         let fresh = key(1, 99);
         let try_rotate = |cluster: &mut KeyringCluster| cluster.rings[0].rotate(now, &fresh);

@@ -118,7 +118,7 @@ impl PendingDials {
         self.address_reused.insert(id);
     }
 
-    /// Returns whether a node with another key responded the last connection to this member.
+    /// Returns whether a node with another key accepted the last connection to this member.
     pub(in crate::membership) fn is_address_reused(&self, id: &MemberId) -> bool {
         self.address_reused.contains(id)
     }
