@@ -6,7 +6,7 @@
 //! | `/metrics`, `/actuator/prometheus` | clients with the token or a certificate of `management.server.ssl.trustCertificate`, or all with `management.server.metricsPublic` |
 //! | the rest | clients with the token |
 //!
-//! The default is to deny. Only a server on loopback without a token answers clients without
+//! The default is to deny. Only a server on loopback without a token serves clients without
 //! credentials. If it has `management.server.ssl.trustCertificate`, its metrics still need a
 //! certificate.
 //!

@@ -165,22 +165,32 @@ impl AdminServer {
     /// [`AdminError`]. No port stays open.
     pub async fn bind(config: &AdminConfig) -> Result<Self, AdminError> {
         let api = config.port.map(|port| (config.address.as_str(), port));
-        let settings = ["management.server.address", "management.server.port"];
-        let api = listen(api, settings, |ip| config.missing_auth(ip)).await?;
-        let metrics = config.metrics.as_ref();
-        let metrics = metrics.map(|metrics| (metrics.address.as_str(), metrics.port));
-        let settings = [
+        let api = listen(
+            api,
+            "management.server.address",
+            "management.server.port",
+            |ip| config.missing_auth(ip),
+        )
+        .await?;
+        let metrics = config
+            .metrics
+            .as_ref()
+            .map(|metrics| (metrics.address.as_str(), metrics.port));
+        let metrics = listen(
+            metrics,
             "management.server.metrics.address",
             "management.server.metrics.port",
-        ];
-        let metrics = listen(metrics, settings, |ip| config.missing_metrics_auth(ip)).await?;
+            |ip| config.missing_metrics_auth(ip),
+        )
+        .await?;
         let certificate = config
             .tls
             .as_ref()
             .map(AdminCertificate::load)
             .transpose()?;
-        let token = config.token.as_ref();
-        let token = token
+        let token = config
+            .token
+            .as_ref()
             .map(|token| token.load(TOKEN_DESCRIPTION))
             .transpose()?;
         let [api_addr, metrics_addr] =
@@ -252,7 +262,8 @@ fn build_authorizer(
 /// Errors name the setting of the host or of the port.
 async fn listen(
     endpoint: Option<(&str, u16)>,
-    [host_setting, port_setting]: [&'static str; 2],
+    host_setting: &'static str,
+    port_setting: &'static str,
     missing_auth: impl Fn(IpAddr) -> Option<&'static str>,
 ) -> Result<Option<(TcpListener, SocketAddr)>, AdminError> {
     let Some((host, port)) = endpoint else {

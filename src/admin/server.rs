@@ -110,7 +110,7 @@ pub(super) async fn serve(
             tokio::select! {
                 _ = ended.changed() => {}
                 () = context.event_log.record_from(events) => {
-                    // The node has ended, but requests about its last state are still answered.
+                    // The node has ended, but requests about its last state are still served.
                     let _ = ended.changed().await;
                 }
             }

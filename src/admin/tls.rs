@@ -71,7 +71,7 @@ impl AdminCertificate {
             sleep(POLL_INTERVAL).await;
             let options = self.options.clone();
             let clients = self.clients.clone();
-            // A blocked disk must not delay the answers to health checks.
+            // A blocked disk must not delay health checks.
             let hashed = spawn_blocking(move || hash_files(&options, clients.as_ref())).await;
             let Some(files_hash) = hashed
                 .ok()

@@ -83,20 +83,25 @@ pub(super) async fn topology(State(context): State<Arc<AdminState>>) -> Json<Top
 pub(super) async fn connections(
     State(context): State<Arc<AdminState>>,
 ) -> Json<Vec<ConnectionView>> {
-    let connections = context.node.connections().into_iter();
-    Json(connections.map(ConnectionView::from).collect())
+    let connections = context.node.connections();
+    Json(connections.into_iter().map(ConnectionView::from).collect())
 }
 
 pub(super) async fn refusals(State(context): State<Arc<AdminState>>) -> Json<Vec<RefusalView>> {
-    let refusals = context.node.refusals().into_iter();
-    Json(refusals.map(RefusalView::from).collect())
+    let refusals = context.node.refusals();
+    Json(refusals.into_iter().map(RefusalView::from).collect())
 }
 
 pub(super) async fn untrusted(
     State(context): State<Arc<AdminState>>,
 ) -> Json<Vec<UntrustedMemberView>> {
-    let untrusted = AdminHandle::new(&context.node).untrusted().into_iter();
-    Json(untrusted.map(UntrustedMemberView::from).collect())
+    let untrusted = AdminHandle::new(&context.node).untrusted();
+    Json(
+        untrusted
+            .into_iter()
+            .map(UntrustedMemberView::from)
+            .collect(),
+    )
 }
 
 pub(super) async fn check_connectivity(

@@ -31,7 +31,7 @@ impl<'a> SseClient<'a> {
     ///
     /// # Errors
     ///
-    /// [`ClientError`] if the node does not answer at once.
+    /// [`ClientError`] if the node does not respond at once.
     pub(crate) async fn open(base: &'a Uri, format: OutputFormat) -> Result<Self, ClientError> {
         let mut client = Self {
             base,

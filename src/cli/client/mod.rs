@@ -65,7 +65,7 @@ pub(crate) struct ClientError {
 /// The cause, with the remedy.
 #[derive(Debug)]
 enum ClientErrorKind {
-    /// The node answered with an error.
+    /// The node responded with an error.
     ErrorResponse(StatusCode, String),
     /// The request is invalid, so a retry cannot succeed.
     InvalidRequest(String),
@@ -111,7 +111,7 @@ impl ClientError {
         )
     }
 
-    /// Returns whether the node answered that it is not ready or not healthy.
+    /// Returns whether the node responded that it is not ready or not healthy.
     pub(crate) fn is_unavailable(&self) -> bool {
         matches!(
             self.cause,

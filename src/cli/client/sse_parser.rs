@@ -1,7 +1,7 @@
 //! [`SseParser`]: reads the messages of an event stream (HTML standard, section 9.2) from chunks of
 //! any length.
 //!
-//! The fuzz target `answers` compiles this file too, so it imports nothing of this package.
+//! The fuzz target `event_stream` compiles this file too, so it imports nothing of this package.
 
 use std::collections::VecDeque;
 

@@ -68,7 +68,7 @@ pub(crate) fn run(args: &MembersArgs) -> ExitStatus {
 }
 
 /// Waits until the node is ready and sees all members as wanted. `missing` has the conditions that
-/// are not met yet. A node that does not answer may still be starting, so the request is retried.
+/// are not met yet. A node that does not respond may still be starting, so the request is retried.
 async fn wait(args: &MembersArgs, missing: &mut String) -> Result<(), ClientError> {
     let mut progress = ProgressLine::default();
     while !args.until.is_empty() {
@@ -141,8 +141,11 @@ fn human(topology: &TopologyView) -> String {
 
 /// Returns a line with the quorum status. It is empty if the node tracks no quorum.
 pub(crate) fn quorum_line(topology: &TopologyView) -> String {
-    let quorum = topology.quorum.iter();
-    quorum.map(|quorum| format!("{quorum}\n")).collect()
+    topology
+        .quorum
+        .iter()
+        .map(|quorum| format!("{quorum}\n"))
+        .collect()
 }
 
 /// Returns a table of all members and their connections to this node.
@@ -176,8 +179,11 @@ pub(crate) fn table(topology: &TopologyView) -> String {
 
 /// Returns the most important remark on a member.
 fn note(topology: &TopologyView, member: &MemberView) -> String {
-    let mut suspicions = topology.suspicions.iter();
-    if let Some(accused) = suspicions.find(|one| one.member == member.id) {
+    if let Some(accused) = topology
+        .suspicions
+        .iter()
+        .find(|one| one.member == member.id)
+    {
         return format!("suspected by {}", accused.by.join(", "));
     }
     let note = match member {

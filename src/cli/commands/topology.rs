@@ -33,9 +33,11 @@ fn connections(link: &LinkView) -> String {
     let Some(first) = link.connections.first() else {
         return "none now".to_owned();
     };
-    let tls = first.tls.as_ref();
-    let how = tls.map_or("plaintext", |tls| tls.key_exchange.as_str());
-    format!("{} ({how})", link.connections.len())
+    let encryption = first
+        .tls
+        .as_ref()
+        .map_or("plaintext", |tls| tls.key_exchange.as_str());
+    format!("{} ({encryption})", link.connections.len())
 }
 
 /// Returns the last round trip in milliseconds, or a dash if no probe was acked.

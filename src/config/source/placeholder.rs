@@ -181,6 +181,12 @@ mod tests {
             let expected = expected.map(str::to_owned).map_err(str::to_owned);
             assert_eq!(expanded, expected, "{text}");
         }
+    }
+
+    #[test]
+    fn placeholder_nesting_depth_is_bounded() {
+        let variables = EnvVars::from([("A".to_owned(), "1".to_owned())]);
+        let placeholders = PlaceholderResolver::new(&variables, []);
         let deep = "${A:".repeat(100_000) + &"}".repeat(100_000);
         assert_eq!(placeholders.expand(&deep).unwrap(), "1");
         let unset = deep.replace('A', "NO");

@@ -66,10 +66,13 @@ impl ViewMatrix {
         columns(header.collect::<Vec<_>>(), rows)
     }
 
-    /// Returns the same as JSON, without the nodes that do not answer.
+    /// Returns the same as JSON, without the nodes that do not respond.
     pub(super) fn to_json(&self) -> Value {
-        let seen = self.0.iter().enumerate();
-        let seen = seen.filter_map(|(observer, seen)| Some((observer, seen.as_ref()?)));
+        let seen = self
+            .0
+            .iter()
+            .enumerate()
+            .filter_map(|(observer, seen)| Some((observer, seen.as_ref()?)));
         json!({ "sees": seen.collect::<BTreeMap<_, _>>() })
     }
 }
