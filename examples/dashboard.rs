@@ -1,5 +1,5 @@
-//! Two nodes that exchange messages. One of them has a admin port with `/metrics`, `/members` and
-//! the dashboard, like the binary.
+//! Two nodes that exchange messages. One of them has a management port with `/metrics`, `/members`
+//! and the dashboard, like the binary.
 
 use std::error::Error;
 use std::net::SocketAddr;
@@ -11,7 +11,7 @@ use phalanx::{MemberId, Node, NodeBuilder, Request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Starts a node and its admin port, which is a free port of loopback.
+/// Starts a node and its management port, which is a free port of loopback.
 pub(crate) async fn start_with_admin(
     node: NodeBuilder,
 ) -> Result<(Node, SocketAddr), Box<dyn Error>> {
@@ -19,7 +19,7 @@ pub(crate) async fn start_with_admin(
         port: Some(0),
         ..AdminConfig::default()
     };
-    // The admin port is opened first, because a node that cannot start must not join.
+    // The management port is opened first, because a node that cannot start must not join.
     let admin = AdminServer::bind(&options).await?;
     let addr = admin.addr().ok_or("it has a port")?;
     let (node, events) = Node::start_with_events(node.config()?).await?;

@@ -218,7 +218,7 @@ impl BrokerProcess {
         });
     }
 
-    /// Returns a JSON response from its admin port.
+    /// Returns a JSON response from its management port.
     pub(crate) fn get(&self, path: &str) -> Result<Value, String> {
         let (head, body) = request(self.admin_port, "GET", path)?;
         if head.starts_with("HTTP/1.0 200") {
@@ -278,7 +278,7 @@ pub(crate) fn phalanx(variables: &[(&str, String)]) -> Command {
     command
 }
 
-/// Sends a request to a admin port. Returns the head and the body of the response.
+/// Sends a request to a management port. Returns the head and the body of the response.
 pub(crate) fn request(port: u16, method: &str, path: &str) -> Result<(String, String), String> {
     request_with(port, method, path, "")
 }

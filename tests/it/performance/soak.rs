@@ -171,7 +171,7 @@ impl SoakCluster {
         timeout(TIMEOUT, ended).await.expect("all work ends");
     }
 
-    /// Lets all members rest until they use no more than `limit`. Returns their use at that time.
+    /// Stops all traffic until the process uses no more than `limit`. Returns its usage then.
     async fn usage_when_idle(&mut self, limit: ResourceUsage) -> ResourceUsage {
         let nodes: Vec<_> = self.members.values().map(|it| it.node.clone()).collect();
         testing::wait_converged(&nodes).await;

@@ -1,4 +1,4 @@
-//! The metrics of a program's messages, read from the admin port beside its handlers.
+//! The metrics of a program's messages, read from the management port beside its handlers.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

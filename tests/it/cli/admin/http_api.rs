@@ -1,4 +1,4 @@
-//! The admin port, and the commands that use it.
+//! The management port, and the commands that use it.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
@@ -255,7 +255,7 @@ fn admin_server_needs_token_beyond_loopback() {
     for named in ["management.server.address", "management.server.token"] {
         assert!(err.contains(named), "{named}: {err}");
     }
-    // The configurations of Camunda's charts have no certificate for the admin port.
+    // The configurations of Camunda's charts have no certificate for the management port.
     variables.push(("MANAGEMENT_SERVER_TOKEN", TOKEN.to_owned()));
     let broker = fixture.start_with_env(0, &variables);
     wait_until("it warns", TIMEOUT, || {
@@ -528,7 +528,7 @@ fn url(fixture: &BrokerFixture, id: usize) -> String {
     format!("http://127.0.0.1:{}", fixture.admin_port(id))
 }
 
-/// Runs a command against the admin port of a broker.
+/// Runs a command against the management port of a broker.
 fn run_admin(fixture: &BrokerFixture, id: usize, args: &[&str]) -> (Option<i32>, String, String) {
     run(phalanx(&[]).args(args).args(["--admin", &url(fixture, id)]))
 }

@@ -15,7 +15,7 @@ use crate::support::{ChildProcess, free_ports, is_installed, wait_until};
 
 const TOKEN: &str = "8d6bff1b2c0e4a7f93";
 
-/// A broker whose admin port has a certificate, a token, and a CA for scrapers.
+/// A broker whose management port has a certificate, a token, and a CA for scrapers.
 struct TlsAdminBroker {
     broker: BrokerProcess,
     fixture: BrokerFixture,
@@ -142,7 +142,7 @@ fn metrics_without_token_require_client_certificate() {
     assert_eq!(server.status("/members", false), "200");
 }
 
-/// The rest of the admin port stays on loopback, or is off.
+/// The rest of the management port stays on loopback, or is off.
 #[test]
 fn metrics_port_serves_only_metrics() {
     let fixture = BrokerFixture::new(1);

@@ -24,7 +24,7 @@ const POD: [(&str, &str); 8] = [
     ("ZEEBE_GATEWAY_PORT_26500_TCP", "tcp://10.96.0.1:26500"),
 ];
 
-/// The token that opens the admin port to other machines, as probes and scrapers need.
+/// The token that opens the management port to other machines, as probes and scrapers need.
 const TOKEN: (&str, &str) = ("MANAGEMENT_SERVER_TOKEN", "a token of 23 characters");
 
 /// The variables of a broker in the charts 8.3 to 8.7.

@@ -81,7 +81,7 @@ fn assert_dashboard_shows_flapping(fixture: &BrokerFixture) {
     page.emulate("light", Viewport::DESKTOP);
     visit(&page, fixture);
     page.wait_for("#verdict", "All 3 members are alive");
-    page.wait_for("#attention", "2 is unstable.");
+    page.wait_for("#attention", "2 is flapping.");
     page.wait_for("#members tr[data-member='2']", "flapping");
     page.wait_for("#timeline li[data-kind='MemberFlapping']", "2 is flapping");
 }

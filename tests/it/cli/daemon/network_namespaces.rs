@@ -142,7 +142,7 @@ impl NamespaceNetwork {
         wait_until(&format!("{quorum} at node {number}"), TIMEOUT, || {
             let output = self.phalanx(number, &args, &[]).output().unwrap();
             let text = String::from_utf8_lossy(&output.stdout).into_owned();
-            let is_reported = text.contains(&format!("\"standing\": \"{quorum}\""));
+            let is_reported = text.contains(&format!("\"status\": \"{quorum}\""));
             is_reported.then_some(()).ok_or(text)
         });
     }
@@ -275,8 +275,8 @@ fn real_partition_heals_like_simulated_one() {
     });
     assert_eq!(deaths.collect::<Vec<_>>(), [1, 1, 2]);
 
-    // A process that was paused does not lose the majority. It asks the others again before it
-    // responds.
+    // A process that was paused does not lose the majority. It probes the voters again before it
+    // reports its quorum status.
     brokers[2].stop();
     network.wait_until_seen(1, &["0=alive", "1=alive", "2=dead"]);
     network.wait_for_quorum(1, "majority");

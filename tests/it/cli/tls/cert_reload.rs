@@ -239,7 +239,7 @@ fn reload_logs_each_failure_and_recovery() {
     }
 }
 
-/// A running node also reloads the join token and the token of the admin port.
+/// A running node also reloads the join token and the token of the management port.
 #[test]
 fn reload_applies_changed_tokens() {
     const OLD: &str = "8d6bff1b2c0e4a7f93";
