@@ -1,7 +1,7 @@
 version: 1
 name: moves-to-another-address
 about: >
-  A node is restarted at another address, as when a container is rescheduled. The contact point asks the previous address for up to
+  A node is restarted at another address, as when a container is rescheduled. The contact point probes the previous address for up to
   4 s, because the process there may only pause. Then everybody reaches the node at its new address.
 cost: quick
 duration: 70s

@@ -2,7 +2,7 @@ version: 1
 name: replayed-datagrams
 about: >
   An attacker reads every datagram of a cluster with TLS, and sends it to all nodes again. Meanwhile, a member
-  leaves. The repeated datagrams have no effect, so the member does not come back.
+  leaves. The replayed datagrams have no effect, so the member does not come back.
 cost: quick
 duration: 60s
 nodes:

@@ -1,7 +1,7 @@
 version: 1
 name: egress-loss-80pct
 about: >
-  One node loses four of five packets that it sends (Rapid, figure 10). So few of its accusations and answers
+  One node loses four of five packets that it sends (Rapid, figure 10). So few of its accusations and acks
   reach the others. When its link works again, all views are complete.
 cost: quick
 duration: 150s

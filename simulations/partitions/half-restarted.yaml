@@ -2,7 +2,7 @@ version: 1
 name: half-restarted
 about: >
   The only contact point is gone. During a partition, all nodes of one half restart, one after the other. The
-  other half knows none of the new processes. The halves still merge, because they have the same lineage.
+  other half knows none of the new processes. The halves still merge, because they have the same cluster origin.
 cost: quick
 duration: 150s
 nodes:

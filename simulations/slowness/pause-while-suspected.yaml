@@ -2,7 +2,7 @@ version: 1
 name: pause-while-suspected
 about: >
   A node is cut off, and suspects all others. Then it pauses for longer than a suspicion lasts. When it
-  continues, it pings the suspects again, because it could not receive their answers. It declares no member
+  continues, it pings the suspects again, because it could not receive their acks. It declares no member
   dead.
 cost: quick
 duration: 130s

@@ -137,8 +137,8 @@ impl SimProcess {
     }
 
     fn cert_rotation(&mut self) -> &mut CertRotation {
-        let credentials = self.credentials.as_mut();
-        credentials
+        self.credentials
+            .as_mut()
             .expect("only nodes with TLS need it")
             .cert_rotation()
     }

@@ -130,8 +130,9 @@ impl TcpStack {
         let presented = net.hosts[presenter].trust().tls_chain();
         let verifier = &net.hosts[verifier];
         let now = verifier.wall_clock(net.queue.now());
-        let result = verifier.trust().verify_peer(presented, role, now);
-        result
+        verifier
+            .trust()
+            .verify_peer(presented, role, now)
             .map(|_| ())
             .map_err(|error| refusal_code(verifier.trust(), &error, presented, role, now))
     }

@@ -180,8 +180,7 @@ pub(crate) fn undo_action(action: &FaultAction) -> Option<FaultAction> {
 fn ring(nodes: &[NodeId]) -> NodeGroups {
     let reach = (nodes.len() / 2).div_ceil(2);
     let window = |start: usize| {
-        let steps = 0..=reach;
-        steps
+        (0..=reach)
             .map(|step| nodes[(start + step) % nodes.len()])
             .collect::<NodeSet>()
     };

@@ -302,8 +302,8 @@ impl Runner for SimRunner {
         if self.network.world.checker.is_unchecked() {
             return Ok(());
         }
-        let healed = self.network.heal_and_check(&RECOVERY);
-        healed
+        self.network
+            .heal_and_check(&RECOVERY)
             .map(drop)
             .map_err(|violation| self.failure(&violation))
     }
