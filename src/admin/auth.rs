@@ -358,7 +358,7 @@ mod tests {
 
     /// This includes the combinations that a node rejects at startup.
     #[test]
-    fn access_is_denied_unless_granted() {
+    fn admin_api_denies_access_unless_explicitly_granted() {
         let addrs = [None, Some("127.0.0.1:1"), Some("0.0.0.0:1"), Some("[::]:1")];
         let addrs = addrs.map(|addr| addr.map(|addr| addr.parse::<SocketAddr>().unwrap()));
         let is_remote = |addr: Option<SocketAddr>| addr.is_some_and(|it| it.ip().is_unspecified());

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn event_log_reports_lag_after_overflow() {
+    fn event_log_tells_slow_reader_about_evicted_events() {
         let capacity = EVENTS_MAX as u64;
         let log = log_with(capacity + 10);
         assert_eq!(seqs(log.after(9)), Err(capacity + 1));
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn event_log_gap_keeps_entries_and_reports_lag() {
+    fn event_log_reports_skipped_events_and_keeps_older() {
         let log = log_with(5);
         log.skip(9);
         log.push(10, Timestamp::ZERO, &Event::Ready);

@@ -210,7 +210,7 @@ mod tests {
 
     /// A setting is reloadable if and only if it changes the `TlsConfig`.
     #[test]
-    fn reloadable_settings_match_tls_config_fields() {
+    fn only_tls_config_settings_are_marked_reloadable() {
         let before = options(&[]);
         let mut checked = 0;
         for key in schema::keys_of(Role::Broker) {

@@ -496,7 +496,7 @@ mod tests {
     }
 
     #[test]
-    fn refusal_severity_depends_on_code_and_side() {
+    fn refusal_event_severity_depends_on_refusal_code() {
         let refused = |code, by_us| Event::Refused {
             peer: SocketAddr::from(([127, 0, 0, 1], 1)),
             id: None,

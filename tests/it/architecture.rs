@@ -80,7 +80,7 @@ fn functions_named_in_architecture_md_exist() {
 
 /// The first page of the API documentation must stay short.
 #[test]
-fn crate_root_exports_few_names() {
+fn crate_root_export_count_stays_within_limit() {
     let names = exported();
     let modules = [
         "admin", "errors", "members", "messages", "metrics", "options",

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn binary_metadata_has_no_text() {
+    fn binary_metadata_is_not_shown_as_text() {
         for (value, expected) in [
             (&b"zone-a"[..], Some("zone-a")),
             (b"", Some("")),

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn writer_drops_lines_instead_of_blocking() {
+    fn log_writer_drops_lines_instead_of_blocking() {
         let lost = || LOG_LINES_LOST.load(Ordering::Relaxed);
         let (release, gate) = channel();
         let (sink, written) = channel();

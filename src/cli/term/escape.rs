@@ -74,7 +74,7 @@ mod tests {
     const ESCAPED: &str = r"é\n\r\u{1b}[2J\u{7f}\u{9b}\u{202e}\u{2066}";
 
     #[test]
-    fn escaping_covers_nested_json_strings_and_keys() {
+    fn control_characters_in_nested_json_are_escaped() {
         let mut value = json!({ MALICIOUS: [1, { "a": MALICIOUS }] });
         strings(&mut value);
         assert_eq!(value, json!({ ESCAPED: [1, { "a": ESCAPED }] }));

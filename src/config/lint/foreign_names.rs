@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn foreign_names_map_to_one_existing_setting() {
+    fn other_products_setting_names_map_to_existing_settings() {
         let mut seen = BTreeMap::new();
         for row in TABLE {
             if let Equivalent::Setting(name) = row.equivalent {

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn setting_has_compact_and_underscored_env_var() {
+    fn camel_case_setting_has_two_env_var_spellings() {
         for (path, collapsed, underscored) in [
             (
                 "zeebe.broker.network.internalApi.advertisedHost",

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn imported_config_files_override_importer() {
+    fn imported_config_file_overrides_importing_file() {
         let directory = tempfile::tempdir().unwrap();
         let at = |name: &str| directory.path().join(name);
         let write = |name: &str, text: &str| fs::write(at(name), text).unwrap();
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn tls_switch_in_java_options_is_rejected() {
+    fn enabling_tls_through_java_options_is_rejected() {
         for name in [
             "JAVA_TOOL_OPTIONS",
             "JAVA_OPTS",

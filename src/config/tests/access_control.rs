@@ -115,7 +115,7 @@ fn empty_env_var_cannot_override_security_setting() {
 }
 
 #[test]
-fn empty_env_var_without_override_warns() {
+fn empty_env_var_for_unset_security_setting_warns() {
     for (section, key, name) in names() {
         let variable = schema::variable(name);
         let default = if key.spec.is_list {
@@ -136,7 +136,7 @@ fn empty_env_var_without_override_warns() {
 }
 
 #[test]
-fn empty_alias_does_not_override_setting() {
+fn empty_alias_keeps_value_set_under_main_name() {
     let alias = "camunda.security.transport-layer-security.cluster.peer-identity.common-name";
     assert_eq!(rules(&format!("{alias}:\n{RULES}: [a]"), &[]), ["a"]);
     let variables = [(alias, ""), (RULES, "a")];
@@ -154,7 +154,7 @@ fn empty_identity_rule_in_file_is_rejected() {
 }
 
 #[test]
-fn only_empty_list_removes_identity_rules() {
+fn empty_list_clears_identity_rules_but_blank_cannot() {
     let yaml = format!("{RULES}: [a]");
     assert!(rules(&yaml, &[(RULES, "[]")]).is_empty());
     for (later, count) in [("[]", Some(0)), ("", Some(1)), ("''", None)] {
@@ -186,7 +186,7 @@ fn identity_rule_in_file_is_not_split_at_commas() {
 }
 
 #[test]
-fn empty_value_cannot_remove_contact_point_token() {
+fn empty_env_var_cannot_remove_join_token() {
     let contacts = "zeebe.broker.cluster.initialContactPoints";
     let yaml = format!("{contacts}: ['${{X}}@a:1']");
     load_values(Role::Broker, &yaml, &[("X", "8d6bff1b2c0e4a7f93")]).unwrap();
@@ -197,7 +197,7 @@ fn empty_value_cannot_remove_contact_point_token() {
 }
 
 #[test]
-fn empty_placeholder_for_security_default_warns() {
+fn empty_placeholder_warns_that_security_default_applies() {
     for end in ["security.trustAgeMax", "security.trustOverlap"] {
         let yaml = format!("zeebe.broker.network.{end}: ${{X:}}");
         let (_, warnings) = load_values(Role::Broker, &yaml, &[]).unwrap();
@@ -229,7 +229,7 @@ fn env_var_overrides_empty_value_in_file() {
 }
 
 #[test]
-fn unused_client_ca_is_reported() {
+fn ineffective_admin_client_ca_causes_error_or_warning() {
     let yaml = "management.server.ssl: {certificate: a, certificatePrivateKey: b, \
         trustCertificate: c}";
     let off = ("MANAGEMENT_SERVER_SSL_ENABLED", "false");
@@ -247,7 +247,7 @@ fn unused_client_ca_is_reported() {
 }
 
 #[test]
-fn misplaced_access_control_warns() {
+fn security_setting_in_wrong_section_causes_warning() {
     for (name, meant) in [
         ("camunda.cluster.token", "zeebe.broker.cluster.token?"),
         ("camunda.cluster.token-file", "cluster.tokenFile?"),
@@ -271,7 +271,7 @@ fn misplaced_access_control_warns() {
 }
 
 #[test]
-fn tokens_of_other_services_do_not_warn() {
+fn unrelated_token_settings_cause_no_config_warning() {
     for name in [
         "zeebe.broker.data.backup.azure.sasToken",
         "zeebe.broker.exporters.a.args.token",
@@ -284,7 +284,7 @@ fn tokens_of_other_services_do_not_warn() {
 }
 
 #[test]
-fn overridden_contact_point_token_warns() {
+fn overriding_contact_points_warns_about_lost_join_token() {
     let contacts = "zeebe.broker.cluster.initialContactPoints";
     let yaml = format!("{contacts}: [8d6bff1b2c0e4a7f93@a:1]");
     let (_, warnings) = load_values(Role::Broker, &yaml, &[(contacts, "a:1")]).unwrap();

@@ -68,7 +68,7 @@ fn setting_aliases_work_in_file_and_environment() {
 }
 
 #[test]
-fn broker_and_gateway_accept_camunda_keys() {
+fn camunda_config_keys_map_to_zeebe_settings() {
     let yaml = "camunda:\n  cluster: {node-id: 2, gateway-id: g, size: 3, name: orders, cluster-id: c,\n    \
         initial-contact-points: [a:1], compression-algorithm: gzip, membership: {probe-interval: 2s},\n    \
         network: {host: 10.0.0.1, port-offset: 1, internal-api: {host: 10.0.0.2, port: 5}}}\n  \
@@ -163,7 +163,7 @@ fn camunda_key_overrides_zeebe_key_in_same_source() {
 }
 
 #[test]
-fn tls_switch_aliases_must_agree() {
+fn conflicting_tls_enabled_aliases_are_rejected() {
     const NEW: &str = "camunda.security.transport-layer-security.cluster.enabled";
     const OLD: &str = "zeebe.broker.network.security.enabled";
     for (yaml, variables, agrees) in [
@@ -230,7 +230,7 @@ fn config_file_placeholders_expand_env_vars() {
 
 /// Camunda's charts number the brokers of each zone from 0.
 #[test]
-fn zone_prefixes_broker_member_id() {
+fn configured_zone_becomes_member_id_prefix() {
     for (name, value) in [
         ("camunda.cluster.zone", "east"),
         ("CAMUNDA_CLUSTER_ZONE", "east"),
@@ -313,7 +313,7 @@ fn wildcard_advertised_host_is_ignored() {
 }
 
 #[test]
-fn blank_tls_switch_warns() {
+fn blank_tls_enabled_setting_causes_warning() {
     for blank in ["", "~", "''", "null", "{}"] {
         let yaml = format!("zeebe.broker.network: {{security: {{enabled: {blank}}}}}");
         let (_, warnings) = load_values(Role::Broker, &yaml, &[]).unwrap();
@@ -359,7 +359,7 @@ fn dynamic_node_id_provider_is_rejected() {
 }
 
 #[test]
-fn spring_config_sources_are_read_or_reported() {
+fn spring_config_sources_load_or_warn_as_unsupported() {
     let json =
         r#"{"zeebe": {"broker": {"cluster": {"nodeId": 2}}, "security": {"enabled": true}}}"#;
     let variables = [
@@ -393,7 +393,7 @@ fn spring_config_sources_are_read_or_reported() {
 /// Kubernetes makes some of these for a service with the name `zeebe-gateway`, and the others for
 /// `management-server`.
 #[test]
-fn kubernetes_service_env_vars_are_recognized() {
+fn kubernetes_service_env_vars_are_not_mistaken_for_settings() {
     let variables = [
         ("ZEEBE_GATEWAY_SERVICE_HOST", "10.96.0.1"),
         ("ZEEBE_GATEWAY_PORT", "tcp://10.96.0.1:26500"),

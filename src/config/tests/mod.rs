@@ -127,7 +127,7 @@ fn admin_config_default_matches_loaded_default() {
 }
 
 #[test]
-fn cluster_size_makes_first_seven_brokers_voters() {
+fn cluster_size_setting_yields_at_most_seven_voters() {
     for (section, variables, count) in [
         (Role::Broker, "", 0),
         (Role::Broker, "CLUSTERSIZE=1", 1),
@@ -280,7 +280,7 @@ fn misspelled_setting_gets_suggestion() {
 }
 
 #[test]
-fn tls_names_of_other_products_get_suggestions() {
+fn other_products_tls_settings_get_equivalent_suggested() {
     let sections = [
         schema::security(Role::Broker),
         schema::security(Role::Gateway),
@@ -305,7 +305,7 @@ fn tls_names_of_other_products_get_suggestions() {
 
 /// Each row has the settings of a broker, and the host and port that it binds and advertises.
 #[test]
-fn broker_settings_determine_bind_and_advertised_address() {
+fn host_and_port_settings_determine_advertised_address() {
     for (settings, bound, advertised) in [
         ("", "0.0.0.0:26502", "-:-"),
         ("HOST=10.0.0.1", "10.0.0.1:26502", "10.0.0.1:-"),
@@ -338,7 +338,7 @@ fn broker_settings_determine_bind_and_advertised_address() {
 }
 
 #[test]
-fn gateway_reads_settings_from_cluster_section() {
+fn gateway_role_reads_zeebe_gateway_cluster_settings() {
     let variables = "ZEEBE_GATEWAY_CLUSTER_MEMBERID=gw-1 ZEEBE_GATEWAY_CLUSTER_HOST=10.0.0.9 \
         ZEEBE_GATEWAY_CLUSTER_PORT=1 ZEEBE_GATEWAY_CLUSTER_ADVERTISEDPORT=2 \
         ZEEBE_GATEWAY_CLUSTER_REQUESTTIMEOUT=3s ZEEBE_GATEWAY_CLUSTER_SECURITY_ENABLED=true \
@@ -362,7 +362,7 @@ fn gateway_reads_settings_from_cluster_section() {
 }
 
 #[test]
-fn likely_misconfiguration_causes_warning() {
+fn inconsistent_cluster_or_tls_settings_cause_warning() {
     let contacts = "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS=b:26502";
     let size_3 = "ZEEBE_BROKER_CLUSTER_CLUSTERSIZE=3";
     let none = "list all brokers in zeebe.broker.cluster.initialContactPoints";
@@ -446,7 +446,7 @@ fn env_vars_are_applied_to_node_config() {
 
 /// Each row of the table changes an option, except for those that `validate` reads itself.
 #[test]
-fn each_setting_changes_config() {
+fn each_setting_affects_loaded_node_config() {
     let checked = [
         ".security.enabled",
         ".portOffset",

@@ -177,7 +177,7 @@ fn unknown_tls_config_key_prevents_startup() {
 }
 
 #[test]
-fn ambiguous_tls_env_var_warns() {
+fn unknown_tls_like_env_var_suggests_real_setting() {
     for (name, suggestion) in [
         ("BROKER_USE_TLS", SWITCH),
         ("BROKER_TLS", SWITCH),

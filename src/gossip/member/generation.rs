@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn is_max_holds_only_for_highest_generation() {
+    fn only_highest_generation_number_counts_as_maximum() {
         assert!(Generation::MAX.is_max());
         let before = Generation::new(Generation::MAX.get() - 1);
         assert!(!before.is_max() && before.next().is_max());

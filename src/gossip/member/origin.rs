@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cluster_origin_orders_by_formation_time() {
+    fn cluster_origins_compare_by_cluster_formation_time() {
         let at = UtcDateTime::parse("2026-12-18T15:38:14Z").unwrap();
         let older = ClusterOrigin::new(at, [0x3f, 0x9c, 0x02, 0xa1, 0, 0, 0, 0]);
         let newer = ClusterOrigin::new(Timestamp::from_millis(at.as_millis() + 1), [0; 8]);

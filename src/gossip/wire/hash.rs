@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn view_hash_covers_generation_incarnation_and_id() {
+    fn view_hash_is_computed_from_id_generation_and_incarnation() {
         let id = "x".repeat(MEMBER_ID_LEN_MAX);
         for id in ["0", &id] {
             let record = record(id);

@@ -367,7 +367,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn proof_is_bound_to_side_exporter_and_hello() {
+    fn handshake_proof_depends_on_role_tls_exporter_and_hello() {
         let statements = [
             proof_statement(Side::Dialer, &[1; 32], b"hello"),
             proof_statement(Side::Listener, &[1; 32], b"hello"),

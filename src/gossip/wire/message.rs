@@ -338,7 +338,7 @@ pub(super) mod tests {
     use crate::wire::update::{SIGNATURE_LEN, encode_record, tests::record};
 
     #[test]
-    fn peek_returns_member_id_without_decoding() {
+    fn peeking_at_gossip_update_returns_its_member_id() {
         let longest = record(&"x".repeat(MEMBER_ID_LEN_MAX));
         let mut body = vec![MessageKind::Gossip as u8];
         body.extend(encode_record(&longest, &[9; SIGNATURE_LEN]));
@@ -407,7 +407,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn malformed_update_ends_iteration() {
+    fn gossip_decoding_stops_at_first_malformed_update() {
         let mut bytes = Vec::new();
         encode_message(&GossipMessage::Gossip, &mut bytes);
         bytes.extend(encode_record(&record("1"), &[]));

@@ -294,7 +294,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refusal_help_is_unique_and_side_neutral() {
+    fn each_refusal_code_has_unique_help_text() {
         let mut meanings = BTreeSet::new();
         for code in RefusalCode::ALL {
             let RefusalHelp {

@@ -51,7 +51,7 @@ const fn accepted(number: u64) -> PoolConnectionId {
 }
 
 #[test]
-fn waiters_share_one_dial_and_connection() {
+fn concurrent_callers_share_one_pooled_connection() {
     let mut pool = pool();
     let waiters = [1, 2, 3].map(|number| waiter(number, LATER));
     let [first, second, third] = waiters;
@@ -125,7 +125,7 @@ fn only_transient_dial_failures_are_retried() {
 }
 
 #[test]
-fn waiter_without_time_to_retry_gets_dial_error() {
+fn caller_near_deadline_gets_dial_error_without_retry() {
     let mut pool = pool();
     let short = waiter(1, START + RETRY_DELAY);
     let long = waiter(2, START + 2 * RETRY_DELAY);
@@ -138,7 +138,7 @@ fn waiter_without_time_to_retry_gets_dial_error() {
 }
 
 #[test]
-fn waiter_times_out_at_deadline() {
+fn caller_waiting_for_connection_times_out_at_deadline() {
     let mut pool = pool();
     let [short, long] = [1, 60].map(|secs| waiter(secs, START + Duration::from_secs(secs)));
     for waiter in [short, long] {
@@ -154,7 +154,7 @@ fn waiter_times_out_at_deadline() {
 }
 
 #[test]
-fn waiters_above_limit_are_refused() {
+fn connection_pool_refuses_callers_above_queue_limit() {
     let mut pool = pool();
     for number in 0..WAITERS_MAX as u64 {
         pool.connect(&id("c"), waiter(number, LATER));
@@ -214,7 +214,7 @@ fn connection_with_old_certificate_serves_until_replaced() {
 
 /// Both ends have dialed before the renewal, and the handshakes end after it.
 #[test]
-fn late_connections_with_old_certificate_are_replaced() {
+fn connection_opened_across_certificate_renewal_is_replaced() {
     for (first, late) in [(dialed(1), accepted(3)), (accepted(1), dialed(3))] {
         let mut pool = pool();
         pool.set_certificate([1; 32]);
@@ -247,7 +247,7 @@ fn closing_one_loopback_connection_keeps_other() {
 }
 
 #[test]
-fn node_leaves_after_shutdown_or_deadline() {
+fn leave_waits_for_connections_to_close_until_deadline() {
     let leave = || PoolOutput::Node(PoolNodeTask::Leave(LATER + LEAVE_TIMEOUT_MIN));
     let mut idle = pool();
     idle.leave(LATER);

@@ -101,7 +101,7 @@ fn every_session_frame_round_trips() {
 }
 
 #[test]
-fn truncated_or_extended_frame_decodes_differently() {
+fn truncated_or_padded_frame_never_decodes_as_original() {
     for frame in samples() {
         let bytes = encoded(&frame, 1).split_off(HEADER_LEN).freeze();
         let mut longer = bytes.to_vec();
@@ -141,7 +141,7 @@ fn header_rejects_oversized_payload_length() {
 }
 
 #[test]
-fn settings_skip_unknown_fields() {
+fn session_settings_decoder_skips_unknown_fields() {
     let bytes = SETTINGS.encode();
     let mut later = bytes.clone();
     later.extend_from_slice(&[200, 3, 1, 2, 3, 0, 0]);
@@ -149,7 +149,7 @@ fn settings_skip_unknown_fields() {
 }
 
 #[test]
-fn settings_reject_repeated_missing_or_invalid_fields() {
+fn session_settings_decoder_rejects_malformed_fields() {
     let bytes = SETTINGS.encode();
     let mut twice = bytes.clone();
     twice.extend_from_slice(&[1, 1, 1]);

@@ -96,7 +96,7 @@ impl MultiplierService {
 
 /// The program needs no additional types for any of these handlers.
 #[tokio::test]
-async fn handlers_accept_common_signatures() {
+async fn message_handlers_accept_various_argument_and_return_types() {
     let node = node("1").start().await.unwrap();
     let messenger = node.messenger();
     let hits = Arc::new(AtomicUsize::new(0));
@@ -205,7 +205,7 @@ fn handler_error_prints_each_cause_once() {
 }
 
 #[tokio::test]
-async fn stateful_stream_handler_reports_errors() {
+async fn stream_handler_error_reaches_stream_opener() {
     let node = node("1").start().await.unwrap();
     let messenger = node.messenger();
     let allowed = Arc::new(AtomicUsize::new(1));
@@ -398,7 +398,7 @@ async fn leave_cancels_requests_after_timeout() {
 }
 
 #[tokio::test]
-async fn handler_guard_finish_waits_for_running_handlers() {
+async fn graceful_handler_removal_waits_for_running_handlers() {
     let nodes = cluster(2).await;
     let _store = nodes[1].messenger().handle("store", async |_| "stored");
     let messenger = nodes[0].messenger();

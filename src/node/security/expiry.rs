@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn expiry_threshold_warns_once_per_certificate() {
+    fn certificate_expiry_warns_once_per_threshold() {
         let day = Duration::from_secs(86_400);
         let end = Timestamp::from_secs(1_800_000_000);
         let mut warnings = ExpiryWarnings::default();

@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn builder_accepts_strings_and_lists() {
+    fn node_builder_accepts_borrowed_strings_and_iterators() {
         let text = String::from("1");
         let contacts = "a:1,b:2";
         let builder = NodeBuilder::new()

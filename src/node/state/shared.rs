@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn joined_succeeds_after_ready_node_stops() {
+    async fn waiting_for_join_succeeds_after_joined_node_stops() {
         let shared = shared();
         let node = Node::new(Arc::clone(&shared), mpsc::channel(1).0);
         shared.set_ready();

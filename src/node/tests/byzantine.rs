@@ -290,7 +290,7 @@ async fn receive_ping(socket: &UdpSocket, sender: &MemberId) -> u64 {
 }
 
 #[tokio::test]
-async fn guessed_acks_do_not_validate_address() {
+async fn guessed_acks_do_not_prove_address_reachable() {
     let attack = ByzantineCluster::start(TappedClusterOptions::default()).await;
     let victim = &attack.honest()[0];
     let third_party = UdpSocket::bind("127.0.0.1:0").await.unwrap();
@@ -334,7 +334,7 @@ async fn guessed_acks_do_not_validate_address() {
 }
 
 #[tokio::test]
-async fn junk_keys_do_not_block_key_rotation() {
+async fn bogus_gossip_keys_do_not_block_key_rotation() {
     // A rotation waits for three sync intervals if a member lies about its keys.
     let options = TappedClusterOptions {
         sync_interval: Duration::from_secs(1),

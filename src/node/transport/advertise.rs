@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn only_address_of_family_is_chosen() {
+    fn interface_address_is_advertised_only_if_unambiguous() {
         for (own, expected) in [
             (&["10.0.0.7"][..], Some("10.0.0.7")),
             (&["10.0.0.7", "fd77::7", "fd77::8"], Some("10.0.0.7")),

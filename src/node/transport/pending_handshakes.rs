@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn busiest_source_loses_oldest_idle_connection() {
+    async fn handshake_limit_evicts_connection_of_busiest_source() {
         let one = v4(1);
         let two = v4(2);
         let three = v4(3);
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn released_permit_frees_capacity() {
+    async fn released_handshake_permit_frees_its_slot() {
         let handshakes = PendingHandshakes::new(1);
         let first = handshakes.acquire(v4(1));
         first.release();

@@ -71,7 +71,7 @@ mod tests {
     const NOW: Timestamp = Timestamp::from_secs(1_000);
 
     #[test]
-    fn limit_allows_burst_then_one_per_minute() {
+    fn amplification_limit_allows_burst_then_one_per_minute() {
         let mut limit = AmplificationLimit::default();
         let mut acquire_all = |now, key| (0..100).filter(|_| limit.try_acquire(now, key)).count();
         assert_eq!(acquire_all(NOW, 'a'), BURST as usize);
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn refund_and_reset_restore_budget() {
+    fn refund_and_reset_restore_amplification_allowance() {
         let mut limit = AmplificationLimit::default();
         while limit.try_acquire(NOW, 'a') {}
         limit.refund(NOW, &'a', 2);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn tracked_addresses_are_bounded() {
+    fn amplification_limiter_tracks_bounded_number_of_addresses() {
         let mut limit = AmplificationLimit::default();
         for key in 0..LEN_MAX + 100 {
             limit.try_acquire(NOW, key);

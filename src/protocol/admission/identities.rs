@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn interner_shares_only_equal_identities() {
+    fn only_equal_verified_identities_share_one_allocation() {
         let interner = IdentityInterner::default();
         let one = interner.clone().intern(verified_identity(9));
         assert!(Arc::ptr_eq(&one, &interner.intern(verified_identity(9))));

@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn token_proof_binds_token_and_statement() {
+    fn join_token_proof_fails_for_other_token_or_message() {
         let token = JoinToken::new("correct horse battery").unwrap();
         let proof = token.prove(b"statement");
         assert!(token.verify(b"statement", &proof));
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn rotating_token_proves_first_and_accepts_both() {
+    fn join_token_list_signs_with_first_and_accepts_all() {
         let [old, new] =
             ["the old secret", "the new secret"].map(|one| JoinToken::new(one).unwrap());
         let both = JoinToken::new("the new secret\n\n# no secret\nthe old secret\n").unwrap();

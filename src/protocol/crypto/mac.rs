@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn mac_binds_key_pair_secret_and_payload() {
+    fn datagram_mac_fails_for_other_key_peer_or_payload() {
         let ring = keyring(1);
         let [one, two, three] = [1, 2, 3].map(|seed| GossipKeyPair::from_seed(&[seed; 32]));
         let pair = one.agree(&two.agreement()).unwrap();

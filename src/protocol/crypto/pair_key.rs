@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ack_mac_binds_pair_probe_and_sender() {
+    fn ack_mac_fails_for_other_secret_probe_or_sender() {
         let [one, other] = [1, 2].map(|byte| PairSecret::new(Zeroizing::new([byte; 32])));
         let mac = one.ack_mac("a", 7);
         assert!(one.verify_ack_mac("a", 7, &mac));

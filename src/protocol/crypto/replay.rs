@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn forget_frees_replay_window() {
+    fn forgetting_member_frees_its_replay_window() {
         let mut replay = ReplayWindows::default();
         assert!(replay.accept(&id(), GENERATION, 9));
         replay.forget(&id());

@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_are_deterministic_and_unique() {
+    fn seeded_secret_generator_is_reproducible_without_repeats() {
         let draw = || {
             let mut secrets = SecretGenerator::new(Seed::new([7; 32]));
             let mut fork = secrets.fork("part");

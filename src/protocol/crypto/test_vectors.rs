@@ -46,7 +46,7 @@ fn row(name: &str, bytes: &[u8]) -> String {
 }
 
 #[test]
-fn docs_have_test_vectors() {
+fn protocol_docs_show_current_crypto_test_vectors() {
     let [(one, one_private), (two, _)] = [1, 2].map(keys);
     let pair = one.agree(&two.agreement()).unwrap();
 

@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn wall_clock_jump_affects_only_next_process() {
+    fn wall_clock_jump_takes_effect_after_process_restart() {
         let mut node = NodeClocks::new(START);
         let first = node.anchor(START);
         node.change(

@@ -390,7 +390,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn address_table_tracks_current_and_previous_owners() {
+    fn reassigned_address_remembers_its_previous_owners() {
         let a = NodeId(0);
         let b = NodeId(1);
         let addr = |host| SocketAddr::from(([10, 0, 0, host], 1));

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn only_total_loss_stalls_tcp() {
+    fn partial_loss_or_delay_never_blocks_simulated_tcp() {
         for (effect, expected) in [
             (FaultEffect::Cut, true),
             (FaultEffect::Hold, true),

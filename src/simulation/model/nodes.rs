@@ -195,7 +195,7 @@ mod tests {
 
     /// Each row says whether the set contains A-B, B-A, A-Z, Z-A, B-Z, Z-B and A-A.
     #[test]
-    fn link_set_contains_expected_pairs() {
+    fn fault_direction_matches_only_intended_node_pairs() {
         let set = |nodes: &[NodeId]| NodeSet::from(nodes);
         let pairs = [(A, B), (B, A), (A, Z), (Z, A), (B, Z), (Z, B), (A, A)];
         for (path, expected) in [

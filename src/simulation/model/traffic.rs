@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn node_traffic_sums_datagrams_and_total() {
+    fn traffic_counters_sum_packets_and_bytes_by_kind() {
         let mut traffic = NodeTraffic::default();
         traffic.count_sent(PacketKind::Ping, 50);
         traffic.count_sent(PacketKind::Ping, 70);

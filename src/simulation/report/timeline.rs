@@ -164,7 +164,7 @@ mod tests {
 
     /// Three nodes. The third is alone from 5 s to 40 s, is killed at 60 s, and is back at 90 s.
     #[test]
-    fn chart_series_track_activity_views_and_convergence() {
+    fn report_charts_reflect_partition_crash_and_restart() {
         let mut network = Network::new(NetworkOptions::default(), 1);
         let nodes = network.add_plain_nodes(3);
         network.start_all();

@@ -255,7 +255,7 @@ fn failure_of(text: &str) -> Option<ScenarioFailure> {
 /// A fault that affects no node is a mistake of the author, and so is an expectation that is never
 /// evaluated.
 #[test]
-fn ineffective_fault_or_expectation_fails_run() {
+fn scenario_fails_if_fault_or_expectation_has_no_effect() {
     for wrong in [
         "at: 5s, crash: not:all, for: 20s",
         "at: 5s, partition: [all], for: 20s",
@@ -283,7 +283,7 @@ fn ineffective_fault_or_expectation_fails_run() {
 
 /// All nodes are gone, so no node can contradict a predicate.
 #[test]
-fn expectation_fails_without_running_observer() {
+fn scenario_expectation_fails_when_all_nodes_are_down() {
     let text = HALVES.replace(SPLIT, "at: 5s, crash: all");
     for (predicate, expected) in [
         ("views: truth", "no node runs"),
@@ -400,7 +400,7 @@ fn shrink_minimizes_invariant_violation() {
 
 /// With every seed, all faults of chaos end in time, and none lasts longer than it may.
 #[test]
-fn chaos_respects_end_time_and_concurrency() {
+fn random_faults_respect_end_time_and_concurrency_limit() {
     let text = HALVES.replace(SPLIT, "at: 5s, chaos: {mean_gap: 1s, until: 30s}");
     for seed in 1..50 {
         let case = parse(&text).unwrap().case(seed);
@@ -423,7 +423,7 @@ fn chaos_respects_end_time_and_concurrency() {
 
 /// The page draws the rules of the network by itself.
 #[test]
-fn report_has_span_per_node_fault() {
+fn simulation_report_shows_time_span_of_each_fault() {
     let entries = "at: 5s, crash: n3, for: 10s}
   - {at: 6s, every: 1s, times: 2, inject: {to: n1, kind: random}}
   - {at: 7s, block: [n1, n2], for: 4s}

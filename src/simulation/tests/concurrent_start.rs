@@ -49,7 +49,7 @@ fn concurrent_start_has_bounded_traffic_without_refusals() {
 }
 
 #[test]
-fn readiness_latches_at_minimum_member_count() {
+fn node_stays_ready_once_minimum_member_count_was_reached() {
     let mut network = Network::new(options(LinkConfig::LAN), 5);
     let contact = plain_options(0).local.advertised;
     let nodes: Vec<_> = (0..3)

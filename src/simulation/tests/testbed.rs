@@ -168,7 +168,7 @@ fn testbed_applies_delay_loss_and_protocol_rules() {
 }
 
 #[test]
-fn paused_program_stops_then_sees_elapsed_time() {
+fn paused_simulated_task_sees_time_jump_on_resume() {
     for_each_seed([1], async |network| {
         cluster(&network, 2).await?;
         let ticks = Arc::new(Mutex::new(vec![Instant::now()]));

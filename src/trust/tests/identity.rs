@@ -71,7 +71,7 @@ fn verify_handshake_chain(verifier: &TlsContext, peer: &TlsContext) -> Result<()
 }
 
 #[test]
-fn hostname_verification_follows_mode() {
+fn hostname_check_can_be_off_optional_or_required() {
     use HostnameVerification::{IfPresent, Off, Require};
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));
     let verifiers = [Off, IfPresent, Require].map(|hostname_verification| {

@@ -434,7 +434,7 @@ fn name_constraints_are_enforced() {
 /// hand, a common name must not exclude a member if no rule uses it. OpenSSL checks the common name
 /// unless there is a DNS name in the subjectAltName.
 #[test]
-fn name_constraints_cover_common_name_used_by_rule() {
+fn name_constraints_apply_to_common_name_used_as_identity() {
     let permitted = permitted_dns("a.test");
     let excluded = excluded_dns("b.test");
     // The last two values say whether it matches a rule for common names, and whether OpenSSL

@@ -82,7 +82,7 @@ fn cross_signed_chain_verifies_under_either_root() {
 /// These are extensions that CAs of companies and clouds mark as critical. The test sets them on
 /// each certificate of the path.
 #[test]
-fn critical_extensions_are_accepted_or_rejected_with_remedy() {
+fn unsupported_critical_extension_is_rejected_with_remedy() {
     let policy_mappings = extension(
         &[0x55, 0x1d, 33],
         true,

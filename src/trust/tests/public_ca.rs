@@ -57,7 +57,7 @@ fn leaf(subject: &'static str, san: Vec<u8>) -> CertBuilder {
 }
 
 #[test]
-fn publicly_trusted_certificate_needs_contact_point_host() {
+fn public_ca_certificate_must_name_contact_point_host() {
     let public = PublicCaFixture::new();
     let outsider = leaf("evil", dns_name("evil.example")).sign(&TestKey::new(), &public.int_key);
     let member = leaf("node", dns_name("node-1.example")).sign(&TestKey::new(), &public.int_key);
@@ -107,7 +107,7 @@ fn publicly_trusted_certificate_is_rejected_via_cross_signing() {
 }
 
 #[test]
-fn publicly_trusted_certificate_passes_if_pinned_or_matched() {
+fn public_ca_certificate_is_accepted_if_pinned_or_allowlisted() {
     let public = PublicCaFixture::new();
     let friend = leaf("friend", dns_name("friend.example")).sign(&TestKey::new(), &public.int_key);
     let own = &public.own;
@@ -166,7 +166,7 @@ fn own_publicly_trusted_certificate_causes_warning() {
 
 /// The system's roots have signed trusted CAs directly or through another one, or are the same CAs.
 #[test]
-fn warning_names_anchors_signed_by_system_roots() {
+fn trusting_publicly_signed_ca_warns_with_its_name() {
     let root_key = TestKey::new();
     let int_key = TestKey::new();
     let own_key = TestKey::new();

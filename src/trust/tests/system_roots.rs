@@ -68,7 +68,7 @@ impl SystemRootsFixture {
 }
 
 #[test]
-fn system_roots_accept_only_contact_point_hosts() {
+fn system_roots_trust_only_certificates_naming_contact_points() {
     let setup = SystemRootsFixture::new();
     let (context, warnings) = setup
         .load(setup.bundle(), &["node1.example.com", "10.0.0.1", "[::1]"])
@@ -103,7 +103,7 @@ fn system_roots_accept_only_contact_point_hosts() {
 /// An identity rule also restricts publicly trusted certificates, with or without contact points.
 /// In that case, only the rule decides.
 #[test]
-fn system_roots_accept_identity_rule_matches() {
+fn system_roots_trust_only_certificates_matching_identity_rule() {
     let setup = SystemRootsFixture::new();
     let identity = PeerIdentityConfig {
         dns: vec!["node2.example.com".to_owned()],
@@ -174,7 +174,7 @@ fn chosen(
 }
 
 #[test]
-fn auto_system_roots_apply_without_listed_root() {
+fn system_roots_are_fallback_when_no_root_is_configured() {
     let root_key = TestKey::new();
     let int_key = TestKey::new();
     let own_key = TestKey::new();

@@ -437,7 +437,7 @@ mod tests {
 
     /// An id is escaped in a rule, whatever characters it has.
     #[test]
-    fn member_id_is_escaped_in_rules() {
+    fn member_id_is_escaped_when_substituted_into_identity_rule() {
         let expand = |kind, rule: &str, id| IdentityRule::new(kind, rule).unwrap().expand(id);
         for (kind, rule, id, expected) in [
             (

@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn distinguished_name_order_matters_only_between_sets() {
+    fn distinguished_name_ignores_attribute_order_within_rdn() {
         let common = (COMMON_NAME, 0x13, &b"a"[..]);
         let organization = (ORGANIZATION, 0x13, &b"b"[..]);
         assert!(name(&[&[common, organization]]) == name(&[&[organization, common]]));

@@ -87,7 +87,7 @@ async fn hostname_verification_rejects_name_mismatch() {
 
 /// Listeners with required, optional and no client authentication form one cluster.
 #[tokio::test]
-async fn listener_applies_its_client_auth_mode() {
+async fn nodes_with_different_client_auth_modes_form_cluster() {
     let ca = TestCa::new();
     let node = |id: &str, client_auth| {
         let more = TlsPem {

@@ -273,7 +273,7 @@ fn page_parser_separates_commands_from_output() {
 }
 
 #[test]
-fn output_pattern_matches_whole_output() {
+fn documented_command_output_must_match_except_at_ellipses() {
     let shows = |expected: &[&str], output: &str| {
         let expected: Vec<_> = expected.iter().map(|line| (*line).to_owned()).collect();
         pattern(&expected).is_match(&normalize_whitespace(output))

@@ -200,7 +200,7 @@ async fn listener_does_not_respond_to_garbage() {
 }
 
 #[tokio::test]
-async fn empty_connection_is_not_counted_as_refusal() {
+async fn connection_closed_without_data_is_not_counted_as_refusal() {
     let mut node = TestListener::new(TransportSecurity::tls()).await;
     drop(node.dial_raw().await);
     let (result, _node) = with_timeout(node.accept()).await;
@@ -340,7 +340,7 @@ async fn tls_peers_derive_same_exporter() {
 }
 
 #[tokio::test]
-async fn tls_link_carries_frames_until_closed() {
+async fn tls_connection_carries_frames_both_ways_until_closed() {
     let (mut one, mut two) = TestLink::pair(&TransportSecurity::tls()).await;
     for n in 0..200 {
         let frame = Frame::Probe { probe: n, view: 7 };
@@ -385,7 +385,7 @@ async fn peer_without_alpn_is_refused() {
 }
 
 #[tokio::test]
-async fn link_reassembles_fragmented_frames() {
+async fn connection_reassembles_fragmented_frames() {
     let (mut link, mut peer) = TestLink::with_raw_peer().await;
     let frames = [
         Frame::WantIdentity,
@@ -405,7 +405,7 @@ async fn link_reassembles_fragmented_frames() {
 }
 
 #[tokio::test]
-async fn oversized_frame_header_closes_link() {
+async fn oversized_frame_header_closes_connection() {
     let (mut link, mut peer) = TestLink::with_raw_peer().await;
     let mut header = Frame::WantIdentity.encode().unwrap();
     let len = u32::try_from(FRAME_LEN_MAX + 1).unwrap();
@@ -422,7 +422,7 @@ async fn oversized_frame_header_closes_link() {
 }
 
 #[tokio::test]
-async fn link_limits_bytes_from_unauthenticated_peer() {
+async fn connection_limits_bytes_from_unauthenticated_peer() {
     let hello = Frame::Hello {
         hello: vec![0; HANDSHAKE_LEN_MAX - 2 * FRAME_HEADER_LEN],
         proof: Vec::new(),
@@ -448,7 +448,7 @@ async fn link_limits_bytes_from_unauthenticated_peer() {
 }
 
 #[tokio::test]
-async fn detached_stream_keeps_buffered_bytes() {
+async fn socket_handover_keeps_bytes_read_past_last_frame() {
     for security in [TransportSecurity::Plain, TransportSecurity::tls()] {
         let (dialer, mut listener) = TestLink::secured_pair(&security).await;
         // The bytes after the last frame in the same write are not parsed as frames, and are not a
@@ -480,7 +480,7 @@ async fn detached_stream_keeps_buffered_bytes() {
 }
 
 #[tokio::test]
-async fn link_flushes_frames_before_detaching() {
+async fn queued_frames_are_flushed_before_socket_handover() {
     let (dialer, mut listener) = TestLink::secured_pair(&TransportSecurity::Plain).await;
     let frame = Frame::Body(vec![7; 1_000]);
     for _ in 0..1_000 {
@@ -495,7 +495,7 @@ async fn link_flushes_frames_before_detaching() {
 }
 
 #[tokio::test]
-async fn closed_link_cannot_be_detached() {
+async fn socket_handover_fails_on_closed_connection() {
     let (mut link, peer) = TestLink::with_raw_peer().await;
     drop(peer);
     link.closed().await;
@@ -504,7 +504,7 @@ async fn closed_link_cannot_be_detached() {
 }
 
 #[tokio::test]
-async fn send_queue_overflow_closes_link() {
+async fn send_queue_overflow_closes_connection() {
     let (link, peer) = TestLink::with_raw_peer().await;
     let frame = Frame::Body(vec![0; 100_000]);
     let mut sent = 0;
@@ -519,7 +519,7 @@ async fn send_queue_overflow_closes_link() {
 }
 
 #[tokio::test]
-async fn link_rejects_oversized_frame_without_sending() {
+async fn oversized_outgoing_frame_is_rejected_unsent() {
     let (link, mut peer) = TestLink::with_raw_peer().await;
     let too_long = Frame::Body(vec![0; FRAME_LEN_MAX + 1]);
     let result = link.handle.send(&too_long);
@@ -531,7 +531,7 @@ async fn link_rejects_oversized_frame_without_sending() {
 }
 
 #[tokio::test]
-async fn dropped_link_handle_flushes_then_closes() {
+async fn dropping_connection_handle_flushes_then_closes() {
     let (link, mut peer) = TestLink::with_raw_peer().await;
     let page = Frame::Body(vec![5; 200_000]);
     let refused = Frame::Refused {

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn view_matrix_finds_first_unconverged_node() {
+    fn convergence_check_finds_first_disagreeing_node() {
         use MemberState::{Alive, Suspect};
         let row = |zero, one| {
             Some(BTreeMap::from([

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn awareness_score_is_clamped_and_scales_timeouts() {
+    fn local_health_score_is_clamped_and_scales_timeouts() {
         let mut awareness = Awareness::new(8);
         // Each row has the change, the score afterwards, and the result of `scale` for 100 ms, in
         // ms.
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn zero_maximum_disables_awareness() {
+    fn zero_local_health_maximum_disables_timeout_scaling() {
         let mut awareness = Awareness::new(0);
         awareness.worsen(5);
         assert_eq!(

@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_nacks_are_counted_per_relay() {
+    fn failed_probe_counts_relays_that_sent_no_nack() {
         for (nacks, nacks_missing) in [
             (&[][..], 2),
             (&[RELAYS[0]], 1),
@@ -459,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn probe_waits_one_interval_for_pending_fallback() {
+    fn probe_waits_extra_interval_for_tcp_fallback() {
         let mut probes = indirect_probe();
         assert!(poll_outcome(&mut probes, millis(1_999)).is_none());
         let failed = ProbeOutcome::Failed { nacks_missing: 2 };

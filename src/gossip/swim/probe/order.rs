@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn members_sharing_key_rotate_through_one_slot() {
+    fn members_sharing_certificate_key_take_turns_being_probed() {
         let mut rng = Pcg64::seed_from_u64(16);
         let mut order = order(&mut rng, 8);
         for row in 3..8 {

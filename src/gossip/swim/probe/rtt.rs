@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn probe_stats_last_until_member_is_forgotten() {
+    fn forgetting_member_discards_its_probe_stats() {
         let mut stats = ProbeStats::default();
         let member = MemberId::new("1").unwrap();
         assert_eq!(stats.get("1"), None);

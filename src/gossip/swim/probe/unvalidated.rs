@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn validation_pings_then_probes_with_backoff() {
+    fn unconfirmed_address_is_pinged_with_exponential_backoff() {
         let mut unvalidated = waiting();
         let config = SwimConfig::lan();
         let mut steps = Vec::new();
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn ack_validates_only_the_pinged_address() {
+    fn ack_proves_reachability_of_pinged_address_only() {
         let mut unvalidated = waiting();
         assert!(!unvalidated.validates(7, MEMBER), "no ping was sent");
         assert_eq!(unvalidated.nonce(MEMBER, challenge(7)), Some(7));
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn ping_back_is_rate_limited() {
+    fn return_pings_to_unconfirmed_address_are_rate_limited() {
         let mut unvalidated = waiting();
         let config = SwimConfig::lan();
         let millis = Timestamp::from_millis;
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn probes_of_unvalidated_members_are_paced() {
+    fn probes_of_unconfirmed_addresses_are_rate_limited() {
         let mut unvalidated = UnvalidatedMembers::default();
         let config = SwimConfig::lan();
         for row in 0..50 {

@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn fill_skips_updates_sent_too_often() {
+    fn gossip_queue_skips_updates_sent_too_often() {
         let mut queue = UpdateQueue::default();
         push(&mut queue, 1, b"a");
         let few = UpdateBudget {
@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn oversized_update_yields_to_shorter_one() {
+    fn gossip_queue_packs_shorter_update_when_space_is_short() {
         let mut queue = UpdateQueue::default();
         push(&mut queue, 1, b"a");
         push(&mut queue, 2, b"long");
@@ -440,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn long_queue_fills_several_bodies_without_duplicates() {
+    fn gossip_queue_fills_several_datagrams_without_duplicates() {
         let mut queue = UpdateQueue::default();
         for about in 0..6u8 {
             push(&mut queue, u32::from(about), &[about]);

@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn spread_time_is_logarithmic_in_cluster_size() {
+    fn estimated_gossip_time_is_logarithmic_in_cluster_size() {
         for (n, ticks) in [
             (1, 0),
             (2, 1),
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn sync_repeats_same_hashes_only_after_failure() {
+    fn same_view_mismatch_resyncs_only_after_failed_sync() {
         let mut syncs = SyncScheduler::new(secs(0), secs(10), 1);
         syncs.start_on_difference(PEER, 2, secs(20));
         assert!(!syncs.is_needed(secs(6), PEER, 3, SPREAD), "one runs");

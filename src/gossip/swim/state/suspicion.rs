@@ -477,7 +477,7 @@ mod tests {
     }
 
     #[test]
-    fn proven_exit_starts_final_pings_immediately() {
+    fn proven_process_exit_skips_suspicion_timeout() {
         let member = MemberIndex(7);
         let mut suspicions = Suspicions::default();
         suspicions.start(Timestamp::from_secs(1), member, id("1"), timeout_for(2));
@@ -498,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn postpone_shifts_all_suspicion_deadlines() {
+    fn postponing_suspicions_shifts_every_deadline() {
         let mut suspicions = Suspicions::default();
         for (member, secs) in [(1, 0), (2, 1)] {
             suspicions.start(
@@ -524,7 +524,7 @@ mod tests {
     }
 
     #[test]
-    fn ln_matches_std() {
+    fn custom_natural_logarithm_matches_standard_library() {
         for x in [1u64, 2, 3, 4, 10, 19, 20, 53, 54, 1_000, 65_537, 1 << 40] {
             let expected = (x as f64).ln();
             assert!(

@@ -347,7 +347,7 @@ fn member_with_lost_connection_is_probed_next() {
 }
 
 #[test]
-fn late_wake_postpones_suspicions_and_worsens_health() {
+fn late_timer_postpones_suspicions_and_worsens_local_health() {
     let mut swim = swim_with_members(SwimConfig::lan(), &[record("a", 1, 0), record("b", 1, 0)]);
     let accused = accusation("a", (1, 0), AccusationKind::Suspect, "b");
     receive(&mut swim, START, "b", &GossipMessage::Gossip, &[accused]);
@@ -363,7 +363,7 @@ fn late_wake_postpones_suspicions_and_worsens_health() {
 }
 
 #[test]
-fn suspect_receives_accusation_first() {
+fn suspected_member_is_notified_before_other_members() {
     for notify_suspect in [false, true] {
         let config = SwimConfig {
             notify_suspect,
@@ -425,7 +425,7 @@ fn unknown_sender_or_generation_is_ignored() {
 }
 
 #[test]
-fn dead_sender_is_notified_and_can_refute() {
+fn member_declared_dead_is_notified_when_it_sends() {
     let death = accusation("a", (1, 0), AccusationKind::Dead, "me");
     let ping = GossipMessage::Ping {
         probe: 4,

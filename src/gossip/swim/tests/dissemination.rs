@@ -38,7 +38,7 @@ fn datagrams_fit_size_limit_with_whole_updates() {
 }
 
 #[test]
-fn gossip_backlog_caps_datagrams_and_schedules_early_sync() {
+fn gossip_backlog_triggers_early_state_sync() {
     let mut swim = swim_with_members(SwimConfig::lan(), &records(1_000));
     swim.syncs.schedule(START + Duration::from_secs(9));
     swim.prober.schedule(START + Duration::from_secs(9));

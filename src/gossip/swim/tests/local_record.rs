@@ -71,7 +71,7 @@ fn ack_to_accusing_ping_carries_refutation() {
 }
 
 #[test]
-fn refutation_depends_on_accused_version() {
+fn refutation_raises_version_only_for_current_accusations() {
     const MAX: u32 = u32::MAX;
     const FAR: u32 = 5 + INCARNATION_JUMP_MAX;
     // Each row has this node's incarnation, the accused version, this node's version afterwards,
@@ -149,7 +149,7 @@ fn node_supersedes_forged_records_of_itself() {
 }
 
 #[test]
-fn set_local_bumps_incarnation_or_adopts_generation() {
+fn updating_own_record_raises_incarnation_or_generation() {
     let mut swim = swim_with_members(SwimConfig::lan(), &[record("a", 1, 0)]);
     let before = swim.view().hash();
     swim.set_local(START, record("me", 1, 99));
@@ -172,7 +172,7 @@ fn exhausted_incarnation_requests_new_generation() {
 }
 
 #[test]
-fn local_change_is_broadcast_if_configured() {
+fn own_record_change_is_broadcast_when_enabled() {
     for broadcast_updates in [false, true] {
         let config = SwimConfig {
             broadcast_updates,

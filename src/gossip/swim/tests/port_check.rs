@@ -66,7 +66,7 @@ fn closed_connection_and_refused_port_prove_death() {
 }
 
 #[test]
-fn refused_port_proves_death_only_with_evidence() {
+fn refused_port_alone_does_not_prove_death() {
     type Setup = fn(&mut Swim);
     let rows: [(&str, Setup, PortState, bool); 8] = [
         (
@@ -125,7 +125,7 @@ fn refused_port_proves_death_only_with_evidence() {
 
 /// Here, one member accuses another ten times a second.
 #[test]
-fn death_accusations_cause_only_rate_limited_port_checks() {
+fn port_checks_after_death_reports_are_rate_limited() {
     let mut swim = swim_with_four_peers();
     let mut checks = 0;
     for round in 0..30 {
@@ -150,7 +150,7 @@ fn death_accusations_cause_only_rate_limited_port_checks() {
 }
 
 #[test]
-fn exit_evidence_ends_on_timeout_or_later_ack() {
+fn closed_connection_stops_implying_crash_after_ack_or_timeout() {
     for (acks, later, expected) in [
         (false, 9 * SECOND, true),
         (false, 10 * SECOND, false),
@@ -188,7 +188,7 @@ fn delayed_refutation_does_not_hide_process_exit() {
 }
 
 #[test]
-fn validation_ack_clears_only_older_exit_evidence() {
+fn only_ping_sent_after_disconnect_disproves_crash() {
     for is_pinged_first in [true, false] {
         let mut swim = swim_with_members(SwimConfig::lan(), &[record("b", 1, 0)]);
         let update = encode_record(&record("a", 1, 0), &[]);
@@ -216,7 +216,7 @@ fn validation_ack_clears_only_older_exit_evidence() {
 
 /// A relay's ack repeats a nonce, and may have been sent before the relay was killed.
 #[test]
-fn relayed_ack_keeps_evidence_of_death() {
+fn relayed_ack_does_not_disprove_process_exit() {
     let mut swim = swim_with_four_peers();
     lose_link(&mut swim, START, Closed);
     receive(&mut swim, START, "a", &ack(u64::MAX / 3), &[]);

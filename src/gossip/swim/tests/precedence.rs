@@ -81,7 +81,7 @@ fn older_updates_are_ignored() {
 }
 
 #[test]
-fn newer_records_apply_but_newer_accusations_do_not() {
+fn accusation_with_unknown_newer_incarnation_is_ignored() {
     for current in STATES {
         for offered in STATES {
             for (generation, incarnation) in [(1, 2), (2, 0)] {
@@ -102,7 +102,7 @@ fn newer_records_apply_but_newer_accusations_do_not() {
 }
 
 #[test]
-fn only_alive_record_adds_member() {
+fn unknown_member_is_added_only_by_alive_update() {
     for offered in STATES {
         let mut swim = swim_with_members(SwimConfig::lan(), &[record("b", 1, 0)]);
         gossip(&mut swim, update(offered, 1, 1));
@@ -166,7 +166,7 @@ fn echoed_accusation_does_not_confirm_suspicion() {
 }
 
 #[test]
-fn view_hash_covers_only_live_members() {
+fn view_hash_excludes_dead_members() {
     let mut swim = swim_with_members(SwimConfig::lan(), &[record("b", 1, 0)]);
     let before = swim.view().hash();
     gossip(&mut swim, update(MemberState::Alive, 1, 1));
@@ -212,7 +212,7 @@ fn oldest_tombstone_is_evicted_above_limit() {
 }
 
 #[test]
-fn stale_record_after_tombstone_expiry_dies_again() {
+fn member_revived_by_stale_gossip_is_declared_dead_again() {
     let mut swim = swim_with_member_in(MemberState::Dead);
     let late = START + swim.context.config.tombstone_ttl;
     swim.handle_timeout(late);

@@ -98,7 +98,7 @@ fn joiner_learns_all_members_from_full_view() {
 }
 
 #[test]
-fn sync_sends_tombstone_only_for_stale_record() {
+fn sync_sends_tombstone_only_if_peer_is_outdated() {
     let mut a = named("a", &[record("dead", 1, 1), record("gone", 1, 1)]);
     kill(&mut a, "dead");
     let left_entry = entry(&left("gone", 1, 1), None);
@@ -153,7 +153,7 @@ fn sync_ignores_tombstones_of_unknown_members() {
 }
 
 #[test]
-fn distrusted_member_returns_only_with_newer_record() {
+fn distrusted_member_is_revived_only_by_higher_incarnation() {
     let mut a = named("a", &[record("c", 1, 0)]);
     a.distrust(START, "c");
     for (incarnation, expected) in [(0, MemberState::Dead), (1, MemberState::Alive)] {
@@ -165,7 +165,7 @@ fn distrusted_member_returns_only_with_newer_record() {
 }
 
 #[test]
-fn accusation_from_sync_only_notifies_accused() {
+fn accusation_learned_by_sync_is_forwarded_only_to_accused() {
     for kind in [WireAccusationKind::Suspect, WireAccusationKind::Dead] {
         let mut a = named("a", &[record("b", 1, 0), record("c", 1, 0)]);
         let death = entry(&record("c", 1, 0), Some(kind));
@@ -187,7 +187,7 @@ fn accusation_from_sync_only_notifies_accused() {
 }
 
 #[test]
-fn only_dead_sync_entry_confirms_suspicion() {
+fn sync_confirms_suspicion_by_dead_but_not_suspect_entry() {
     let others = ["b", "c", "d"].map(|name| record(name, 1, 0));
     let mut a = named("a", &others);
     let accused = accusation("c", (1, 0), AccusationKind::Suspect, "d");
@@ -203,7 +203,7 @@ fn only_dead_sync_entry_confirms_suspicion() {
 }
 
 #[test]
-fn remote_accusations_per_tick_are_bounded() {
+fn accusations_forwarded_per_gossip_round_are_bounded() {
     let members: Vec<_> = (0..=REMOTE_ACCUSATIONS_MAX)
         .map(|n| record(&format!("m{n}"), 1, 0))
         .collect();

@@ -32,7 +32,7 @@ fn forgetting(swim: &Swim) -> usize {
 }
 
 #[test]
-fn forget_removes_tombstone_on_all_members() {
+fn forgetting_member_removes_its_tombstone_cluster_wide() {
     for seed in 1..=10 {
         let mut cluster = cluster_with_dead_member(seed);
         let now = cluster.now;
@@ -50,7 +50,7 @@ fn forget_removes_tombstone_on_all_members() {
 }
 
 #[test]
-fn live_member_refutes_forget_request() {
+fn live_member_survives_request_to_forget_it() {
     let mut cluster = SwimCluster::new(5, &SwimConfig::lan(), 3);
     cluster.run(5 * SECOND);
     let request = accusation(&name(4), (1, 0), AccusationKind::Forgotten, &name(1));
@@ -67,7 +67,7 @@ fn live_member_refutes_forget_request() {
 
 /// The process of the member may be restarting, so its id stays reserved for its key.
 #[test]
-fn remote_forget_request_respects_id_reservation() {
+fn peer_cannot_erase_tombstone_while_id_is_reserved() {
     let mut swim = swim_with_members(
         SwimConfig::lan(),
         &["a", "b"].map(|name| record(name, 1, 0)),
@@ -93,7 +93,7 @@ fn remote_forget_request_respects_id_reservation() {
 /// Otherwise, a member could create many Sybil members that die at once, and so evict the
 /// tombstones of others.
 #[test]
-fn tombstone_flood_respects_id_reservation() {
+fn tombstone_flood_cannot_evict_recent_tombstones() {
     let count = TOMBSTONES_EXTRA_MAX + 100;
     let others: Vec<_> = (0..count).map(|n| record(&n.to_string(), 1, 0)).collect();
     let mut swim = swim_with_members(SwimConfig::lan(), &others);
@@ -107,7 +107,7 @@ fn tombstone_flood_respects_id_reservation() {
 }
 
 #[test]
-fn forget_accepts_only_dead_or_left_members() {
+fn only_dead_or_left_members_can_be_forgotten() {
     let others = ["a", "b", "c"].map(|name| record(name, 1, 0));
     let mut swim = swim_with_members(SwimConfig::lan(), &others);
     admit_record(&mut swim, START, &left("b", 1, 0));
@@ -131,7 +131,7 @@ fn forget_accepts_only_dead_or_left_members() {
 }
 
 #[test]
-fn forget_request_does_not_affect_newer_versions() {
+fn request_to_forget_member_spares_newer_incarnation() {
     let others = ["a", "b"].map(|name| record(name, 1, 0));
     let mut swim = swim_with_members(SwimConfig::lan(), &others);
     admit_record(&mut swim, START, &left("b", 1, 3));

@@ -30,7 +30,7 @@ fn ping_to_b(swim: &mut Swim) -> u64 {
 }
 
 #[test]
-fn gossiped_member_is_validated_by_its_ack() {
+fn ack_confirms_address_learned_through_gossip() {
     let mut swim = swim_with_unvalidated_b();
     assert_eq!(state(&swim, "b"), Some(MemberState::Alive));
     let probe = ping_to_b(&mut swim);
@@ -43,7 +43,7 @@ fn gossiped_member_is_validated_by_its_ack() {
 }
 
 #[test]
-fn unreachable_unvalidated_member_dies_without_gossip() {
+fn death_of_never_reached_member_is_not_gossiped() {
     let mut swim = swim_with_unvalidated_b();
     let actions = run_until(&mut swim, START + 10 * SECOND);
     assert_eq!(state(&swim, "b"), Some(MemberState::Dead));
@@ -67,7 +67,7 @@ fn unreachable_unvalidated_member_dies_without_gossip() {
 
 /// A process can be killed before all others have validated it.
 #[test]
-fn accused_unvalidated_member_gets_port_check() {
+fn death_report_triggers_port_check_of_unconfirmed_member() {
     for refutes in [false, true] {
         let mut swim = swim_with_unvalidated_b();
         let dead = accusation("b", (1, 0), AccusationKind::Dead, "a");
@@ -91,7 +91,7 @@ fn accused_unvalidated_member_gets_port_check() {
 
 /// Otherwise, a member could answer at its own address and then claim the address of another one.
 #[test]
-fn address_change_requires_new_validation() {
+fn changed_member_address_must_prove_reachability_again() {
     let mut swim = swim_with_unvalidated_b();
     let probe = ping_to_b(&mut swim);
     let mut moved = record("b", 1, 1);
@@ -112,7 +112,7 @@ fn address_change_requires_new_validation() {
 }
 
 #[test]
-fn unvalidated_sender_is_pinged_back() {
+fn ping_from_unconfirmed_address_triggers_return_ping() {
     let mut swim = Swim::new(START, SwimConfig::lan(), record("me", 1, 0), 7);
     let gossiped = encode_record(&record("b", 1, 0), &[]);
     swim.handle_update(START, &UpdateRef::Record(decode_record(&gossiped).unwrap()));
@@ -155,7 +155,7 @@ fn nonces_sent(actions: &[SwimAction], is_recipient: impl Fn(&str) -> bool) -> V
 /// `b` is a Sybil member of `a`. It tries all small numbers, and those around each number that it
 /// has seen.
 #[test]
-fn guessed_nonces_validate_no_address() {
+fn guessed_ack_nonces_do_not_prove_reachability() {
     let mut swim = swim_with_unvalidated_b();
     let request = GossipMessage::PingReq {
         probe: 77,
@@ -188,7 +188,7 @@ fn guessed_nonces_validate_no_address() {
 }
 
 #[test]
-fn nonce_for_other_member_validates_no_address() {
+fn ack_with_other_members_nonce_proves_no_reachability() {
     let mut swim = swim_with_unvalidated_b();
     let gossiped = encode_record(&record("c", 1, 0), &[]);
     receive(&mut swim, START, "a", &GossipMessage::Gossip, &[gossiped]);
@@ -206,7 +206,7 @@ fn nonce_for_other_member_validates_no_address() {
 
 /// A member without UDP gets its pings over a connection, which it may have opened from anywhere.
 #[test]
-fn ping_over_connection_validates_no_address() {
+fn ping_over_tcp_does_not_prove_advertised_address() {
     let mut swim = swim_with_unvalidated_b();
     let challenge = ping_to_b(&mut swim);
     let without_udp = MemberRecord {
@@ -227,7 +227,7 @@ fn ping_over_connection_validates_no_address() {
 
 /// A joiner passes the dial-back, and gossips a newer record before its join is committed.
 #[test]
-fn admission_validates_only_the_dialed_address() {
+fn address_gossiped_during_join_stays_unconfirmed() {
     let mut swim = swim_with_members(SwimConfig::lan(), &[record("a", 1, 0)]);
     let moved = MemberRecord {
         addr: "192.0.2.1:53".parse().unwrap(),

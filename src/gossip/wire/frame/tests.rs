@@ -211,7 +211,7 @@ fn frame_encoding_fails_above_length_limit() {
 }
 
 #[test]
-fn full_page_and_digest_fit_decode_limit() {
+fn largest_sync_frames_fit_decoder_size_limit() {
     let entries = vec![
         PageEntry {
             record: vec![7; 30],

@@ -28,7 +28,7 @@ fn accept_and_fill(end: &mut TestEndpoint, id: u64) -> usize {
 }
 
 #[test]
-fn native_stream_buffer_ignores_peer_window() {
+fn quic_stream_send_buffer_ignores_peer_window_updates() {
     let options = SessionOptions {
         native_streams: true,
         ..SessionOptions::default()
@@ -40,7 +40,7 @@ fn native_stream_buffer_ignores_peer_window() {
 }
 
 #[test]
-fn streams_of_all_sessions_share_budget() {
+fn streams_of_all_connections_share_one_memory_limit() {
     for native_streams in [false, true] {
         let options = SessionOptions {
             native_streams,
@@ -64,7 +64,7 @@ fn streams_of_all_sessions_share_budget() {
 }
 
 #[test]
-fn reply_being_compressed_delays_calls() {
+fn memory_reserved_for_reply_delays_new_requests() {
     let mut pair = SessionPair::new(SessionOptions::default());
     pair.call("x", Bytes::new(), true);
     let first = pair.received_call().id;
@@ -76,7 +76,7 @@ fn reply_being_compressed_delays_calls() {
 }
 
 #[test]
-fn native_stream_stays_open_until_flushed() {
+fn quic_stream_stays_open_until_flushed() {
     let options = SessionOptions {
         native_streams: true,
         ..SessionOptions::default()
@@ -96,7 +96,7 @@ fn native_stream_stays_open_until_flushed() {
 }
 
 #[test]
-fn idle_native_streams_leave_send_budget_free() {
+fn idle_quic_streams_reserve_no_send_memory() {
     let options = SessionOptions {
         native_streams: true,
         ..SessionOptions::default()
@@ -123,7 +123,7 @@ fn large_write_does_not_starve_other_streams() {
 }
 
 #[test]
-fn streams_waiting_for_budget_do_not_pause_connection() {
+fn flood_of_stream_opens_does_not_pause_connection() {
     let budget = Arc::<MemoryBudget>::default();
     let mut ends: Vec<_> = (0..12)
         .map(|_| listener(SessionOptions::default(), Some(Arc::clone(&budget))))

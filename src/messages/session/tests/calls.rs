@@ -97,7 +97,7 @@ fn call_times_out_at_both_ends() {
 }
 
 #[test]
-fn call_without_slot_times_out_unsent() {
+fn request_queued_behind_concurrency_limit_times_out_unsent() {
     let options = SessionOptions {
         calls_max: 1,
         ..SessionOptions::default()
@@ -126,7 +126,7 @@ fn call_without_slot_times_out_unsent() {
 }
 
 #[test]
-fn request_uses_credit_until_released() {
+fn request_holds_flow_control_credit_until_receiver_releases_it() {
     let options = SessionOptions {
         message_len_max: 1_000,
         requests_window: 2_000,
@@ -208,7 +208,7 @@ fn cancel_aborts_reply_in_progress() {
 }
 
 #[test]
-fn short_call_overtakes_long_call() {
+fn small_request_arrives_before_earlier_large_request() {
     let mut pair = SessionPair::new(SessionOptions::default());
     let call = |subject, len| NewCall {
         subject,

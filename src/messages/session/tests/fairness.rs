@@ -27,7 +27,7 @@ fn received_calls(pair: &mut SessionPair) -> Vec<(String, usize)> {
 }
 
 #[test]
-fn stuck_subject_leaves_call_slots_for_others() {
+fn stuck_handler_leaves_request_slots_for_other_handlers() {
     let mut pair = SessionPair::new(OPTIONS);
     for _ in 0..100 {
         pair.call("stuck", Bytes::new(), true);
@@ -42,7 +42,7 @@ fn stuck_subject_leaves_call_slots_for_others() {
 }
 
 #[test]
-fn stuck_subject_uses_at_most_half_window() {
+fn stuck_handler_uses_at_most_half_receive_window() {
     for len in [1, 7, 100, 333, 600, 1_000] {
         let options = SessionOptions {
             calls_max: 10_000,
@@ -66,7 +66,7 @@ fn stuck_subject_uses_at_most_half_window() {
 
 /// Calls that handlers have started do not use the window, however long they take.
 #[test]
-fn subject_that_releases_credit_is_not_throttled() {
+fn requests_already_being_handled_use_no_receive_window() {
     let mut pair = SessionPair::new(OPTIONS);
     for _ in 0..8 {
         pair.call("slow", vec![0; 1_000].into(), true);
@@ -78,7 +78,7 @@ fn subject_that_releases_credit_is_not_throttled() {
 }
 
 #[test]
-fn overtaken_calls_complete_cancel_and_time_out() {
+fn requests_queued_for_stuck_handler_still_complete_or_expire() {
     let mut pair = SessionPair::new(OPTIONS);
     let stuck: Vec<_> = (0..12)
         .map(|_| pair.call("stuck", Bytes::new(), true))

@@ -60,7 +60,7 @@ fn ping_flood_uses_bounded_memory() {
 }
 
 #[test]
-fn cancel_flood_exceeds_call_limit() {
+fn flood_of_cancelled_requests_is_protocol_violation() {
     let mut end = stalled_listener();
     for id in 1..10_000 {
         end.receive_frame(id * 2, &request(true, 100, 1));
@@ -77,7 +77,7 @@ fn cancel_flood_exceeds_call_limit() {
 }
 
 #[test]
-fn incomplete_calls_allocate_only_received_bytes() {
+fn partially_received_requests_allocate_only_received_bytes() {
     let mut end = stalled_listener();
     end.receive_frame(2, &request(true, 64 * 1024, 1));
     end.receive_frame(4, &request(true, 64 * 1024, 1));

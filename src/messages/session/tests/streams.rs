@@ -138,7 +138,7 @@ fn stream_window_doubles_to_target_and_shrinks() {
 }
 
 #[test]
-fn reset_fails_reader_and_stop_fails_writer() {
+fn stream_reset_and_stop_codes_reach_peer() {
     let mut pair = SessionPair::new(SessionOptions::default());
     let id = opened(&mut pair);
     write(&mut pair.dialer, id, b"lost");
@@ -183,7 +183,7 @@ fn dropping_unfinished_stream_resets_peer() {
 }
 
 #[test]
-fn stream_open_reports_rejection_drop_and_timeout() {
+fn opening_stream_fails_when_rejected_or_unanswered() {
     let options = SessionOptions {
         streams_max: 2,
         ..SessionOptions::default()

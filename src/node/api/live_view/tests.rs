@@ -105,7 +105,7 @@ async fn view_receiver_wakes_on_change_and_stop() {
 
 /// The second process with the same id is refused.
 #[tokio::test]
-async fn refused_node_reports_reason_to_all_waiters() {
+async fn join_refusal_reason_reaches_every_waiting_caller() {
     let nodes = cluster(2).await;
     let refused = builder(2)
         .contact_point(nodes[0].addr())
@@ -152,7 +152,7 @@ fn texts(error: impl std::error::Error) -> (String, String) {
 
 /// A condition may ask the node for more data.
 #[tokio::test]
-async fn wait_until_condition_can_query_node() {
+async fn view_wait_predicate_can_call_node_without_deadlock() {
     let nodes = cluster(3).await;
     let found = nodes[0].wait_until(|view| {
         let members = nodes[0].members();
@@ -163,7 +163,7 @@ async fn wait_until_condition_can_query_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn drained_member_leaves_all_views_despite_joins() {
+async fn draining_member_is_excluded_even_by_concurrent_joiners() {
     let mut nodes = cluster(4).await;
     for round in 0..5 {
         let contacts: Vec<_> = nodes.iter().map(Node::addr).collect();
@@ -204,7 +204,7 @@ async fn drained_member_leaves_all_views_despite_joins() {
 }
 
 #[tokio::test]
-async fn drain_reports_unresponsive_member_until_dead() {
+async fn drain_lists_crashed_member_as_unconfirmed_until_declared_dead() {
     let nodes = cluster(3).await;
     assert_eq!(nodes[0].drain(TEST_TIMEOUT).await.acknowledged, 2);
     nodes[2].abort().await;
@@ -217,7 +217,7 @@ async fn drain_reports_unresponsive_member_until_dead() {
 }
 
 #[tokio::test]
-async fn propagated_metadata_is_on_all_members() {
+async fn all_members_have_metadata_once_propagation_wait_returns() {
     let nodes = cluster(4).await;
     for value in 0..10 {
         let result = nodes[1].set_metadata("value", value.to_string()).await;
@@ -326,7 +326,7 @@ async fn live_view_never_goes_backwards() {
 }
 
 #[tokio::test]
-async fn propagation_wait_joins_cluster_first() {
+async fn waiting_for_metadata_propagation_first_awaits_join() {
     let nodes = cluster(2).await;
     let contact = nodes[0].addr();
     let three = builder(3).contact_point(contact).start().await.unwrap();
@@ -342,7 +342,7 @@ async fn propagation_wait_joins_cluster_first() {
 }
 
 #[tokio::test]
-async fn propagation_wait_fails_unless_joined_and_running() {
+async fn waiting_for_metadata_propagation_fails_outside_cluster() {
     // This contact point accepts connections, but never answers.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let contact = silent.local_addr().unwrap();

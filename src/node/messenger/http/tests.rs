@@ -243,7 +243,7 @@ fn member_id_round_trips_through_uri_host() {
 }
 
 #[tokio::test]
-async fn http_client_times_out_unless_accepted() {
+async fn http_request_times_out_if_server_never_accepts() {
     let options = MessagingConfig {
         request_timeout: Duration::from_millis(200),
         ..MessagingConfig::default()

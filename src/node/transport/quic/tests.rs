@@ -121,7 +121,7 @@ async fn quic_peers_derive_same_exporter() {
 
 /// A refused peer learns the same code over QUIC as over TCP.
 #[tokio::test]
-async fn untrusted_dialer_gets_same_code_as_over_tcp() {
+async fn untrusted_quic_client_gets_same_refusal_as_tcp() {
     let ours = QuicTestCa::new("ours");
     let theirs = QuicTestCa::new("theirs");
     let trust = ours.context(ClientAuth::Required);

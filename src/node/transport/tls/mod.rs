@@ -331,7 +331,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tls_errors_map_to_codes() {
+    fn tls_errors_map_to_refusal_codes() {
         use rustls::Error::AlertReceived;
         let rows: [(rustls::Error, RefusalCode, RefusalCode); 11] = [
             (

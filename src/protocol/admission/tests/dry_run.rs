@@ -74,7 +74,7 @@ fn dry_run_reports_unreachable_advertised_address() {
 }
 
 #[test]
-fn dry_run_reports_minimum_generation() {
+fn dry_run_join_reports_required_minimum_generation() {
     for mut world in AdmissionNetwork::both(2) {
         let min = phalanx_gossip::member::Generation::new(7);
         world.nodes[0].verdict = JoinVerdict::Retry(min);
@@ -85,7 +85,7 @@ fn dry_run_reports_minimum_generation() {
 }
 
 #[test]
-fn dry_run_with_id_of_contact_is_refused() {
+fn dry_run_join_with_duplicate_id_is_refused() {
     for tls in [false, true] {
         let mut twin = options(1, tls);
         twin.id = options(0, tls).id;
@@ -100,7 +100,7 @@ fn dry_run_with_id_of_contact_is_refused() {
 
 /// If a contact point treated a dry run as a join, a node could become a member without wanting to.
 #[test]
-fn dry_run_rejects_join_accept() {
+fn dry_run_client_rejects_being_really_admitted() {
     for mut world in AdmissionNetwork::both(2) {
         world.interceptor = Some(Box::new(|_, frame| {
             if let Frame::DryRunJoin { join, record, .. } = frame {
@@ -120,7 +120,7 @@ fn dry_run_rejects_join_accept() {
 
 /// A check authenticates both ends. Afterwards, neither has an additional connection or member.
 #[test]
-fn peer_check_succeeds_and_leaves_no_state() {
+fn connectivity_check_leaves_no_connection_or_member() {
     for mut world in AdmissionNetwork::both(2) {
         check(&mut world, 1, 0);
         assert_eq!(check_results(&world, 1), [None]);
@@ -131,7 +131,7 @@ fn peer_check_succeeds_and_leaves_no_state() {
 }
 
 #[test]
-fn peer_check_reports_refusing_side() {
+fn connectivity_check_reports_that_peer_refused() {
     for mut world in AdmissionNetwork::both(2) {
         world.nodes[0].admission.set_leaving(world.now);
         check(&mut world, 1, 0);
@@ -147,7 +147,7 @@ fn peer_check_reports_refusing_side() {
 }
 
 #[test]
-fn unanswered_peer_check_times_out() {
+fn unanswered_connectivity_check_times_out() {
     for mut world in AdmissionNetwork::both(2) {
         let addr = world.nodes[0].addr;
         world.black_holes.insert(addr);

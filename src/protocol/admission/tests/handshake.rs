@@ -69,7 +69,7 @@ fn handshake_reports_peer_identity() {
 }
 
 #[test]
-fn non_member_is_refused_with_join_first() {
+fn non_member_connection_is_told_to_join_first() {
     for mut world in AdmissionNetwork::both(2) {
         world.dial_member(1, 0);
         assert_eq!(world.dial_failures(1), [RefusalCode::JoinFirst]);
@@ -157,7 +157,7 @@ fn untrusted_identity_is_reported_at_both_ends() {
 }
 
 #[test]
-fn identity_claims_must_match_hello() {
+fn signed_identity_contradicting_hello_frame_is_refused() {
     type Mutation = fn(&mut IdentityClaims);
     let cases: [(&str, Mutation, RefusalCode); 5] = [
         (
@@ -207,7 +207,7 @@ fn identity_claims_must_match_hello() {
 }
 
 #[test]
-fn identity_must_match_announced_hash() {
+fn signed_identity_must_match_hash_in_hello() {
     let mut world = AdmissionNetwork::tls(2);
     world.interceptor = Some(Box::new(|_, frame| {
         if let Frame::Identity(SignedIdentity { scheme, .. }) = frame {
@@ -494,7 +494,7 @@ fn second_identity_request_is_refused() {
 
 /// Nodes that start concurrently dial each other while their identities are being signed.
 #[test]
-fn early_peer_waits_for_local_identity() {
+fn incoming_handshake_waits_until_own_identity_is_signed() {
     for mut world in AdmissionNetwork::both(2) {
         world.nodes[0].admission.state.local.identity_mut().take();
         world.join(0, 1);
@@ -511,7 +511,7 @@ fn early_peer_waits_for_local_identity() {
 }
 
 #[test]
-fn close_sends_refusal_or_bye() {
+fn closing_connection_sends_refusal_or_goodbye_frame() {
     for mut world in AdmissionNetwork::both(2) {
         world.add_member(0, 1);
         let link = world.dial_member(1, 0);
@@ -533,7 +533,7 @@ fn close_sends_refusal_or_bye() {
 }
 
 #[test]
-fn dial_timeout_closes_link() {
+fn dial_timeout_closes_connection_as_unreachable() {
     for mut world in AdmissionNetwork::both(2) {
         world.black_holes.insert(world.nodes[1].addr);
         let link = world.dial_member(0, 1);
@@ -608,7 +608,7 @@ fn example_frames() -> Vec<Frame> {
 }
 
 #[test]
-fn previous_certificate_uses_previous_identity() {
+fn handshake_with_pre_renewal_certificate_still_authenticates() {
     let mut world = AdmissionNetwork::tls(2);
     world.join(1, 0);
     world.renew_before_tls(0);

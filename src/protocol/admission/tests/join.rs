@@ -270,7 +270,7 @@ fn generation_retries_are_limited_to_three() {
 }
 
 #[test]
-fn new_generation_restarts_joins_and_closes_links() {
+fn raising_own_generation_restarts_joins_and_closes_connections() {
     for mut world in AdmissionNetwork::both(3) {
         world.join(0, 1);
         world.nodes[2].accepts = false;
@@ -292,7 +292,7 @@ fn new_generation_restarts_joins_and_closes_links() {
 }
 
 #[test]
-fn refuse_verdict_reaches_joiner() {
+fn joiner_receives_code_of_join_refusal() {
     for mut world in AdmissionNetwork::both(2) {
         world.nodes[0].verdict = JoinVerdict::Refuse(RefusalCode::MemberIdInUse);
         world.join(1, 0);
@@ -309,7 +309,7 @@ fn refuse_verdict_reaches_joiner() {
 /// The parent decides before the dialer sends `Ready`, so the contact point has received only its
 /// hello.
 #[test]
-fn joiner_refuses_contact_before_ready() {
+fn joiner_can_refuse_contact_point_during_handshake() {
     for mut world in AdmissionNetwork::both(2) {
         world.nodes[1].verdict_on_listeners = Err(RefusalCode::MemberIdInUse);
         world.join(1, 0);
@@ -383,7 +383,7 @@ fn check_old_address(addr: SocketAddr) -> JoinVerdict {
 }
 
 #[test]
-fn previous_generation_keeps_id_while_reachable() {
+fn member_id_stays_taken_while_old_process_answers() {
     for tls in [false, true] {
         // Node 2 is a newer generation with the id of node 1, at another address.
         let mut newcomer = options(2, tls);
@@ -438,7 +438,7 @@ fn previous_generation_keeps_id_while_reachable() {
 }
 
 #[test]
-fn joiner_rejects_excessive_generation_demand() {
+fn joiner_rejects_demand_for_huge_generation_number() {
     for mut world in AdmissionNetwork::both(2) {
         world.nodes[0].verdict = JoinVerdict::Retry(Generation::new(1 << 52));
         world.join(1, 0);
@@ -552,7 +552,7 @@ fn leaving_contact_refuses_new_and_pending_joins() {
 }
 
 #[test]
-fn joiner_leaving_before_dial_back_gets_leaving_code() {
+fn join_is_refused_when_joiner_starts_leaving() {
     for mut world in AdmissionNetwork::both(2) {
         let mut nowhere = world.nodes[0].addr;
         nowhere.set_port(1);
@@ -632,7 +632,7 @@ fn stalled_dial_back_does_not_block_other_joins() {
 /// The joiner delays its reply to a dial-back until the join has timed out. Then it joins with the
 /// same join id, and nobody answers at its address.
 #[test]
-fn stale_dial_back_validates_no_address() {
+fn late_dial_back_reply_cannot_complete_later_join() {
     let mut world = AdmissionNetwork::tls(2);
     let nowhere = SocketAddr::new(world.nodes[0].addr.ip(), 1);
     world.black_holes.insert(nowhere);

@@ -49,7 +49,7 @@ fn joins_above_limit_get_retry_delay() {
 }
 
 #[test]
-fn per_source_join_limit_applies_when_half_full() {
+fn per_ip_join_limit_applies_only_under_load() {
     let half = PENDING_JOINS_MAX / 2;
     let hosts = [1..half + 2, half + 2..half + 2 + PENDING_PER_SOURCE_MAX + 1];
     let mut world = AdmissionNetwork::plain(hosts[1].end);
@@ -108,7 +108,7 @@ fn dial_backs_to_silent_address_are_rate_limited() {
 }
 
 #[test]
-fn verifications_are_limited_overall_and_per_source() {
+fn concurrent_identity_verifications_are_limited_overall_and_per_ip() {
     let n = VERIFICATIONS_MAX + 3;
     let mut world = AdmissionNetwork::tls(n + 1);
     world.nodes[0].defers_verification = true;

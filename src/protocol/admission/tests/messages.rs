@@ -5,7 +5,7 @@ use super::harness::AdmissionNetwork;
 use crate::admission::*;
 
 #[test]
-fn message_connection_is_handed_over_after_handshake() {
+fn messaging_layer_takes_over_connection_after_handshake() {
     for mut world in AdmissionNetwork::both(2) {
         world.add_member(0, 1);
         let link = world.dial_for_messages(1, 0);

@@ -118,7 +118,7 @@ impl KeyringCluster {
 }
 
 #[test]
-fn key_id_hashes_epoch_and_secret() {
+fn gossip_key_id_is_hash_of_epoch_and_secret() {
     // head -c 40 /dev/zero | sha256sum
     assert_eq!(key(0, 0).id(), KeyId(0x2c34_ce1d_f23b_838c));
     assert_ne!(key(2, 0).id(), key(1, 0).id());

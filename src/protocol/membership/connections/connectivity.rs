@@ -618,7 +618,7 @@ mod tests {
     /// Member c trusts no other member, so it answers no request. The others know that it refuses
     /// them, which gives the row of c.
     #[test]
-    fn distrustful_member_fails_only_its_matrix_row() {
+    fn connectivity_matrix_blames_member_that_trusts_nobody() {
         use RefusalCode::UnknownIssuer;
         let refused = || fault(UnknownIssuer, true);
         let replies = BTreeMap::from([
@@ -640,7 +640,7 @@ mod tests {
 
     /// Member b is paused, so it answers no request, and no other member reaches it.
     #[test]
-    fn paused_member_fails_matrix_row_and_column() {
+    fn connectivity_matrix_shows_paused_member_unreachable_both_ways() {
         use RefusalCode::HandshakeTimeout;
         let silent = || fault(HandshakeTimeout, false);
         let replies = BTreeMap::from([

@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn failed_dial_returns_queued_jobs() {
+    fn failed_dial_returns_work_queued_for_peer() {
         let id = MemberId::new("a").unwrap();
         let mut dials = PendingDials::default();
         dials.start(&id, LinkId::dialed(0), vec![PeerJob::Probe(1)]);

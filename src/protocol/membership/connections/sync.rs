@@ -300,7 +300,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn incomplete_digests_share_one_budget() {
+    fn partially_received_sync_digests_share_one_memory_limit() {
         let now = Timestamp::ZERO;
         let entry = DigestEntry {
             id: 0,

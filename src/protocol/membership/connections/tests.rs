@@ -12,7 +12,7 @@ fn id(text: &str) -> MemberId {
 }
 
 #[test]
-fn successful_dial_returns_queued_jobs() {
+fn successful_dial_releases_work_queued_for_peer() {
     let mut connections = PeerConnections::default();
     let now = Timestamp::ZERO;
     let a = id("a");
@@ -66,7 +66,7 @@ fn twice_connected() -> (PeerConnections, [LinkId; 2]) {
 }
 
 #[test]
-fn peer_has_one_sync_until_last_page() {
+fn only_one_sync_per_peer_runs_at_once() {
     let (mut connections, [one, two]) = twice_connected();
     assert!(connections.start_sync(one, LATER));
     assert!(!connections.start_sync(one, LATER) && !connections.start_sync(two, LATER));

@@ -321,7 +321,7 @@ mod tests {
     /// Two contact points send the same view. Both joins must wait until the record in it is
     /// checked, and both must then continue.
     #[test]
-    fn pending_record_blocks_every_source_connection() {
+    fn concurrent_joins_both_wait_for_member_record_verification() {
         let mut records = PendingRecords::default();
         let links = [LinkId::dialed(0), LinkId::dialed(1)];
         let digest = IdentityDigest([1; 16]);
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn pending_record_tracks_bounded_connections() {
+    fn unverified_member_record_remembers_bounded_number_of_connections() {
         let mut records = PendingRecords::default();
         let from = MemberId::new("3").unwrap();
         let entry = PageEntry {
@@ -356,7 +356,7 @@ mod tests {
 
     /// Several contact points send the record of a member while its identity is on its way.
     #[test]
-    fn repeated_record_requests_identity_once() {
+    fn duplicate_member_records_trigger_one_identity_fetch() {
         let mut records = PendingRecords::default();
         let mut connections = PeerConnections::default();
         let link = LinkId::dialed(0);

@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn bootstrap_fails_only_if_all_refuse_permanently() {
+    fn bootstrap_fails_only_if_all_contacts_refuse_permanently() {
         use ContactOutcome::{Busy, Done, OwnAddress, Refused, Unreachable};
         let mismatch = Refused {
             code: RefusalCode::SecurityMismatch,
@@ -492,7 +492,7 @@ mod tests {
     }
 
     #[test]
-    fn bootstrap_without_other_contacts_finishes_once() {
+    fn bootstrap_without_contact_points_reports_success_once() {
         for points in [&[][..], &[&[1][..]]] {
             let mut round = BootstrapRound::start(points);
             let mut finish = || round.contacts.finish_round(NOW, &mut round.rng);
@@ -502,7 +502,7 @@ mod tests {
     }
 
     #[test]
-    fn bootstrap_dials_three_and_stops_on_success() {
+    fn bootstrap_dials_at_most_three_contact_points_concurrently() {
         let mut round = BootstrapRound::start(&[&[2, 3, 4, 5, 6]]);
         let dialed = round.contacts.next_dials(&mut round.rng);
         assert_eq!(dialed.len(), DIALS_MAX);

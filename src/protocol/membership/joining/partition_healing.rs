@@ -417,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn address_book_keeps_latest_and_samples_older() {
+    fn dead_address_list_keeps_newest_and_samples_older() {
         let (healer, _) = after_deaths(1_000, false);
         let ports = ports(&healer);
         assert_eq!(ports.len(), ADDRESS_BOOK_LEN_MAX);
@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn address_book_removes_by_id_or_address() {
+    fn dead_address_is_removable_by_id_or_address() {
         let (mut healer, now) = after_deaths(3, false);
         healer.address_book.remove(&id(1), addr(9));
         healer.address_book.remove(&id(9), addr(2));

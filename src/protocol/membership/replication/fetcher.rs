@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn fetch_tries_record_sender_then_other_member() {
+    fn identity_fetch_asks_sender_first_then_other_members() {
         let mut fetcher = ContentFetcher::new(ContentKind::Identities, 2, FetchPolicy::AnyMember);
         let (mut connections, links) = connected(&["b"]);
         let mut node = node(None);
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn sender_only_policy_skips_other_members() {
+    fn metadata_fetch_can_be_restricted_to_announcing_member() {
         let mut fetcher = ContentFetcher::new(ContentKind::Metadata, 8, FetchPolicy::SenderOnly);
         let (mut connections, links) = connected(&["b"]);
         let mut node = node(None);
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn fetch_uses_connection_that_delivered_record() {
+    fn identity_fetch_reuses_connection_that_delivered_member_record() {
         let mut fetcher = ContentFetcher::new(ContentKind::Identities, 8, FetchPolicy::AnyMember);
         let (mut connections, links) = connected(&["a"]);
         let mut node = node(None);

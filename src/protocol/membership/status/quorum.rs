@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn quorum_status_follows_voter_acks() {
+    fn quorum_status_reflects_whether_voter_majority_acks() {
         const NO_PAUSE: Range<u64> = 0..0;
         let rows: [(&str, usize, AckSchedule, _, &[_]); 9] = [
             (

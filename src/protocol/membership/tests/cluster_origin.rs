@@ -109,7 +109,7 @@ fn events(outputs: Vec<Output>) -> Vec<Event> {
 }
 
 #[test]
-fn rejoin_at_dead_address_requires_same_cluster() {
+fn redial_of_dead_member_never_joins_foreign_cluster() {
     for (what, (id, generation, origin), is_joined, is_reused) in [
         ("another cluster", ("10", 9, Some(OTHER)), false, true),
         (
@@ -161,7 +161,7 @@ fn rejoin_at_dead_address_requires_same_cluster() {
 }
 
 #[test]
-fn known_member_is_joined_despite_other_origin() {
+fn known_member_is_rejoined_despite_different_cluster_origin() {
     let mut node = survivor();
     add_member(&mut node, &record("3", 3, 9));
     let link = next_dial(&mut node).unwrap();
@@ -170,7 +170,7 @@ fn known_member_is_joined_despite_other_origin() {
 }
 
 #[test]
-fn only_current_contact_address_merges_clusters() {
+fn foreign_cluster_is_merged_only_via_current_contact_point() {
     let contact = ContactPoint {
         host: "two".to_owned(),
         port: 26_502,
@@ -198,7 +198,7 @@ fn only_current_contact_address_merges_clusters() {
 
 /// Here, the member is alive in the view, but the node at its address does not know this one.
 #[test]
-fn reused_address_of_live_member_is_not_rejoined() {
+fn foreign_node_at_live_members_address_is_not_joined() {
     let mut node = member();
     add_member(&mut node, &record("2", 2, 5));
     let dial = |node: &mut Membership| {
@@ -231,7 +231,7 @@ fn reused_address_of_live_member_is_not_rejoined() {
 }
 
 #[test]
-fn cluster_name_mismatch_removes_dead_address() {
+fn cluster_name_mismatch_stops_redials_of_dead_member() {
     let mut node = survivor();
     let link = next_dial(&mut node).unwrap();
     let opened = OpenedLink {
@@ -255,7 +255,7 @@ fn cluster_name_mismatch_removes_dead_address() {
 }
 
 #[test]
-fn permanent_refusal_backs_off_and_reports_once() {
+fn permanently_refused_redial_backs_off_and_reports_once() {
     let mut node = survivor();
     let mut reported = Vec::new();
     let started_at = node.now;
@@ -281,7 +281,7 @@ fn permanent_refusal_backs_off_and_reports_once() {
 }
 
 #[test]
-fn cluster_merge_keeps_older_origin() {
+fn merged_cluster_keeps_older_formation_stamp() {
     for (ours, theirs) in [(OURS, OTHER), (OTHER, OURS)] {
         let mut node = node(None);
         let mut observe = |origin, contact| {
@@ -304,7 +304,7 @@ fn cluster_merge_keeps_older_origin() {
 }
 
 #[test]
-fn first_contact_point_sets_cluster_origin() {
+fn founding_node_gives_all_joiners_same_formation_stamp() {
     let mut node = node(None);
     let (mut context, parts) = node.split();
     let cluster = &mut parts.joining.cluster;

@@ -117,7 +117,7 @@ fn lost_connection_prioritizes_probe_of_member() {
 }
 
 #[test]
-fn frames_are_ignored_after_hand_over() {
+fn membership_ignores_frames_on_messaging_connection() {
     let (mut node, link) = handed_over();
     node.handle_frame(NOW, link, Frame::Bye).unwrap();
     node.handle_frame(NOW, link, Frame::Probe { probe: 1, view: 2 })
@@ -127,7 +127,7 @@ fn frames_are_ignored_after_hand_over() {
 }
 
 #[test]
-fn failed_connect_reports_code_and_rejoins_if_unknown() {
+fn failed_messaging_dial_reports_refusal_code() {
     for code in [
         RefusalCode::Unreachable,
         RefusalCode::JoinFirst,

@@ -205,7 +205,7 @@ fn authorize(node: &mut Membership, peer: &PeerInfo, record: &MemberRecord) -> J
 }
 
 #[test]
-fn join_verdict_depends_on_existing_record() {
+fn join_decision_depends_on_existing_member_with_same_id() {
     use JoinVerdict::{CheckOldAddress, Proceed, Refuse, Retry};
     let joiner = record("2", 2, 100);
     let peer = PeerInfo {
@@ -296,7 +296,7 @@ fn rejoin_after_leave_needs_new_generation() {
 }
 
 #[test]
-fn member_connection_requires_identity_from_record() {
+fn peer_must_match_member_record_identity_and_generation() {
     let mut node = tls_node();
     let hash = IdentityHash([3; 32]);
     let mut existing = record("2", 2, 100);
@@ -375,7 +375,7 @@ fn key_rotation_requires_running_tls_node() {
 }
 
 #[test]
-fn unrequested_signed_identity_is_ignored() {
+fn node_adopts_only_identity_signature_it_requested() {
     let mut node = tls_node();
     let before = node.local().record().clone();
     let offer = CertificateOffer {
@@ -414,7 +414,7 @@ fn unrequested_signed_identity_is_ignored() {
 }
 
 #[test]
-fn routine_refusals_are_counted_but_not_reported() {
+fn harmless_refusals_are_counted_without_emitting_events() {
     let mut node = node(None);
     outputs(&mut node);
     for (code, is_reported) in [
@@ -468,7 +468,7 @@ fn joiner_reports_and_honors_retry_delay() {
 }
 
 #[test]
-fn leaving_contact_is_reported_only_before_joining() {
+fn refusal_by_leaving_contact_is_silent_once_joined() {
     for has_cluster in [false, true] {
         let mut node = node(None);
         if has_cluster {

@@ -208,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn majorities_ring_gives_each_node_majority() {
+    fn ring_partition_leaves_each_node_reaching_majority() {
         for count in 3..12 {
             let nodes: Vec<_> = (0..count).map(NodeId).collect();
             let path = LinkSet::Across(ring(&nodes));

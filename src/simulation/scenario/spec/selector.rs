@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn selectors_select_nodes_and_round_trip() {
+    fn node_selector_syntax_resolves_to_expected_nodes() {
         for (text, expected) in [
             ("n2", &[2][..]),
             ("n2..n4", &[2, 3, 4]),
@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn random_selectors_have_fixed_size_per_seed() {
+    fn random_node_selection_is_reproducible_per_seed() {
         for (text, expected) in [
             ("minority", 2),
             ("majority", 3),
@@ -440,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn selector_of_unknown_nodes_is_rejected() {
+    fn scenario_selecting_unknown_nodes_is_rejected() {
         for text in ["n6", "n0", "n4..n2", "group:d", "zone:wst", "random:9"] {
             assert!(node_table().validate(&set(text)).is_err(), "{text}");
         }

@@ -47,7 +47,7 @@ fn untrusted(network: &Network, node: NodeId) -> Vec<RefusalCode> {
 }
 
 #[test]
-fn keep_policy_disconnects_but_retains_expired_member() {
+fn keep_policy_retains_member_with_expired_certificate() {
     let (mut network, nodes) = formed(CertExpiryPolicy::Keep, None);
     let [first, second, last] = nodes[..] else {
         panic!("three nodes");
@@ -72,7 +72,7 @@ fn keep_policy_disconnects_but_retains_expired_member() {
 }
 
 #[test]
-fn evict_policy_distrusts_expired_member() {
+fn evict_policy_removes_member_with_expired_certificate() {
     let (mut network, nodes) = formed(CertExpiryPolicy::Evict, None);
     let [first, second, last] = nodes[..] else {
         panic!("three nodes");

@@ -161,7 +161,7 @@ fn untrusted_member_is_dropped_until_trusted_again() {
 }
 
 #[test]
-fn joiner_tracks_untrusted_members() {
+fn joiner_lists_members_with_unknown_ca_as_untrusted() {
     let (mut network, nodes, authorities) = two_authorities(23);
     let trust = authorities[0].trust(3, 0);
     let contact = plain_options(0).local.advertised;
@@ -249,7 +249,7 @@ fn last_of_rapid_certificate_reloads_wins() {
 
 /// The files list another CA than the one that has signed the certificates, or none.
 #[test]
-fn ca_in_use_stays_trusted_after_overlap() {
+fn old_ca_stays_trusted_while_members_still_use_it() {
     let [old, new] = [TestCa::new(1), TestCa::new(2)];
     let without_ca: [&dyn Fn(u32) -> TlsContext; 3] = [
         &|number| old.trust_without(number, 0, Some(&new)),
@@ -316,7 +316,7 @@ fn dropping_leaked_ca_keeps_healthy_nodes_connected() {
 }
 
 #[test]
-fn pending_renewal_retries_after_peer_renews() {
+fn postponed_certificate_switch_completes_once_peers_renew() {
     let [old, new] = [TestCa::new(1), TestCa::new(2)];
     let (mut network, nodes) = fast_sync_cluster(&old, 36);
     for (number, node) in (0..).zip(&nodes) {
@@ -347,7 +347,7 @@ fn distrust_all_chains(_: &mut World, node: NodeId, input: NodeInput) -> Option<
 }
 
 #[test]
-fn distrusting_member_delays_renewal_only_ten_minutes() {
+fn objecting_peers_delay_certificate_switch_at_most_ten_minutes() {
     let authority = TestCa::new(1);
     // The members that report this share a certificate.
     for count in [4, 9] {

@@ -64,7 +64,7 @@ fn is_flapping(network: &Network, observer: NodeId, subject: NodeId) -> bool {
 /// The last node is cut off and comes back, again and again for an hour. Each side declares the
 /// other dead and sees it return.
 #[test]
-fn flapping_link_events_are_damped() {
+fn repeated_partitions_emit_bounded_membership_events() {
     for (off, on) in [(20, 20), (60, 60), (8, 30)] {
         for seed in 1..=SEEDS {
             let (mut network, nodes) = formed(seed);

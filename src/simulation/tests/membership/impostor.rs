@@ -142,7 +142,7 @@ fn member_shares_no_state_with_impostor() {
 /// The joiner was admitted while its id was free. Before its join was complete, another node has
 /// proven that the id belongs to it.
 #[test]
-fn join_commit_rejects_impostor_and_its_keys() {
+fn join_fails_if_id_is_taken_before_completion() {
     let mut fixture = ImpostorFixture::new(member_addr());
     let member = fixture.members[0];
     let identity = fixture.verify_impostor_identity(member);
@@ -208,7 +208,7 @@ fn is_admitted(
 
 /// The member has left, and an impostor asks for its id until the member is back.
 #[test]
-fn graceful_restart_keeps_id_from_impostor() {
+fn impostor_cannot_take_id_during_graceful_restart() {
     let authority = TestCa::new(1);
     for addr in [member_addr(), other_addr()] {
         let (mut network, nodes) = formed(4, SEED);
@@ -237,7 +237,7 @@ fn graceful_restart_keeps_id_from_impostor() {
 
 /// The member has a new certificate at each start.
 #[test]
-fn identity_rule_readmits_only_owner_with_new_key() {
+fn identity_rule_lets_only_id_owner_rejoin_with_new_key() {
     let authority = TestCa::new(1);
     let trust = |number| authority.bound_trust(number, 0);
     let (mut network, nodes) = cluster(4, SEED, trust, |_| {});

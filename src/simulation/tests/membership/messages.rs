@@ -28,7 +28,7 @@ fn connect(network: &mut Network, node: NodeId, number: u32) -> LinkId {
 
 /// These connections exist only between members, and do not belong to the pool that gossip uses.
 #[test]
-fn message_link_is_tracked_at_both_ends() {
+fn both_peers_list_messaging_connection_until_it_closes() {
     let (mut network, nodes) = formed(3, 41);
     // Before that, all members have other connections with each other.
     network.run_for(secs(5)).unwrap();
@@ -48,7 +48,7 @@ fn message_link_is_tracked_at_both_ends() {
 }
 
 #[test]
-fn connect_rejects_non_members_and_excess_links() {
+fn messaging_connect_rejects_non_members_and_excess_connections() {
     let (mut network, nodes) = formed(3, 42);
     let try_connect = |network: &mut Network, id: MemberId| {
         network
@@ -82,7 +82,7 @@ fn disconnect_reason(network: &Network, node: NodeId, number: u32) -> RefusalCod
 }
 
 #[test]
-fn message_link_closes_when_membership_ends() {
+fn messaging_connection_closes_when_peer_leaves_or_dies() {
     let cases: [(&str, RefusalCode, EndMembership); 4] = [
         (
             "it is cut off, and dies",
@@ -146,7 +146,7 @@ fn message_link_closes_when_membership_ends() {
 }
 
 #[test]
-fn message_link_closes_when_certificate_expires() {
+fn messaging_connection_closes_when_peer_certificate_expires() {
     let authority = TestCa::new(1);
     let end = NetworkOptions::default().start + secs(60);
     let trust = |number| match number {

@@ -38,7 +38,7 @@ fn plaintext_handshake_takes_one_round_trip() {
 
 #[cfg(feature = "scenarios")]
 #[test]
-fn tls_handshake_has_expected_flights() {
+fn simulated_tls_handshake_has_expected_timing_and_sizes() {
     use crate::TlsFlights;
     let constant = NetworkOptions {
         signing: Latency::constant(Duration::ZERO),
@@ -74,7 +74,7 @@ fn tls_handshake_has_expected_flights() {
 /// Each row has a fault of a node's only contact point, and the time after which the node knows
 /// that it is alone.
 #[test]
-fn failed_dial_is_refused_or_times_out() {
+fn node_with_unreachable_contact_reports_alone_on_time() {
     type InjectFault = fn(&mut Network, NodeId);
     let faults: [(&str, InjectFault, Duration); 6] = [
         ("no process", |_, _| {}, 2 * TEN_MS),

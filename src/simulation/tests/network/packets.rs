@@ -48,7 +48,7 @@ fn link_with(effect: FaultEffect) -> Option<LinkConfig> {
 /// Each row has an effect, and how many packets of a thousand are lost, doubled and late. A rule
 /// and a link must have the same rates.
 #[test]
-fn link_and_rule_effects_match_configured_rates() {
+fn simulated_packet_faults_occur_at_configured_rates() {
     let quarter = Probability::percent(25);
     let narrow = Bandwidth {
         bits_per_second: 8,
@@ -90,7 +90,7 @@ fn link_and_rule_effects_match_configured_rates() {
 }
 
 #[test]
-fn first_delay_rule_wins_and_losses_compound() {
+fn overlapping_faults_use_first_delay_and_compound_losses() {
     let (mut network, nodes) = unjoined_pair(IDEAL_LINK);
     for millis in [70, 30] {
         let latency = Latency::constant(Duration::from_millis(millis));
@@ -139,7 +139,7 @@ fn loss_does_not_change_other_packet_latencies() {
 }
 
 #[test]
-fn hold_rule_delivers_datagrams_when_removed() {
+fn held_datagrams_are_delivered_when_fault_ends() {
     let (mut network, nodes) = formed(2, options(IDEAL_LINK), 1);
     let hold = network.add_rule(FaultRule::everywhere(
         Some(IpProtocol::Udp),

@@ -31,7 +31,7 @@ fn probes_started(network: &Network, node: NodeId) -> u64 {
 }
 
 #[test]
-fn service_time_serializes_message_processing() {
+fn slow_simulated_node_processes_messages_one_at_a_time() {
     let (mut network, nodes) = formed(2);
     network.world.hosts[nodes[0]].service_time.per_message = SECOND / 2;
     let start = network.now();
@@ -46,7 +46,7 @@ fn service_time_serializes_message_processing() {
 }
 
 #[test]
-fn blocked_node_stops_probing_and_declaring_deaths() {
+fn stalled_node_neither_probes_nor_declares_deaths() {
     let (mut network, nodes) = formed(3);
     network.vanish(nodes[2]);
     let suspects =

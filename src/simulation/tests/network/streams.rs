@@ -163,7 +163,7 @@ fn tcp_segments_arrive_after_partition_heals() {
 }
 
 #[test]
-fn only_unacked_tcp_sender_times_out() {
+fn partition_times_out_only_tcp_end_awaiting_acks() {
     for (name, rules, open_after) in [
         ("both ways", vec![(0, 1), (1, 0)], [true, false]),
         ("bytes", vec![(1, 0)], [true, false]),

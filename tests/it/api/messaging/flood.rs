@@ -84,7 +84,7 @@ async fn handshake_flood_disturbs_no_connection_or_probe() {
 /// Twelve members share a key that the receiver does not have, as during a renewal. Their requests
 /// wait for busy handlers, and all succeed later.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_sharing_one_key_share_memory_budget() {
+async fn members_sharing_certificate_key_share_one_memory_limit() {
     const LEN: usize = 4 << 20;
     const SUBJECTS: [&str; 2] = ["first", "second"];
     let options = MessagingConfig {

@@ -31,7 +31,7 @@ fn message_transports(node: &Node) -> Vec<Transport> {
 }
 
 #[tokio::test]
-async fn only_messages_use_quic() {
+async fn quic_carries_application_messages_but_not_membership() {
     let fixture = NodeFixture::quic();
     let (one, two) = fixture.pair().await;
     assert!(one.quic_port().is_some() && one.quic_port() != Some(one.addr().port()));

@@ -362,7 +362,7 @@ fn admin_server_rejects_bad_token_host_and_origin() {
 /// Measurements with and without them alternate, so that other work on this machine affects both.
 /// The test repeats them if the machine is too busy.
 #[test]
-fn admin_load_does_not_delay_probes() {
+fn admin_api_load_does_not_delay_probes() {
     let fixture = BrokerFixture::new(2);
     let brokers = [0, 1].map(|id| {
         let mut variables = fixture.variables(id, &BrokerSecurity::Plain, &[0, 1]);

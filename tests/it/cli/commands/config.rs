@@ -107,7 +107,7 @@ fn defaults_need_no_file_or_environment() {
 
 /// The paths are set while TLS is off, which causes a warning.
 #[test]
-fn env_var_binds_in_both_spellings() {
+fn env_var_works_with_or_without_word_underscores() {
     for variable in [
         "ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH",
         "ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATE_CHAIN_PATH",
@@ -121,7 +121,7 @@ fn env_var_binds_in_both_spellings() {
 }
 
 #[test]
-fn list_elements_report_their_own_source() {
+fn config_show_names_source_of_each_list_element() {
     let by_comma = show(&["ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS=a:1, [::1]:2"]);
     let source = from_environment("ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS");
     let expected = [element(0, "a:1", &source), element(1, "[::1]:2", &source)];

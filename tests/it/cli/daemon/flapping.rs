@@ -8,7 +8,7 @@ use crate::cli::fixture::{
 use crate::support::webdriver::{BrowserPage, Viewport};
 
 #[test]
-fn repeatedly_paused_broker_is_reported_as_flapping() {
+fn repeatedly_paused_node_is_reported_as_flapping() {
     let fixture = BrokerFixture::new(3);
     let brokers = fixture.start_cluster(&[
         BrokerSecurity::Plain,

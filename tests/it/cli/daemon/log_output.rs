@@ -85,7 +85,7 @@ fn run_with_broken_output(
 }
 
 #[test]
-fn broker_survives_unwritable_log() {
+fn daemon_keeps_running_when_log_output_is_unwritable() {
     for log in BROKEN_OUTPUTS {
         let fixture = BrokerFixture::new(1);
         let mut command = phalanx(&fixture.variables(0, &BrokerSecurity::Plain, &[0]));

@@ -15,7 +15,7 @@ use crate::support::wait_until;
 const RUNS: &str = "PHALANX_KILL_RUNS";
 
 #[test]
-fn killed_broker_is_declared_dead_and_rejoins() {
+fn killed_daemon_is_declared_dead_and_rejoins() {
     let runs = env::var(RUNS).map_or(2, |runs| runs.parse().unwrap());
     let fixture = BrokerFixture::new(3);
     let security = fixture.certificates();
@@ -56,7 +56,7 @@ fn killed_broker_is_declared_dead_and_rejoins() {
 
 /// A machine is paused for some seconds while it is moved, and somebody starts a copy of it.
 #[test]
-fn duplicate_cannot_take_id_of_paused_member() {
+fn cloned_node_cannot_take_id_of_paused_member() {
     let fixture = BrokerFixture::new(4);
     let security = fixture.certificates();
     let brokers: Vec<_> = (0..3)
@@ -83,7 +83,7 @@ fn duplicate_cannot_take_id_of_paused_member() {
 }
 
 #[test]
-fn broker_leaves_gracefully_on_signal() {
+fn daemon_leaves_cluster_gracefully_on_signal() {
     for signal in ["TERM", "INT"] {
         let fixture = BrokerFixture::new(3);
         let mut brokers = fixture.start_cluster(&fixture.certificates());
@@ -97,7 +97,7 @@ fn broker_leaves_gracefully_on_signal() {
 }
 
 #[test]
-fn second_signal_stops_broker_immediately() {
+fn second_signal_stops_daemon_immediately() {
     let fixture = BrokerFixture::new(2);
     let mut brokers = fixture.start_cluster(&fixture.certificates());
     // The paused broker does not confirm that the other one leaves.

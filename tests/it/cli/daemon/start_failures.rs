@@ -243,7 +243,7 @@ fn gateway_startup_error_names_gateway_setting() {
 
 /// One variable has a typing error, one switch lacks its files, and one file does not exist.
 #[test]
-fn broker_with_invalid_config_exits_with_2() {
+fn daemon_with_invalid_config_exits_with_code_2() {
     let enabled = ("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "true".to_owned());
     let key = "ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH";
     let typo = ("ZEEBE_BROKER_NETWORK_SECURITY_ENABLE", "true".to_owned());

@@ -23,7 +23,7 @@ fn next_notification(socket: &UnixDatagram) -> String {
 }
 
 #[test]
-fn broker_notifies_systemd_of_lifecycle() {
+fn daemon_sends_systemd_ready_watchdog_and_stopping() {
     let fixture = BrokerFixture::new(1);
     let (mut broker, socket) = start(&fixture, 0, "200000");
     assert_eq!(next_notification(&socket), "READY=1\n");
@@ -38,7 +38,7 @@ fn broker_notifies_systemd_of_lifecycle() {
 }
 
 #[test]
-fn refused_broker_does_not_notify_systemd() {
+fn daemon_refused_by_cluster_never_signals_systemd_readiness() {
     let fixture = BrokerFixture::new(2);
     let (_first, first_socket) = start(&fixture, 0, "0");
     assert_eq!(next_notification(&first_socket), "READY=1\n");

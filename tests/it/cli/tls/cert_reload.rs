@@ -14,7 +14,7 @@ use crate::support::{now, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;
 
 #[test]
-fn broker_reloads_certificates_on_request() {
+fn daemon_reloads_certificates_on_request() {
     let fixture = BrokerFixture::new(2);
     let ca = DevCertificates::new(now()).unwrap();
     let files: Vec<_> = (0..2).map(|id| issue(&fixture, &ca, id, "first")).collect();

@@ -173,7 +173,7 @@ fn rotation_to_new_intermediate_ca_succeeds() {
 /// The broker trusts no member that presents the old certificate. The other members announce their
 /// next certificates, so it does not give up.
 #[test]
-fn broker_restarted_during_ca_rotation_rejoins() {
+fn daemon_restarted_during_ca_rotation_rejoins() {
     let old = new_ca("old", None);
     let new = new_ca("new", None);
     let fixture = BrokerFixture::new(3);
@@ -209,7 +209,7 @@ fn broker_restarted_during_ca_rotation_rejoins() {
 /// The key of a CA has leaked, and an intruder has joined with a certificate of this CA. It is
 /// excluded as soon as an operator ends the trust.
 #[test]
-fn reload_without_overlap_distrusts_old_ca() {
+fn reload_with_no_overlap_flag_distrusts_old_ca() {
     let leaked = new_ca("leaked", None);
     let new = new_ca("new", None);
     let fixture = BrokerFixture::new(3);

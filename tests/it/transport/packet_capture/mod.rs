@@ -12,7 +12,7 @@ use crate::support::free_ports;
 
 /// This checks tcpdump and the parser together, with known traffic.
 #[test]
-fn tcpdump_captures_datagrams_and_stream_prefixes() {
+fn packet_capture_helper_records_known_udp_and_tcp_traffic() {
     let ports = free_ports(2);
     let Some(tcpdump) = Tcpdump::start(&ports) else {
         return;

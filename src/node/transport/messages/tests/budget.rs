@@ -90,7 +90,7 @@ fn bytes_read(listeners: &[ChannelEnd]) -> u64 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn incomplete_calls_stay_within_budget() {
+async fn partially_received_requests_stay_within_memory_limit() {
     let mut frames = BytesMut::new();
     let segment = pattern(SEGMENT_LEN_MAX);
     for (id, wants_reply) in [(2, true), (4, false)] {
@@ -116,7 +116,7 @@ async fn incomplete_calls_stay_within_budget() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn unread_replies_stay_within_budget() {
+async fn unread_replies_stay_within_memory_limit() {
     let mut frames = BytesMut::new();
     for id in 1..=20 {
         let request = SessionFrame::Request(head("large", true, 0), Bytes::new());
@@ -129,7 +129,7 @@ async fn unread_replies_stay_within_budget() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn budget_counts_decompressed_call_size() {
+async fn memory_limit_counts_decompressed_request_size() {
     let mut frames = BytesMut::new();
     let head = RequestHead {
         encoding: PayloadEncoding::Gzip,
@@ -143,7 +143,7 @@ async fn budget_counts_decompressed_call_size() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn unread_streams_stay_within_budget() {
+async fn unread_streams_stay_within_memory_limit() {
     let mut frames = BytesMut::new();
     let data = pattern(2 * 1024);
     for id in 1..=1024 {
@@ -155,7 +155,7 @@ async fn unread_streams_stay_within_budget() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn largest_calls_complete_within_shared_budget() {
+async fn maximum_size_requests_complete_under_shared_memory_limit() {
     let budget = Arc::default();
     let payload = pattern(LARGEST);
     let members: Vec<_> = (0..24).map(|_| honest(&budget)).collect();
@@ -177,7 +177,7 @@ async fn largest_calls_complete_within_shared_budget() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn waiting_calls_outlast_heartbeat_timeout() {
+async fn requests_waiting_for_memory_survive_heartbeat_timeout() {
     let budget = Arc::default();
     let payload = pattern(LARGEST);
     let mut listeners = Vec::new();
@@ -202,7 +202,7 @@ async fn waiting_calls_outlast_heartbeat_timeout() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn unread_late_replies_stay_within_budget() {
+async fn unread_replies_of_slow_handlers_respect_memory_limit() {
     for (compression, encoding) in [
         (Compression::None, PayloadEncoding::Plain),
         (Compression::Gzip, PayloadEncoding::Gzip),
@@ -273,7 +273,7 @@ async fn idle_streams_do_not_delay_calls() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nested_requests_do_not_deadlock_on_budget() {
+async fn nested_requests_do_not_deadlock_at_memory_limit() {
     let budget = Arc::default();
     let payload = pattern(LARGEST);
     let members: Vec<_> = (0..16).map(|_| honest(&budget)).collect();
@@ -301,7 +301,7 @@ async fn nested_requests_do_not_deadlock_on_budget() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn mutual_budgets_do_not_deadlock_calls() {
+async fn mutual_requests_do_not_deadlock_at_memory_limit() {
     const MEMBERS: usize = 5;
     let budgets: [Arc<MemoryBudget>; MEMBERS] = Default::default();
     let payloads = [0, 1, 2, 40_000, 70_000, LARGEST].map(pattern);
@@ -336,7 +336,7 @@ async fn mutual_budgets_do_not_deadlock_calls() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn timed_out_calls_free_budget() {
+async fn timed_out_requests_release_reserved_memory() {
     let budget = Arc::<MemoryBudget>::default();
     let payload = pattern(LARGEST);
     let mut members: Vec<_> = (0..12).map(|_| honest(&budget)).collect();
@@ -355,7 +355,7 @@ async fn timed_out_calls_free_budget() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn paused_connections_outlast_heartbeat_timeout() {
+async fn connection_paused_by_backpressure_survives_heartbeat_timeout() {
     let mut frames = BytesMut::new();
     let head = RequestHead {
         encoding: PayloadEncoding::Gzip,

@@ -234,7 +234,7 @@ async fn stream_is_bidirectional_with_half_close() {
 }
 
 #[tokio::test]
-async fn session_reads_buffered_bytes() {
+async fn session_parses_bytes_left_over_from_handshake() {
     let (near, _far) = tokio::io::duplex(1024);
     let near = end(
         Box::new(near),
@@ -251,7 +251,7 @@ async fn session_reads_buffered_bytes() {
 }
 
 #[tokio::test]
-async fn session_sends_preamble_first() {
+async fn session_sends_pending_handshake_bytes_first() {
     let (near, mut far) = tokio::io::duplex(1024);
     let near = end(
         Box::new(near),

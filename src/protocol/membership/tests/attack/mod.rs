@@ -128,12 +128,12 @@ fn attack(tls: bool, seed: u64) {
 }
 
 #[test]
-fn node_survives_limit_values_without_tls() {
+fn plaintext_node_survives_frames_with_extreme_values() {
     in_own_process(|| seeds().for_each(|seed| attack(false, seed)));
 }
 
 #[test]
-fn node_survives_limit_values_with_tls() {
+fn tls_node_survives_frames_with_extreme_values() {
     in_own_process(|| seeds().for_each(|seed| attack(true, seed)));
 }
 
@@ -188,7 +188,7 @@ fn reply_to_sync(tls: bool, entries: impl FnOnce(&AttackCluster) -> Vec<DigestEn
 }
 
 #[test]
-fn digest_of_unknown_ids_gets_bounded_want() {
+fn sync_digest_of_unknown_members_gets_bounded_reply() {
     for tls in [false, true] {
         assert!(reply_to_sync(tls, |_| unknown_entries(60_000)));
     }
@@ -203,7 +203,7 @@ fn digest_above_member_limit_closes_connection() {
 }
 
 #[test]
-fn repeated_digest_entry_is_answered_once() {
+fn duplicate_sync_digest_entries_get_one_reply() {
     assert!(reply_to_sync(true, |cluster| {
         let outdated = DigestEntry {
             id: id_hash(cluster.id(VICTIM).as_str()),
@@ -215,7 +215,7 @@ fn repeated_digest_entry_is_answered_once() {
 }
 
 #[test]
-fn repeated_wanted_id_is_answered_once() {
+fn duplicate_ids_in_record_request_get_one_reply() {
     let mut cluster = AttackCluster::new(true);
     let id = id_hash(cluster.id(VICTIM).as_str());
     cluster.send(vec![Frame::Want(vec![id; HASHES_MAX])]);
@@ -223,7 +223,7 @@ fn repeated_wanted_id_is_answered_once() {
 }
 
 #[test]
-fn repeated_metadata_digest_is_answered_once() {
+fn duplicate_hashes_in_metadata_request_get_one_reply() {
     let mut cluster = AttackCluster::new(true);
     let digest = cluster.nodes[VICTIM].local().record().metadata.digest;
     let digests = vec![digest.unwrap(); WANTED_METADATA_MAX];
@@ -232,7 +232,7 @@ fn repeated_metadata_digest_is_answered_once() {
 }
 
 #[test]
-fn repeated_page_entry_is_answered_once() {
+fn duplicate_stale_records_in_sync_get_one_reply() {
     let mut cluster = AttackCluster::new(false);
     let values = BoundaryValues::new(&cluster, 0, 0);
     let mut outdated = values.members[0].0.clone();

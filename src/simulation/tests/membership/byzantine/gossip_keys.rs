@@ -139,7 +139,7 @@ fn key_ids(network: &Network, node: NodeId) -> Vec<u64> {
 }
 
 #[test]
-fn junk_key_flood_does_not_block_rotation() {
+fn flood_of_bogus_gossip_keys_cannot_block_rotation() {
     let mut attack = KeyAttack::new(4);
     let victim = attack.honest[0];
     for _ in 0..700 {
@@ -159,7 +159,7 @@ fn junk_key_flood_does_not_block_rotation() {
 }
 
 #[test]
-fn per_member_junk_keys_do_not_block_rotation() {
+fn sending_members_different_bogus_keys_cannot_block_rotation() {
     for (count, has_rules) in [(3, false), (3, true), (4, false), (10, false)] {
         let mut attack = KeyAttack::with_rules(count, has_rules);
         let advertise_junk = |attack: &mut KeyAttack| {

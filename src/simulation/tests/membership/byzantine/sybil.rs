@@ -379,7 +379,7 @@ fn hundred_members_can_share_one_certificate() {
 /// The attacker tells the victims that the owner is dead and forgotten. Then it claims the owner's
 /// id.
 #[test]
-fn forged_forget_cannot_steal_live_member_id() {
+fn attacker_cannot_steal_live_id_by_forging_removal() {
     let mut fixture = ByzantineFixture::new();
     for round in 0..20 {
         let before = fixture.owner_seen_by(fixture.victims[0]);
@@ -404,7 +404,7 @@ fn forged_forget_cannot_steal_live_member_id() {
 
 /// The member has crashed or left, and will start again. Its id still belongs to it.
 #[test]
-fn forged_forget_cannot_steal_restarting_member_id() {
+fn attacker_cannot_steal_restarting_id_by_forging_removal() {
     let endings: [(StopNode, MemberState); 2] = [
         (Network::crash, MemberState::Dead),
         (Network::leave, MemberState::Left),
