@@ -45,7 +45,7 @@ fn refusal_reference_lists_every_code() {
         let kind = if code.is_permanent() {
             "permanent"
         } else {
-            "passing"
+            "transient"
         };
         let number = code.number();
         let help = code.help();
