@@ -278,7 +278,7 @@ mod tests {
         Named,
         /// Requires no token.
         Open,
-        /// Requires a token foreverything except metrics.
+        /// Requires a token for everything except metrics.
         Public,
         /// Requires a token.
         Token,

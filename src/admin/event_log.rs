@@ -57,7 +57,7 @@ pub(super) enum Backlog {
 }
 
 impl EventLog {
-    /// Returns an empty timeline. `generation` distinguishes this process from others.
+    /// Returns an empty log. `generation` distinguishes this process from others.
     pub(super) fn new(generation: u64) -> Self {
         Self {
             generation,

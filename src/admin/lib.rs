@@ -147,7 +147,7 @@ impl From<TokenLoadError> for AdminError {
 /// The HTTP server of the management port. It is bound, but does not serve requests yet.
 #[derive(Debug)]
 pub struct AdminServer {
-    /// The port foreverything, and the metrics port only.
+    /// The management port, and the separate metrics port.
     listeners: [Option<(TcpListener, SocketAddr)>; 2],
     authorizer: Authorizer,
     /// The source of the token, and the token.
@@ -220,7 +220,7 @@ impl AdminServer {
         Some(*addr)
     }
 
-    /// Returns the address of the metrics port only, if there is one.
+    /// Returns the address of the separate metrics port, if there is one.
     #[must_use]
     pub fn metrics_addr(&self) -> Option<SocketAddr> {
         let (_, addr) = self.listeners[1].as_ref()?;

@@ -19,7 +19,7 @@ use phalanx_trust::{CertLoadError, CertificateInfo, TlsConfig, TlsContext, clien
 /// The interval at which the files are checked for changes.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The present certificate.
+/// The current certificate.
 #[derive(Debug)]
 pub(super) struct AdminCertificate {
     options: TlsConfig,

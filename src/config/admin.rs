@@ -24,7 +24,7 @@ pub struct AdminConfig {
     pub base_path: Option<String>,
     /// True if metrics need no token.
     pub metrics_public: bool,
-    /// TLS 1.3 forevery connection, or `None` for plain HTTP.
+    /// TLS 1.3 for every connection, or `None` for plain HTTP.
     pub tls: Option<AdminTlsConfig>,
 }
 
@@ -70,7 +70,7 @@ impl Default for AdminConfig {
     }
 }
 
-/// The metrics port only.
+/// A separate port that serves only metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetricsPort {
     /// The host name or IP address on which it listens, without brackets.

@@ -56,7 +56,7 @@ pub struct NodeConfig {
     /// The cluster's id, with up to 128 bytes. If both nodes have one, the two must be equal.
     pub cluster_id: Option<String>,
     /// The host to bind, which is an address or a name. `0.0.0.0` means all IPv4 addresses, and
-    /// `::` for all addresses.
+    /// `::` means all addresses.
     pub bind_host: String,
     /// The port to bind, for TCP and UDP. 0 means any port that is free for both.
     pub bind_port: u16,

@@ -134,7 +134,7 @@ pub struct SuspicionView {
     pub by: Vec<String>,
 }
 
-/// A authenticated connection.
+/// An authenticated connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ConnectionView {

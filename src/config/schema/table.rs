@@ -349,7 +349,7 @@ const fn row(name: &'static str, kind: ValueKind, default: &'static str, help: &
     SettingSpec { name, kind, is_list: false, default, is_foreign: false, is_secret: false, help, write: |_, _| () }
 }
 
-/// Returns a row for a key of Zeebe that has no meaning here. The same holds foreverything below
+/// Returns a row for a key of Zeebe that has no meaning here. The same holds for everything below
 /// it.
 const fn foreign(name: &'static str) -> SettingSpec {
     SettingSpec { is_foreign: true, ..row(name, ValueKind::Text, "", "") }

@@ -245,7 +245,7 @@ impl IdentityClaims {
     ///
     /// [`DecodeError`] if the bytes are invalid.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let what = "introduction";
+        let what = "identity claims";
         let claims: Self = codec::decode(what, bytes)?;
         match claims.quic {
             Some(0) => Err(DecodeError::Malformed { what }),

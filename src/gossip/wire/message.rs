@@ -10,7 +10,7 @@
 //!   |                   |---- Ping ---->|     names the prober and its number
 //!   |                   |<--- Ack ------|     with TLS: proves to the prober that the target has seen both
 //!   |<--- Ack ----------|               |     passes the proof on, because a relay may lie
-//!   |<--- Nack ---------|               |     the relay lives, the target did not answer it (Lifeguard, section IV-A)
+//!   |<--- Nack ---------|               |     the relay is alive, the target did not ack (Lifeguard, section IV-A)
 //! ```
 
 use bincode::{BorrowDecode, Encode};
@@ -70,7 +70,7 @@ pub enum GossipMessage<'a> {
     },
     /// A request to ping another member.
     PingReq {
-        /// The number for the ack. It has 64 bits that nobody can guess.
+        /// The nonce for the ack. It has 64 bits that nobody can guess.
         probe: u64,
         /// The member id of the target.
         target: &'a str,

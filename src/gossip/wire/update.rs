@@ -115,7 +115,7 @@ impl RecordRef<'_> {
 /// The kind of an accusation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum AccusationKind {
-    /// The member did not answer a probe.
+    /// The member did not ack a probe.
     Suspect,
     /// The member did not refute a suspicion in time, or its process has ended.
     Dead,

@@ -590,7 +590,7 @@ impl MemberConnections {
 }
 
 impl OpenConnection {
-    /// Returns whether the node presented another certificate than its current one.
+    /// Returns whether the node presented a certificate other than its current one.
     fn is_outdated(&self, current: CertFingerprint) -> bool {
         self.certificate.is_some() && self.certificate != current
     }

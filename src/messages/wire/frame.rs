@@ -49,7 +49,7 @@ pub struct ResponseHead {
     pub wire_len: u32,
 }
 
-/// The reason of the other end why a call has no reply, or why a stream was not opened.
+/// The reason, given by the other end, why a call has no reply, or why a stream was not opened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RemoteFailure {

@@ -254,7 +254,7 @@ pub(crate) async fn resolve(
     let _ = results.send(TaskResult::Resolved(contact, addrs)).await;
 }
 
-/// Signs the node's signed identity with the certificate's key. If that fails, tries again, because
+/// Signs the node's identity claims with the certificate's key. If that fails, tries again, because
 /// the node cannot continue without it.
 pub(crate) async fn sign(
     runtime: Arc<dyn NodeRuntime>,
@@ -287,7 +287,7 @@ pub(crate) async fn sign(
     }
 }
 
-/// Verifies another node's signed identity. A byzantine chain keeps one worker busy, but never the
+/// Verifies another node's signed identity. A malicious chain keeps one worker busy, but never the
 /// loop.
 pub(crate) async fn verify(
     runtime: Arc<dyn NodeRuntime>,

@@ -310,8 +310,8 @@ impl Messenger {
         self.open_stream_with_timeout(timeout, to, subject).await
     }
 
-    /// Like [`Messenger::open_stream`], but with another timeout. The limit does not affect an open
-    /// stream.
+    /// Like [`Messenger::open_stream`], but with another timeout. The timeout does not affect an
+    /// open stream.
     ///
     /// # Errors
     ///

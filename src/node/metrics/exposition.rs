@@ -27,7 +27,7 @@ pub fn text(metrics: impl IntoIterator<Item = Metric>) -> String {
     encoded.expect("every family has a name, a type and values")
 }
 
-/// The metrics of one node, for a [`prometheus::HandlerRegistry`]. See [`Node::collector`].
+/// The metrics of one node, for a [`prometheus::Registry`]. See [`Node::collector`].
 #[derive(Debug)]
 pub struct PrometheusCollector {
     member: String,

@@ -1,5 +1,4 @@
-//! The metrics of a node, as values, as text, and for the `prometheus::HandlerRegistry` of the
-//! program.
+//! The metrics of a node, as values, as text, and for the `prometheus::Registry` of the program.
 //!
 //! The state machine counts in plain integers, and returns them on request. Therefore metrics delay
 //! no datagram. One table, [`METRICS`], has the name, the meaning and the read function of each
@@ -147,7 +146,7 @@ impl Node {
         text(self.metrics())
     }
 
-    /// Returns the metrics for a [`prometheus::HandlerRegistry`]. They have the label `member` with
+    /// Returns the metrics for a [`prometheus::Registry`]. They have the label `member` with
     /// the id of this node, so one registry can have several nodes. The registry does not keep the
     /// node running.
     #[must_use]

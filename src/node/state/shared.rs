@@ -107,7 +107,7 @@ impl NodeState {
         self.rotation.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the current trust, or `None` without TLS.
+    /// Returns the current TLS context, or `None` without TLS.
     pub(crate) fn tls(&self) -> Option<TlsContext> {
         let guard = self.rotation();
         guard.as_ref().map(|rotation| rotation.current().clone())

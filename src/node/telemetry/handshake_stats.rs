@@ -13,7 +13,7 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 pub struct HandshakeCount {
     /// True if this node opened the connection.
     pub is_dialed: bool,
-    /// The reason of a failure, or `None`.
+    /// The reason for a failure, or `None`.
     pub code: Option<RefusalCode>,
     /// The key exchange of TLS, such as `X25519MLKEM768`. `None` after a failure, and without TLS.
     pub key_exchange: Option<&'static str>,

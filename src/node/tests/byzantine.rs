@@ -25,7 +25,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The incarnation of forged records. No honest member refutes that often in a test.
 const FORGED_INCARNATION: u32 = 1_000_000;
 
-/// A cluster whose last member is byzantine.
+/// A cluster whose last member is Byzantine.
 struct ByzantineCluster {
     cluster: TappedCluster,
     /// The events of the honest nodes.
@@ -94,7 +94,7 @@ impl ByzantineCluster {
         }
     }
 
-    /// Creates a sybil member with the attacker's certificate, and adds it to the attacker's view.
+    /// Creates a Sybil member with the attacker's certificate, and adds it to the attacker's view.
     async fn create_sybil(&self, name: &str, addr: SocketAddr) -> SybilMember {
         let tls = self.attacker().shared.tls().unwrap();
         let id = MemberId::new(name).unwrap();

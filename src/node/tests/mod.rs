@@ -1,4 +1,4 @@
-//! Real nodes on loopback sockets, and attacks by outsiders and by a byzantine member.
+//! Real nodes on loopback sockets, and attacks by outsiders and by a Byzantine member.
 
 mod byzantine;
 mod cluster;

@@ -24,7 +24,7 @@ pub struct IdentityVerifyError {
     pub source: Option<VerifyError>,
 }
 
-/// Verifies the certificates of a signed identity, their identity with the claimed member id and
+/// Verifies the certificates of a signed identity, their match with the claimed member id and
 /// host, and the signature.
 ///
 /// # Errors

@@ -525,7 +525,7 @@ impl Admission {
         self.links.handshake(link)?.peer()
     }
 
-    /// Returns information about a connection for the log. If it has ended, there are none.
+    /// Returns information about a connection for the log, or `None` if it has ended.
     #[must_use]
     pub fn link_info(&self, link: LinkId) -> LinkInfo {
         let info = self.links.info(link);

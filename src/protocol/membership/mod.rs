@@ -584,7 +584,7 @@ impl Membership {
         }
     }
 
-    /// Returns information about a connection for the log. There are none after it has ended.
+    /// Returns information about a connection for the log, or `None` if it has ended.
     #[must_use]
     pub fn link_info(&self, link: LinkId) -> LinkInfo {
         self.admission.link_info(link)

@@ -75,7 +75,7 @@ impl FaultRule {
         }
     }
 
-    /// Returns a rule forevery path, and for the packets of one protocol or of both.
+    /// Returns a rule for every path, and for the packets of one protocol or of both.
     #[must_use]
     pub const fn everywhere(protocol: Option<IpProtocol>, effect: FaultEffect) -> Self {
         Self {

@@ -121,7 +121,8 @@ impl ScenarioCase {
         self.node_table.len() as usize
     }
 
-    /// Returns the faults that the report of a run shows. It finds faults of the network by itself.
+    /// Returns the faults that the report of a run shows. The report finds faults of the network by
+    /// itself.
     #[must_use]
     pub fn fault_spans(&self) -> Vec<FaultSpan> {
         self.plan.fault_spans.clone()

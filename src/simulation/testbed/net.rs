@@ -454,7 +454,7 @@ impl SimNet {
         };
         self.transcript.record_sent(SentPacket {
             at: now,
-            from: from,
+            from,
             to: recipient,
             kind: PacketKind::Application,
             len,

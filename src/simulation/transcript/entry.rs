@@ -133,7 +133,7 @@ pub enum ProcessState {
     Up,
 }
 
-/// The begin or the end of a fault.
+/// The start or the end of a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FaultPhase {
     /// The fault begins.

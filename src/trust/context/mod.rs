@@ -343,7 +343,7 @@ impl TlsContext {
         (Arc::new(config), verdict)
     }
 
-    /// Returns TLS 1.3 settings for other connections than those between nodes. The server sends
+    /// Returns TLS 1.3 settings for connections that are not between nodes. The server sends
     /// [`TlsContext::chain`], and `clients` verifies the certificates of clients, if it is set.
     #[cfg(feature = "issue")]
     pub fn https_server_config(

@@ -194,8 +194,8 @@ fn certificate_signed_by_leaf_is_rejected() {
     }
 }
 
-/// Returns copies of a certificate with one error each, and the reason of the refusal. The position
-/// in the path does not matter.
+/// Returns copies of a certificate with one error each, and the reason for the refusal. The
+/// position in the path does not matter.
 fn invalid_variants(valid: &CertBuilder) -> [(CertBuilder, &'static str); 4] {
     let with = |extension| valid.clone().with(extension);
     let critical = extension(&[0x2a, 3], true, &[5, 0]);

@@ -127,7 +127,7 @@ impl InspectArgs {
             if let Ok(peer) = verify(&options)? {
                 verdict = InspectVerdict::new(Ok(peer));
                 verdict.detail += &format!(
-                    ", if {} is a contact point of the node that judges it. \
+                    ", if {} is a contact point of the verifying node. \
                      To check this, use --host or --config",
                     hosts.join(" or ")
                 );

@@ -30,7 +30,7 @@ pub(crate) struct RelayRequest {
     pub(crate) key_group: KeyGroup,
     /// The generation of the requester. The ack repeats it.
     pub(crate) generation: Generation,
-    /// The number in the request. The ack repeats it.
+    /// The nonce in the request. The ack repeats it.
     pub(crate) probe: u64,
     pub(crate) target: MemberIndex,
 }

@@ -282,7 +282,7 @@ fn rtt_above_probe_timeout_causes_no_suspicion() {
     assert_eq!(cluster.swim(0).prober().awareness(), 2);
 }
 
-/// One member alone could answer late on purpose.
+/// One member alone could ack late on purpose.
 #[test]
 fn late_acks_from_several_members_worsen_local_health() {
     for (late, expected) in [(&["a"][..], 0), (&["a", "b", "c"], 2)] {

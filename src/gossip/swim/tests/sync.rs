@@ -268,7 +268,7 @@ fn periodic_sync_waits_for_unfinished_sync_to_expire() {
     for (ended, expected) in [(true, 8..=9), (false, 4..=5)] {
         let config = SwimConfig {
             sync_interval: Duration::from_secs(1),
-            // The other member answers no probe in this test, and must stay alive.
+            // The other member acks no probe in this test, and must stay alive.
             suspicion_confirmations: 0,
             ..SwimConfig::lan()
         };

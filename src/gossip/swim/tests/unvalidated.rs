@@ -89,7 +89,7 @@ fn death_report_triggers_port_check_of_unconfirmed_member() {
     }
 }
 
-/// Otherwise, a member could answer at its own address and then claim the address of another one.
+/// Otherwise, a member could ack at its own address and then claim the address of another one.
 #[test]
 fn changed_member_address_must_prove_reachability_again() {
     let mut swim = swim_with_unvalidated_b();

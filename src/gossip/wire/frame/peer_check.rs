@@ -43,7 +43,7 @@ impl PeerCheckFailure {
 pub struct PeerCheck {
     /// The id of the member.
     pub id: String,
-    /// The reason of a failure, or `None` if both ends are authenticated.
+    /// The reason for a failure, or `None` if both ends are authenticated.
     pub failure: Option<PeerCheckFailure>,
 }
 

@@ -107,7 +107,7 @@ impl Node {
     /// live member has confirmed that. Then transfer the node's data to other members, and call
     /// [`Node::leave`]. Only a restart can undo this.
     ///
-    /// A draining node still sends, answers and handles messages. For the time of a request, a
+    /// A draining node still sends and handles messages. For the time of a request, a
     /// member may still use an old view. Therefore forward requests for a key to its new owner.
     /// `live().owner` returns it, because this node is in no view any more.
     ///

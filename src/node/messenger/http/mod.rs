@@ -107,7 +107,7 @@ impl Messenger {
 
     /// Returns a connector for other HTTP clients, which reaches the listeners of a subject by
     /// member id. With tonic, pass it to
-    /// [`connect_with_connector`](tonic::transport::QuicEndpoint::connect_with_connector).
+    /// [`connect_with_connector`](tonic::transport::Endpoint::connect_with_connector).
     ///
     /// [`Node::leave`](crate::Node::leave) waits for the connections of the client, even for idle
     /// ones. Therefore drop the client first, or let it close idle connections, like
@@ -326,8 +326,8 @@ impl fmt::Debug for HttpStream {
     }
 }
 
-/// Connects HTTP clients to members, for `hyper_util::client::legacy::HttpClient` and for tonic's
-/// [`connect_with_connector`](tonic::transport::QuicEndpoint::connect_with_connector).
+/// Connects HTTP clients to members, for `hyper_util::client::legacy::Client` and for tonic's
+/// [`connect_with_connector`](tonic::transport::Endpoint::connect_with_connector).
 ///
 /// The host of the URI is the member id. See [`host`]. The scheme has no effect, because the
 /// connection is as secure as all others of the cluster. If the connection fails, the client's

@@ -12,8 +12,8 @@
 //! | `task` | reading, writing and flushing, and the callers to wake |
 //!
 //! ```text
-//! Channel, ByteStream, Responder ──command──> lock { Session } ──poll_transmit──> one write, one flush
-//!         oneshot, wakers, Inbox <──events─── lock { Session } <──handle_bytes─── one read buffer
+//! handles, ByteStream, Responder ──command──> lock { session } ──poll_transmit──> one write, one flush
+//!         oneshot, wakers, inbox <──events─── lock { session } <──handle_bytes─── one read buffer
 //! ```
 //!
 //! A command takes the lock once for a short time, and wakes the task once. A reply needs one

@@ -54,7 +54,7 @@ const VERSION: u32 = 1;
 /// The maximum number of bytes that an unauthenticated peer may send, apart from the TLS handshake.
 /// QUIC itself limits that.
 const HANDSHAKE_WINDOW: u32 = super::link::HANDSHAKE_LEN_MAX as u32;
-/// The maximum number of bytes in flight from a authenticated peer, in all streams together.
+/// The maximum number of bytes in flight from an authenticated peer, in all streams together.
 const WINDOW: u32 = 16 << 20;
 /// Replaces [`WINDOW`] if many connections share a foreign key.
 const SMALL_WINDOW: u32 = 128 << 10;

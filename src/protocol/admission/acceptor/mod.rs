@@ -37,7 +37,7 @@ pub const DIAL_BACKS_MAX: usize = 16;
 pub const PENDING_JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout of a dial-back.
 pub const DIAL_BACK_TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout for a reply at the address of a previous generation of the joiner.
+/// The timeout for a response at the address of a previous generation of the joiner.
 pub const OLD_ADDRESS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Replaces [`OLD_ADDRESS_TIMEOUT`] if that generation is alive in this node's view. Its process
 /// may only be paused, for example during the live migration of its virtual machine.

@@ -51,7 +51,7 @@ impl PendingDials {
         self.for_jobs.insert(id.clone(), JobDial { link, jobs });
     }
 
-    /// Returns whether a member is being dialed for another purpose than messages.
+    /// Returns whether a member is being dialed for a purpose other than messages.
     pub(super) fn is_dialed(&self, id: &MemberId) -> bool {
         self.for_jobs.contains_key(id)
     }

@@ -373,7 +373,7 @@ impl PeerConnections {
         }
     }
 
-    /// Dials a member that is connected, but whose address is not validated. A reply over the
+    /// Dials a member that is connected, but whose address is not validated. A response over the
     /// existing connection proves nothing, because the member may have opened it from anywhere.
     pub(super) fn validate_address(&mut self, context: &mut MembershipContext<'_>, id: &MemberId) {
         let member = context.swim.member(id.as_str());

@@ -15,8 +15,8 @@ use phalanx_gossip::wire::hash::short_hash;
 ///
 /// A member is in the view if all of this is true:
 ///
-/// * It is alive or suspect. A suspect member usually answers soon. If it were not in the view, its
-///   work would move twice.
+/// * It is alive or suspect. A suspect member usually responds soon. If it were not in the view,
+///   its work would move twice.
 /// * It is not draining, and has not left.
 /// * Its metadata has arrived, if it has any. Otherwise, filters would miss it. After a restart,
 ///   the new metadata must arrive too, because the member may have another role now. After a

@@ -17,7 +17,7 @@ use phalanx_protocol::membership::QuorumStatus;
 pub struct Expectations {
     /// Conditions that hold all the time.
     pub always: Vec<AlwaysExpectation>,
-    /// Conditions that beare satisfied within a time.
+    /// Conditions that must be satisfied within a time.
     pub eventually: Vec<EventuallyExpectation>,
     /// Conditions that hold from some time after the last fault to the end of the run.
     pub finally: Vec<FinallyExpectation>,
@@ -47,7 +47,7 @@ pub struct TimeWindow {
     pub until: Option<TimeRef>,
 }
 
-/// The time until which a condition must beare satisfied.
+/// The time by which a condition must be satisfied.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TimeLimit {

@@ -1,4 +1,4 @@
-//! Tests of clusters with several nodes, some of which are byzantine.
+//! Tests of clusters with several nodes, some of which are Byzantine.
 
 mod byzantine;
 mod cert_expiry;

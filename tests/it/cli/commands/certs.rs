@@ -415,7 +415,7 @@ fn public_certificate_must_match_contact_point() {
         (
             "",
             0,
-            "if *.nodes.example is a contact point of the node that judges it",
+            "if *.nodes.example is a contact point of the verifying node",
         ),
         (
             " --host a.nodes.example",

@@ -40,7 +40,7 @@ pub(crate) enum CertPresenter {
 /// The result at both ends.
 #[derive(Debug)]
 pub(crate) struct HandshakeOutcome {
-    /// The reason of the refusal in the verifier's log, and the code of the refusal.
+    /// The reason for the refusal in the verifier's log, and the code of the refusal.
     pub(crate) refused: Option<(&'static str, RefusalCode)>,
     /// The code that the presenter has received.
     pub(crate) received: Option<RefusalCode>,

@@ -1,4 +1,4 @@
-//! A byzantine member tries to delay the detection of a death. Each attack runs before, during and
+//! A Byzantine member tries to delay the detection of a death. Each attack runs before, during and
 //! after the death of a member. The others must detect the death about as soon as without the
 //! attack.
 
@@ -219,7 +219,7 @@ fn detection_time(
     Duration::from_secs(60)
 }
 
-/// This test prints the median forevery attack.
+/// This test prints the median for every attack.
 #[test]
 fn byzantine_member_barely_delays_silent_host_detection() {
     let measure = |attack: &DetectionAttack, count, continues| {

@@ -19,7 +19,7 @@ fn id(node: NodeId) -> MemberId {
     plain_options(u32::try_from(node.index()).unwrap()).local.id
 }
 
-/// A cluster whose last member is byzantine and has a connection with each other member.
+/// A cluster whose last member is Byzantine and has a connection with each other member.
 struct KeyAttack {
     network: Network,
     honest: Vec<NodeId>,
@@ -186,7 +186,7 @@ fn sending_members_different_bogus_keys_cannot_block_rotation() {
     }
 }
 
-/// The sybils say again and again that they have only the old key.
+/// The Sybil members say again and again that they have only the old key.
 #[test]
 fn sybils_do_not_block_key_rotation() {
     for has_rules in [false, true] {

@@ -1,4 +1,4 @@
-//! Attacks by outsiders and byzantine members on the production state machine. A byzantine member
+//! Attacks by outsiders and Byzantine members on the production state machine. A Byzantine member
 //! is admitted. It has the gossip keys, and signs with its own key.
 
 mod detection;

@@ -1,4 +1,4 @@
-//! A member with a valid certificate creates sybil members, advertises addresses of third parties,
+//! A member with a valid certificate creates Sybil members, advertises addresses of third parties,
 //! and makes nodes forget live members.
 
 use std::cell::RefCell;
@@ -25,10 +25,10 @@ use phalanx_trust::TlsContext;
 
 /// The number of honest members.
 const HONEST: u32 = 6;
-/// The number of sybils that the attacker creates.
+/// The number of Sybil members that the attacker creates.
 const SYBILS: u32 = 300;
 
-/// A cluster whose last member creates sybils.
+/// A cluster whose last member creates Sybil members.
 struct SybilAttack {
     network: Network,
     honest: Vec<NodeId>,
@@ -52,7 +52,7 @@ impl SybilAttack {
         }
     }
 
-    /// Creates sybils at these addresses, and announces them to all members.
+    /// Creates Sybil members at these addresses, and announces them to all members.
     fn create_sybils(&mut self, count: u32, addr: impl Fn(u32) -> SocketAddr) {
         for number in 0..count {
             // Some ids come before all real ids, and some come after them.
@@ -69,7 +69,7 @@ impl SybilAttack {
         self.announce();
     }
 
-    /// Claims once more that the sybils are alive.
+    /// Claims once more that the Sybil members are alive.
     fn announce(&mut self) {
         let sybils = &mut self.sybils;
         let announce = |attacker: &mut Membership, now| {
@@ -165,11 +165,11 @@ fn sybils_do_not_delay_silent_host_detection() {
 }
 
 thread_local! {
-    /// The attacker, and the sybils for which it sends acks, by their numbers.
+    /// The attacker, and the Sybil members for which it sends acks, by their numbers.
     static ACKING_SYBILS: RefCell<Option<(NodeId, Vec<SybilMember>)>> = const { RefCell::new(None) };
 }
 
-/// Acks every ping to a sybil, whatever its address.
+/// Acks every ping to a Sybil member, whatever its address.
 const ACK_AS_SYBILS: Interference = Interference::Output(|world: &mut World, prober, output| {
     if let Output::Transmit { to, payload } = &output
         && let Some(payload) = sybil_ack(world, payload)
@@ -209,7 +209,7 @@ fn sybil_ack(world: &mut World, ping: &[u8]) -> Option<Vec<u8>> {
     })
 }
 
-/// All sybils share one UDP socket.
+/// All Sybil members share one UDP socket.
 #[test]
 fn acking_sybils_do_not_hide_failures() {
     let detect = |lose: fn(&mut Network, NodeId), sybil_count: u32, runs| {
@@ -320,7 +320,7 @@ fn sybil_addresses_cannot_flood_third_party() {
     sybil_attack.create_sybils(100, |_| third_party);
     for _ in 0..60 {
         sybil_attack.continue_for(1);
-        // All honest members get pings from the sybils, and ping-reqs for them.
+        // All honest members get pings from the Sybil members, and ping-reqs for them.
         for number in 0..HONEST {
             let to = plain_options(number).local.id;
             let victim = sybil_attack.honest[number as usize];
