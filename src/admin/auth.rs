@@ -18,11 +18,11 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{PoisonError, RwLock};
 
 use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
+use parking_lot::RwLock;
 use phalanx_config::AdminConfig;
 use phalanx_protocol::crypto::JoinToken;
 use phalanx_trust::ClientHandshakeFailure;
@@ -123,7 +123,7 @@ impl Authorizer {
 
     /// Requires this token from now on.
     pub(super) fn set_token(&self, token: JoinToken) {
-        *self.token.write().unwrap_or_else(PoisonError::into_inner) = Some(token);
+        *self.token.write() = Some(token);
     }
 
     /// Authorizes a request.
@@ -139,7 +139,7 @@ impl Authorizer {
         if PROBE_PATHS.contains(&path) && is_read {
             return Ok(());
         }
-        let token = self.token.read().unwrap_or_else(PoisonError::into_inner);
+        let token = self.token.read();
         let has_token = token
             .as_ref()
             .is_some_and(|token| has_bearer_token(token, headers));

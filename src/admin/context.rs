@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::event_log::EventLog;
@@ -53,7 +54,7 @@ impl RejectionCounts {
 
     /// Counts a refused request. Returns the number so far.
     pub(super) fn increment(&self, reason: &'static str) -> u64 {
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.0.lock();
         let times = counts.entry(reason).or_default();
         *times += 1;
         *times
@@ -61,7 +62,7 @@ impl RejectionCounts {
 
     /// Returns the number of requests that were refused for a reason.
     pub(super) fn count_of(&self, reason: &str) -> u64 {
-        let counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let counts = self.0.lock();
         counts.get(reason).copied().unwrap_or_default()
     }
 

@@ -7,8 +7,9 @@
 //! evict other events.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::responses::MemberView;
@@ -143,7 +144,7 @@ impl EventLog {
     }
 
     fn buffer(&self) -> MutexGuard<'_, EventBuffer> {
-        self.buffer.lock().unwrap_or_else(PoisonError::into_inner)
+        self.buffer.lock()
     }
 }
 

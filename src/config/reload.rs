@@ -1,7 +1,9 @@
 //! [`ReloadableConfig`]: the settings of a running node, which can be reloaded from their file.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::diagnostic::ConfigError;
 use crate::load::{LoadedConfig, environment, load};
@@ -75,8 +77,7 @@ impl ReloadableConfig {
     #[must_use]
     #[doc(hidden)]
     pub fn settings(&self) -> Arc<Settings> {
-        let current = self.current.lock();
-        Arc::clone(&current.unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.current.lock())
     }
 
     /// Reads the file again, and loads certificates and their rules. The result lists all other new
@@ -148,7 +149,7 @@ impl ReloadableConfig {
             tracing::info!(settings, "the node uses new settings");
         }
         let updated = Settings::clone(&current).with_values_from(&settings, is_reloadable);
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         *current = Arc::new(updated);
         Ok(ConfigReloadOutcome {
             trust,

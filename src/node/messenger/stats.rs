@@ -1,7 +1,8 @@
 //! [`RequestRecorder`]: counts the results of this node's requests, for its operators.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use phalanx_gossip::swim::RttHistogram;
 use phalanx_messages::MessageError;
@@ -29,7 +30,7 @@ pub(super) struct RequestRecorder(Mutex<RequestStats>);
 
 impl RequestRecorder {
     pub(super) fn record<T>(&self, elapsed: Duration, outcome: &Result<T, MessageError>) {
-        let mut stats = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stats = self.0.lock();
         match outcome {
             Ok(_) => stats.succeeded.record(elapsed),
             Err(error) => {
@@ -41,7 +42,7 @@ impl RequestRecorder {
     }
 
     pub(super) fn stats(&self) -> RequestStats {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock()
     }
 }
 

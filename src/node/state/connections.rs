@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::transport::Transport;
 use crate::transport::tls::session::TlsSession;
@@ -51,6 +52,6 @@ impl ConnectionTable {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<LinkId, ConnectionEntry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -3,9 +3,10 @@
 //! The state machine is in a mutex. Therefore views are exact, and a handle need not ask the
 //! driver. The lock is held for one input or one view, and never across an `await`.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, broadcast, mpsc, watch};
 
 use super::command::ReloadRequest;
@@ -100,11 +101,11 @@ impl NodeState {
 
     /// Locks the state machine, for one input or one view.
     pub(crate) fn core(&self) -> MutexGuard<'_, Membership> {
-        self.core.lock().unwrap_or_else(PoisonError::into_inner)
+        self.core.lock()
     }
 
     pub(crate) fn rotation(&self) -> MutexGuard<'_, Option<CertRotation>> {
-        self.rotation.lock().unwrap_or_else(PoisonError::into_inner)
+        self.rotation.lock()
     }
 
     /// Returns the current TLS context, or `None` without TLS.

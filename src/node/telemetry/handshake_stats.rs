@@ -1,7 +1,8 @@
 //! [`HandshakeCount`]: the results of the handshakes that secure connections.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::transport::tls::session::TlsSession;
 use phalanx_gossip::wire::hello::Side;
@@ -65,6 +66,6 @@ impl HandshakeStats {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<HandshakeKey, u64>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -18,9 +18,10 @@
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::io::ReadBuf;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
@@ -80,7 +81,7 @@ impl PendingHandshakes {
     /// is evicted.
     #[must_use]
     pub fn acquire(&self, from: IpAddr) -> HandshakePermit {
-        let mut table = lock(&self.table);
+        let mut table = self.table.lock();
         if table.holders.len() >= self.capacity
             && let Some(id) = table.next_to_evict()
             && let Some(holder) = table.holders.remove(&id)
@@ -155,7 +156,7 @@ impl HandshakePermit {
     /// Waits before the connection is closed, unless too many connections are waiting already.
     async fn linger(&self) {
         let count = |change: fn(usize) -> usize| {
-            let mut table = lock(&self.table);
+            let mut table = self.table.lock();
             table.lingering = change(table.lingering);
             table.lingering
         };
@@ -166,14 +167,14 @@ impl HandshakePermit {
     }
 
     fn record_data(&self) {
-        if let Some(holder) = lock(&self.table).holders.get_mut(&self.id) {
+        if let Some(holder) = self.table.lock().holders.get_mut(&self.id) {
             holder.has_sent_data = true;
         }
     }
 
     /// Releases the permit, because the peer is authenticated.
     pub fn release(&self) {
-        lock(&self.table).holders.remove(&self.id);
+        self.table.lock().holders.remove(&self.id);
     }
 
     /// Runs `work` while the permit is held. After an eviction, drops `work` and returns `None`.
@@ -199,10 +200,6 @@ fn source(from: IpAddr) -> IpAddr {
         IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
         ip => ip,
     }
-}
-
-fn lock(table: &Mutex<PermitTable>) -> MutexGuard<'_, PermitTable> {
-    table.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
@@ -234,7 +231,7 @@ mod tests {
     async fn evicted_indices(permits: &[HandshakePermit]) -> Vec<usize> {
         let mut evicted = Vec::new();
         for (index, permit) in permits.iter().enumerate() {
-            let has_permit = lock(&permit.table).holders.contains_key(&permit.id);
+            let has_permit = permit.table.lock().holders.contains_key(&permit.id);
             if !has_permit {
                 assert_eq!(permit.run(pending::<()>()).await, None);
                 evicted.push(index);
@@ -290,6 +287,6 @@ mod tests {
         let second = handshakes.acquire(v4(1));
         assert_eq!(first.run(ready(())).await, Some(()));
         drop(second);
-        assert!(lock(&handshakes.table).holders.is_empty());
+        assert!(handshakes.table.lock().holders.is_empty());
     }
 }

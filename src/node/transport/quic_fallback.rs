@@ -9,10 +9,11 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::transport::LinkError;
@@ -165,7 +166,7 @@ impl QuicDialer {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, QuicBackoff>> {
-        self.blocked.lock().unwrap_or_else(PoisonError::into_inner)
+        self.blocked.lock()
     }
 }
 

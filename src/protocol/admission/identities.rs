@@ -9,7 +9,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
 
 use super::action::AdmissionAction;
 use super::link::LinkId;
@@ -106,7 +108,7 @@ impl IdentityInterner {
     /// Returns the equal identity of another node if there is one. Otherwise, stores and returns
     /// this one.
     fn intern(&self, verified: VerifiedIdentity) -> Arc<VerifiedIdentity> {
-        let mut interned = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut interned = self.0.lock();
         let slot = interned.entry(verified.hash.digest()).or_default();
         slot.upgrade()
             .filter(|known| **known == verified)

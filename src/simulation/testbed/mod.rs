@@ -16,8 +16,9 @@ mod processes;
 mod run;
 mod sockets;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
 pub use run::for_each_seed;
@@ -176,7 +177,7 @@ impl Testbed {
     /// Draws a number below `bound`. All numbers are equally likely, and the seed of the run
     /// decides them.
     pub fn random(&self, bound: u64) -> u64 {
-        let mut random = self.random.lock().expect("drawing does not panic");
+        let mut random = self.random.lock();
         random.between(0, bound.saturating_sub(1))
     }
 }

@@ -5,9 +5,9 @@
 //! of tokio fires a whole number of milliseconds after the start of its runtime.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
@@ -126,7 +126,7 @@ impl TestbedProcesses {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, TestbedProcess>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+        self.running.lock()
     }
 }
 

@@ -6,11 +6,12 @@ use std::fmt;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
 use futures_util::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use rustls::crypto::{GetRandomFailed, SecureRandom};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc::{Receiver, UnboundedReceiver, channel, unbounded_channel};
@@ -38,7 +39,7 @@ impl SharedNet {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, SimNet> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
@@ -155,7 +156,7 @@ impl AsyncTcpListener for SimTcpListener {
         &self,
         context: &mut Context<'_>,
     ) -> Poll<io::Result<(BoxedTcpStream, SocketAddr)>> {
-        match ready!(lock(&self.2).poll_recv(context)) {
+        match ready!(self.2.lock().poll_recv(context)) {
             Some((end, arriving, peer)) => {
                 let stream = SimTcpStream::new(&self.0, end, arriving);
                 Poll::Ready(Ok((Box::new(stream), peer)))
@@ -183,14 +184,14 @@ impl AsyncUdpSocket for SimUdpSocket {
         context: &mut Context<'_>,
         buffer: &mut [u8],
     ) -> Poll<io::Result<(usize, SocketAddr)>> {
-        match ready!(lock(&self.2).poll_recv(context)) {
+        match ready!(self.2.lock().poll_recv(context)) {
             Some(datagram) => Poll::Ready(Ok(copy(datagram, buffer))),
             None => Poll::Pending,
         }
     }
 
     fn try_receive(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
-        let received = lock(&self.2).try_recv();
+        let received = self.2.lock().try_recv();
         let datagram = received.map_err(|_| ErrorKind::WouldBlock)?;
         Ok(copy(datagram, buffer))
     }
@@ -260,7 +261,7 @@ impl AsyncTcpStream for SimTcpStream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<usize>> {
-        lock(&self.2).poll_copy(context, buffer)
+        self.2.lock().poll_copy(context, buffer)
     }
 }
 
@@ -270,7 +271,7 @@ impl AsyncRead for SimTcpStream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let mut inbox = lock(&self.2);
+        let mut inbox = self.2.lock();
         let len = ready!(inbox.poll_copy(context, buffer))?;
         inbox.unread.advance(len);
         Poll::Ready(Ok(()))
@@ -302,14 +303,10 @@ impl AsyncWrite for SimTcpStream {
 
 impl Drop for SimTcpStream {
     fn drop(&mut self) {
-        let mut inbox = lock(&self.2);
+        let mut inbox = self.2.lock();
         let is_data = |arrived: &Bytes| !arrived.is_empty();
         let has_more = matches!(inbox.arriving.try_recv(), Ok(Ok(arrived)) if is_data(&arrived));
         let is_unread = has_more || is_data(&inbox.unread);
         self.0.lock().close(self.1, is_unread);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

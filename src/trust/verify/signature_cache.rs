@@ -1,7 +1,9 @@
 //! [`SignatureCache`]: signatures that the nodes of one process need not verify again.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::x509::certificate::sha256;
 
@@ -45,7 +47,7 @@ impl SignatureCache {
     }
 
     fn with<T>(&self, f: impl FnOnce(&mut BTreeSet<[u8; 32]>) -> T) -> T {
-        f(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        f(&mut self.0.lock())
     }
 }
 

@@ -5,11 +5,12 @@
 //! one node needs no store.
 
 use std::hash::BuildHasher;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use foldhash::HashSet;
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::member::MemberRecord;
 use crate::wire::hash::{id_hash, view_hash_term};
@@ -110,7 +111,7 @@ impl RecordStore {
     }
 
     fn lock(&self) -> MutexGuard<'_, Interner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -8,8 +8,10 @@
 //! Each [`BudgetResource`] has its own limit and queue, because a request may wait for a reply.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::Waker;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::byte_gauge::{ByteGauge, GaugeGuard};
 
@@ -68,11 +70,11 @@ impl MemoryBudget {
     /// Returns whether no message or stream has a grant or waits for one.
     #[must_use]
     pub fn is_unused(&self) -> bool {
-        self.pools.iter().all(|pool| lock(pool).used == 0)
+        self.pools.iter().all(|pool| pool.lock().used == 0)
     }
 
     fn pool(&self, resource: BudgetResource) -> MutexGuard<'_, ResourcePool> {
-        lock(&self.pools[resource as usize])
+        self.pools[resource as usize].lock()
     }
 }
 
@@ -109,7 +111,7 @@ impl ResourcePool {
             && let Some((_, waiter)) = self.queue.pop_first()
         {
             self.used += waiter.amount;
-            let mut inbox = lock(&waiter.inbox);
+            let mut inbox = waiter.inbox.lock();
             inbox.granted.push((resource, waiter.id));
             if let Some(waker) = &inbox.waker {
                 waker.wake_by_ref();
@@ -342,7 +344,7 @@ impl BudgetAccount {
     /// Returns the new grants. `waker` is woken when there are more.
     pub(crate) fn poll_granted(&mut self, waker: &Waker) -> Vec<(BudgetResource, u64)> {
         self.previous_call = None;
-        let mut inbox = lock(&self.inbox);
+        let mut inbox = self.inbox.lock();
         if !inbox.waker.as_ref().is_some_and(|old| old.will_wake(waker)) {
             inbox.waker = Some(waker.clone());
         }
@@ -389,8 +391,4 @@ impl BudgetAccount {
 
 const fn cost(len: u32) -> usize {
     len as usize + OVERHEAD_LEN
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
