@@ -2,6 +2,7 @@
 
 use hyper::Uri;
 use hyper::http::uri::Scheme;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// Reads `http://host:port`, `https://host:port`, or `host:port`, which means the first form.
 pub(crate) fn parse_admin_url(text: &str) -> Result<Uri, String> {
@@ -27,17 +28,16 @@ pub(crate) fn parse_admin_url(text: &str) -> Result<Uri, String> {
     }
 }
 
+/// The bytes that are encoded: all but the unreserved characters of RFC 3986 §2.3.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
+
 /// Percent-encodes a text as one segment of a URL path.
 pub(crate) fn percent_encode(id: &str) -> String {
-    let is_unreserved = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-    let escape = |byte: u8| {
-        if is_unreserved(byte) {
-            char::from(byte).to_string()
-        } else {
-            format!("%{byte:02X}")
-        }
-    };
-    id.bytes().map(escape).collect()
+    utf8_percent_encode(id, ESCAPED).to_string()
 }
 
 #[cfg(test)]

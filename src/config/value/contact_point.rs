@@ -47,18 +47,14 @@ pub(crate) fn masked(text: &str) -> String {
 
 /// Decodes a token in a URL. Returns `None` if it is not a text, or if a percent sign is wrong.
 fn percent_decoded(text: &str) -> Option<Secret> {
-    let mut bytes = zeroize::Zeroizing::new(Vec::with_capacity(text.len()));
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        bytes.push(match byte {
-            b'%' => {
-                let digits = [rest.next()?, rest.next()?];
-                let digit = |digit: u8| char::from(digit).to_digit(16);
-                u8::try_from(digit(digits[0])? * 16 + digit(digits[1])?).ok()?
-            }
-            other => other,
-        });
+    // `percent_decode_str` would keep a wrong escape as it is.
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !text.split('%').skip(1).all(is_escape) {
+        return None;
     }
+    // The buffer never grows, so it leaves no copy of the token behind.
+    let mut bytes = zeroize::Zeroizing::new(Vec::with_capacity(text.len()));
+    bytes.extend(percent_encoding::percent_decode_str(text));
     Some(std::str::from_utf8(&bytes).ok()?.into())
 }
 

@@ -14,6 +14,7 @@
 
 use std::fmt;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use regex_lite::{Regex, RegexBuilder};
 use thiserror::Error;
 
@@ -339,7 +340,7 @@ impl IdentityRule {
             // case, but ids do not. Therefore, with capitals, one certificate would match many ids.
             IdentityRuleKind::Dns if !id.bytes().all(|byte| LABEL.contains(&byte)) => return None,
             IdentityRuleKind::Dns | IdentityRuleKind::Ip => id.to_owned(),
-            IdentityRuleKind::Uri => percent_encoded(id),
+            IdentityRuleKind::Uri => utf8_percent_encode(id, ESCAPED).to_string(),
         };
         Some(self.text.replace(MEMBER_ID, &escaped))
     }
@@ -370,16 +371,6 @@ fn is_uri(text: &str) -> bool {
     is_valid && scheme.is_some_and(|scheme| scheme.starts_with(|c: char| c.is_ascii_alphabetic()))
 }
 
-fn percent_encoded(id: &str) -> String {
-    let encode = |byte: u8| match byte {
-        b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
-            char::from(byte).to_string()
-        }
-        _ => format!("%{byte:02X}"),
-    };
-    id.bytes().map(encode).collect()
-}
-
 /// Returns whether a pattern has a dot outside brackets that is neither escaped nor repeated.
 fn has_unescaped_dot(pattern: &str) -> bool {
     let bytes = pattern.as_bytes();
@@ -403,6 +394,12 @@ fn has_unescaped_dot(pattern: &str) -> bool {
     false
 }
 
+/// The bytes that are encoded: all but the unreserved characters of RFC 3986 §2.3.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
 /// The characters that an id may have in a DNS name.
 const LABEL: &[u8] = b"abcdefghijklmnopqrstuvwxyz0123456789-";
 /// The placeholder for the member id in a rule.
