@@ -12,8 +12,8 @@
 //! [`ErrorChain`] and [`debug_as_text!`] define the texts of errors. They are here because every
 //! package with errors depends on this one.
 //!
-//! The package depends on no other. Arithmetic saturates and never panics. Run its tests with
-//! `cargo test -p phalanx-time`.
+//! The package depends on no other package of Phalanx. Arithmetic saturates and never panics. Run
+//! its tests with `cargo test -p phalanx-time`.
 
 mod error_chain;
 mod utc;

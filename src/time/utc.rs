@@ -1,10 +1,15 @@
 //! [`UtcDateTime`]: dates for humans and for JSON, such as `2022-11-11T22:25:28Z`.
 
 use std::fmt;
+use std::time::{Duration, UNIX_EPOCH};
 
 use super::Timestamp;
 
-/// Shows a timestamp as a date and time in UTC, to the second, in the format of RFC 3339.
+/// 9999-12-31T23:59:59Z, the last time that RFC 3339 can express.
+const SECS_MAX: u64 = 253_402_300_799;
+
+/// Shows a timestamp as a date and time in UTC, to the second, in the format of RFC 3339. A time
+/// after the year 9999 is shown as the last second of that year.
 #[derive(Clone, Copy, Debug)]
 pub struct UtcDateTime(pub Timestamp);
 
@@ -13,84 +18,20 @@ impl UtcDateTime {
     /// another format, or if the date is before 1970.
     #[must_use]
     pub fn parse(text: &str) -> Option<Timestamp> {
-        let (date, time) = text.strip_suffix('Z')?.split_once('T')?;
-        let [year, month, day] = parse_three_numbers(date, '-')?;
-        let [hour, minute, second] = parse_three_numbers(time, ':')?;
-        if hour > 23 || minute > 59 || second > 59 || !(1..=12).contains(&month) || day == 0 {
-            return None;
-        }
-        let days = days_until(year, month)?.checked_add(day - 1)?;
-        // A day that its month does not have would become a day of the next month.
-        let at = Timestamp::from_secs(days * SECS_PER_DAY + hour * 3_600 + minute * 60 + second);
+        let time = humantime::parse_rfc3339(text).ok()?;
+        let at = Timestamp::from_secs(time.duration_since(UNIX_EPOCH).ok()?.as_secs());
+        // humantime also accepts fractions and leap seconds.
         (Self(at).to_string() == text).then_some(at)
     }
 }
 
-/// Reads three numbers with a separator between them.
-fn parse_three_numbers(text: &str, separator: char) -> Option<[u64; 3]> {
-    let parts: Option<Vec<u64>> = text
-        .split(separator)
-        .map(|part| part.parse().ok())
-        .collect();
-    parts?.try_into().ok()
-}
-
-/// Returns the number of days between 1970 and the first day of a month.
-fn days_until(year: u64, month: u64) -> Option<u64> {
-    if !(1970..=9999).contains(&year) {
-        return None;
-    }
-    let years: u64 = (1970..year)
-        .map(|year| 365 + u64::from(is_leap(year)))
-        .sum();
-    let february = 28 + u64::from(is_leap(year));
-    let months = [31, february, 31, 30, 31, 30, 31, 31, 30, 31, 30];
-    let months = months.into_iter().zip(1..month);
-    Some(years + months.map(|(days, _)| days).sum::<u64>())
-}
-
 impl fmt::Display for UtcDateTime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let secs = self.0.as_secs();
-        let (year, month, day) = civil_from_days(secs / SECS_PER_DAY);
-        let of_day = secs % SECS_PER_DAY;
-        let hour = of_day / 3_600;
-        let minute = of_day / 60 % 60;
-        let second = of_day % 60;
-        write!(
-            f,
-            "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z"
-        )
+        // A peer can send any time. humantime fails on a later one, and `to_string` would panic.
+        let time = UNIX_EPOCH + Duration::from_secs(self.0.as_secs().min(SECS_MAX));
+        write!(f, "{}", humantime::format_rfc3339_seconds(time))
     }
 }
-
-/// Returns the year, month and day that is `days` after 1970-01-01. It first goes in steps of four
-/// hundred years, and then by single years and months.
-fn civil_from_days(days: u64) -> (u64, u64, u64) {
-    let mut year = 1970 + days / DAYS_PER_400_YEARS * 400;
-    let mut left = days % DAYS_PER_400_YEARS;
-    while left >= 365 + u64::from(is_leap(year)) {
-        left -= 365 + u64::from(is_leap(year));
-        year += 1;
-    }
-    let february = 28 + u64::from(is_leap(year));
-    let mut month = 1;
-    for days in [31, february, 31, 30, 31, 30, 31, 31, 30, 31, 30] {
-        if left < days {
-            break;
-        }
-        left -= days;
-        month += 1;
-    }
-    (year, month, left + 1)
-}
-
-const fn is_leap(year: u64) -> bool {
-    year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400))
-}
-
-const SECS_PER_DAY: u64 = 86_400;
-const DAYS_PER_400_YEARS: u64 = 146_097;
 
 #[cfg(test)]
 mod tests {
@@ -119,6 +60,12 @@ mod tests {
     }
 
     #[test]
+    fn utc_saturates_after_year_9999() {
+        let text = UtcDateTime(Timestamp::MAX).to_string();
+        assert_eq!(text, "9999-12-31T23:59:59Z");
+    }
+
+    #[test]
     fn parse_rejects_invalid_dates() {
         for text in [
             "",
@@ -132,6 +79,8 @@ mod tests {
             "1969-12-31T23:59:59Z",
             "99999999999999999999-01-01T00:00:00Z",
             "2026-1-1T0:0:0Z",
+            "2026-01-01T00:00:00.5Z",
+            "2026-12-31T23:59:60Z",
         ] {
             assert_eq!(UtcDateTime::parse(text), None, "{text}");
         }
