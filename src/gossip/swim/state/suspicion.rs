@@ -325,21 +325,9 @@ impl Suspicions {
 /// machine.
 ///
 /// The last bit of `f64::ln` can differ between platforms, which would change the transcripts of
-/// simulations. The results of addition, multiplication and division are fixed by IEEE 754.
+/// simulations. `libm` computes it in Rust, with operations that IEEE 754 fixes.
 pub(crate) fn ln(x: u64) -> f64 {
-    if x <= 1 {
-        return 0.0;
-    }
-    // x = m · 2^e with m in [1, 2), and ln m = 2 · artanh((m − 1) / (m + 1)). Each term of this
-    // series is at most a ninth of the one before.
-    let exponent = x.ilog2();
-    let mantissa = x as f64 / (1u64 << exponent) as f64;
-    let ratio = (mantissa - 1.0) / (mantissa + 1.0);
-    let mut sum = 0.0;
-    for odd in (1..=35u32).rev().step_by(2) {
-        sum = sum * ratio * ratio + 1.0 / f64::from(odd);
-    }
-    f64::from(exponent) * std::f64::consts::LN_2 + 2.0 * ratio * sum
+    libm::log(x.max(1) as f64)
 }
 
 /// Returns the logarithm of `x` to base ten, or 0 if `x` is 0.
