@@ -3,6 +3,9 @@
 //! A terminal, a pipe or a disk may block or fail, and `println!` panics if it fails. Therefore
 //! another thread writes. Lines that the stream does not accept are dropped, and a metric counts
 //! them.
+//!
+//! `tracing-appender` does not fit. It does not count lines whose write fails. If its queue is full
+//! at the exit, it prints a message to a standard stream, which blocks if that is the full pipe.
 
 use std::fmt::Display;
 use std::io::{self, Write};
