@@ -2,7 +2,7 @@
 //! must hold.
 //!
 //! [`LoadedScenario::load`] reads a file and checks it. A [`ScenarioCase`] is a scenario with a
-//! seed. Its [`RunPlan`] has steps at fixed times. [`run`] executes the plan on a [`Runner`], and
+//! seed. Its [`RunPlan`] has steps at fixed times. [`run`] executes the plan on a [`SimRunner`], and
 //! evaluates the expectations. `docs/reference/scenarios.md` describes the files, and `schema.json`
 //! is their JSON Schema.
 //!
@@ -12,7 +12,7 @@
 //! | `spec::scenario`, `spec::link`, `spec::certificate`, `spec::fault`, `spec::chaos`, `spec::timeline`, `spec::expectations` | the keys of a file |
 //! | `spec::validate`, `spec::settings` | checks of a whole file, and the settings of each node |
 //! | `execution::plan`, `execution::expand` | the timeline at fixed times, for one seed |
-//! | `execution::runner`, `execution::evaluate` | the run, and the evaluation |
+//! | `execution::run`, `execution::evaluate` | the run, and the evaluation |
 //! | `execution::sim_runner` | the runner on the virtual network |
 //! | `execution::shrink` | the search for a smaller scenario that fails in the same way |
 
@@ -34,7 +34,7 @@ use serde_saphyr::{Error as YamlError, UserMessageFormatter};
 
 pub use execution::evaluate::RunOutcome;
 pub use execution::plan::{EntrySpan, FaultAction, FaultSpan, PlanStep, RunPlan};
-pub use execution::runner::{GossipKeyState, Observation, Runner, run};
+pub use execution::run::run;
 pub use execution::shrink::{ShrinkResult, shrink};
 pub use execution::sim_runner::SimRunner;
 pub use spec::certificate::{CertificateChange, CertificateSpec};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::plan::{FaultAction, PlanStep};
-use super::runner::{GossipKeyState, Observation, Runner};
+use super::sim_runner::{GossipKeyState, Observation, SimRunner};
 use crate::model::rng::SimRng;
 use crate::scenario::spec::expectations::{
     AlwaysExpectation, EventPredicate, ExpectedMetadata, ExpectedQuorum, ExpectedRefusal,
@@ -102,7 +102,7 @@ impl<'c> ExpectationEvaluator<'c> {
     pub(crate) fn evaluate(
         &mut self,
         now: Duration,
-        runner: &mut dyn Runner,
+        runner: &mut SimRunner,
     ) -> Result<(), ScenarioFailure> {
         for observation in runner.observe() {
             match observation {
@@ -175,7 +175,7 @@ impl<'c> ExpectationEvaluator<'c> {
     }
 
     /// Records the traffic when a window starts, and checks the limit when it ends.
-    fn check_traffic(&mut self, now: Duration, runner: &dyn Runner) -> Result<(), ScenarioFailure> {
+    fn check_traffic(&mut self, now: Duration, runner: &SimRunner) -> Result<(), ScenarioFailure> {
         let duration = self.case.scenario.duration.0;
         for (index, expectation) in self.case.scenario.expect.always.iter().enumerate() {
             let EventPredicate::Traffic(traffic) = &expectation.what else {
@@ -210,7 +210,7 @@ impl<'c> ExpectationEvaluator<'c> {
     fn check_eventually(
         &mut self,
         now: Duration,
-        runner: &dyn Runner,
+        runner: &SimRunner,
     ) -> Result<(), ScenarioFailure> {
         let ScenarioCase { scenario, plan, .. } = self.case;
         for (index, expectation) in scenario.expect.eventually.iter().enumerate() {
@@ -232,7 +232,7 @@ impl<'c> ExpectationEvaluator<'c> {
         Ok(())
     }
 
-    fn check_finally(&self, now: Duration, runner: &dyn Runner) -> Result<(), ScenarioFailure> {
+    fn check_finally(&self, now: Duration, runner: &SimRunner) -> Result<(), ScenarioFailure> {
         for (index, expectation) in self.case.scenario.expect.finally.iter().enumerate() {
             let after = expectation.when.after.0;
             if now >= self.case.plan.last_change() + after
@@ -297,7 +297,7 @@ impl<'c> ExpectationEvaluator<'c> {
         &self,
         predicate: &StatePredicate,
         since: Duration,
-        runner: &dyn Runner,
+        runner: &SimRunner,
     ) -> Option<Counterexample> {
         let running = |who: &NodeSelector, expected: bool| {
             let mut nodes = self.nodes(who).iter();
@@ -371,7 +371,7 @@ impl<'c> ExpectationEvaluator<'c> {
         &self,
         who: &NodeSelector,
         by: Option<&NodeSelector>,
-        runner: &dyn Runner,
+        runner: &SimRunner,
         wrong: impl Fn(NodeId, NodeId) -> Option<String>,
     ) -> Option<Counterexample> {
         let everyone = self.case.node_table.all();
@@ -394,7 +394,7 @@ impl<'c> ExpectationEvaluator<'c> {
 
     /// Looks for a node that has other gossip keys than the first one, or uses the key of another
     /// epoch.
-    fn find_key_mismatch(&self, epoch: u32, runner: &dyn Runner) -> Option<Counterexample> {
+    fn find_key_mismatch(&self, epoch: u32, runner: &SimRunner) -> Option<Counterexample> {
         let key_states: Vec<_> = self
             .case
             .node_table
@@ -417,7 +417,7 @@ impl<'c> ExpectationEvaluator<'c> {
         Some((Some(*node), message))
     }
 
-    fn find_wrong_view(&self, views: ExpectedViews, runner: &dyn Runner) -> Option<Counterexample> {
+    fn find_wrong_view(&self, views: ExpectedViews, runner: &SimRunner) -> Option<Counterexample> {
         let mut running = self.case.node_table.all();
         running.retain(|node| runner.is_running(*node));
         if running.is_empty() {
@@ -481,7 +481,7 @@ impl TrafficLimit {
 }
 
 /// Looks for a node whose live members are not exactly these nodes.
-fn find_wrong_view_among(nodes: &[NodeId], runner: &dyn Runner) -> Option<Counterexample> {
+fn find_wrong_view_among(nodes: &[NodeId], runner: &SimRunner) -> Option<Counterexample> {
     for observer in nodes {
         let live = runner.live_members(*observer);
         let expected = nodes.len();
@@ -519,7 +519,7 @@ fn describe_state(observer: NodeId, subject: NodeId, state: Option<MemberState>)
 }
 
 /// Returns groups of nodes that can reach each other, directly or over others.
-fn components(nodes: &[NodeId], runner: &dyn Runner) -> Vec<Vec<NodeId>> {
+fn components(nodes: &[NodeId], runner: &SimRunner) -> Vec<Vec<NodeId>> {
     let mut left = nodes.to_vec();
     let mut components = Vec::new();
     while let Some(first) = left.pop() {

@@ -4,6 +4,6 @@
 pub(super) mod evaluate;
 mod expand;
 pub(super) mod plan;
-pub(super) mod runner;
+pub(super) mod run;
 pub(super) mod shrink;
 pub(super) mod sim_runner;

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::plan::{FaultAction, PlanStep};
-use super::runner::{GossipKeyState, Observation, Runner};
 use crate::model::rng::SimRng;
 use crate::scenario::spec::certificate::{CaRegistry, CertificateSpec};
 use crate::scenario::spec::selector::{NodeSelector, NodeSpec, NodeTable, node_number};
@@ -14,9 +13,10 @@ use crate::scenario::spec::settings::ConfigOverrides;
 use crate::scenario::{ScenarioCase, ScenarioFailure};
 use crate::{
     InvariantViolation, LinkConfig, Network, NetworkOptions, NodeId, RecoveryOptions, RuleId,
-    TrafficCount, TranscriptDetail, TranscriptEntry,
+    StateChange, TrafficCount, TranscriptDetail, TranscriptEntry,
 };
 use phalanx_gossip::member::{MemberId, MemberState, Role};
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::{NodeConfig, membership_options};
 use phalanx_protocol::membership::{Member, Membership, MembershipOptions, QuorumStatus};
 use phalanx_time::Timestamp;
@@ -31,6 +31,24 @@ pub struct SimRunner {
     cas: CaRegistry,
     rules: BTreeMap<usize, RuleId>,
     entries_seen: usize,
+}
+
+/// The gossip keys of a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct GossipKeyState {
+    /// The epoch of the key that it uses for datagrams.
+    pub(super) active_epoch: u64,
+    /// The ids of its keys, in ascending order.
+    pub(super) ids: Vec<u64>,
+}
+
+/// A report of a node, with its time since the start of the run.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Observation {
+    /// A member has another state in the node's view.
+    Change(Duration, StateChange),
+    /// The node was refused, or refused another one.
+    Refusal(Duration, NodeId, RefusalCode),
 }
 
 impl SimRunner {
@@ -237,8 +255,10 @@ impl SimRunner {
     }
 }
 
-impl Runner for SimRunner {
-    fn apply(&mut self, action: &FaultAction) {
+// Called by the run and by the evaluation. Times are since the start of the run.
+impl SimRunner {
+    /// Applies an action now.
+    pub(super) fn apply(&mut self, action: &FaultAction) {
         let network = &mut self.network;
         match action {
             FaultAction::Block(nodes) => each(nodes, |node| network.block(node)),
@@ -291,13 +311,24 @@ impl Runner for SimRunner {
         }
     }
 
-    fn run_to(&mut self, at: Duration) -> Result<(), ScenarioFailure> {
+    /// Advances time.
+    ///
+    /// # Errors
+    ///
+    /// An invariant was violated in this time.
+    pub(super) fn run_to(&mut self, at: Duration) -> Result<(), ScenarioFailure> {
         let elapsed = self.elapsed();
         let ran = self.network.run_for(at.saturating_sub(elapsed));
         ran.map_err(|violation| self.failure(&violation))
     }
 
-    fn heal(&mut self) -> Result<(), ScenarioFailure> {
+    /// Ends every fault at the end of a run, and checks that the cluster recovers and stays
+    /// healthy.
+    ///
+    /// # Errors
+    ///
+    /// The first condition that the cluster does not meet in time.
+    pub(super) fn heal(&mut self) -> Result<(), ScenarioFailure> {
         #[cfg(test)]
         if self.network.world.checker.is_unchecked() {
             return Ok(());
@@ -308,26 +339,31 @@ impl Runner for SimRunner {
             .map_err(|violation| self.failure(&violation))
     }
 
-    fn is_running(&self, node: NodeId) -> bool {
+    /// Returns whether a node is running. A paused node counts as running.
+    pub(super) fn is_running(&self, node: NodeId) -> bool {
         self.network.is_running(node)
     }
 
-    fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
+    /// Returns whether nothing passes from one node to another.
+    pub(super) fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
         let mut rules = self.network.world.fabric.rules();
         rules.any(|(_, rule)| rule.blocks_all(from, to))
     }
 
-    fn state(&self, observer: NodeId, subject: NodeId) -> Option<MemberState> {
+    /// Returns the state of a member in the view of a running node.
+    pub(super) fn state(&self, observer: NodeId, subject: NodeId) -> Option<MemberState> {
         self.network.state_seen_by(observer, subject)
     }
 
-    fn is_flapping(&self, observer: NodeId, subject: NodeId) -> bool {
+    /// Returns whether a running node marks another node as flapping.
+    pub(super) fn is_flapping(&self, observer: NodeId, subject: NodeId) -> bool {
         let id = &self.network.world.hosts[subject].options().local.id;
         let observer = self.network.membership(observer);
         observer.is_some_and(|core| core.member(id).is_some_and(Member::is_flapping))
     }
 
-    fn knows_current_generation(&self, observer: NodeId, subject: NodeId) -> bool {
+    /// Returns whether the view of a running node has the current generation of another one.
+    pub(super) fn knows_current_generation(&self, observer: NodeId, subject: NodeId) -> bool {
         let Some(current) = self.network.membership(subject) else {
             return false;
         };
@@ -336,7 +372,8 @@ impl Runner for SimRunner {
             .is_none_or(|record| record.version.generation == current.local().version().generation)
     }
 
-    fn gossip_keys(&self, node: NodeId) -> Option<GossipKeyState> {
+    /// Returns the gossip keys of a running node with TLS.
+    pub(super) fn gossip_keys(&self, node: NodeId) -> Option<GossipKeyState> {
         let membership = self.network.membership(node)?;
         let status = membership.keys().status()?;
         Some(GossipKeyState {
@@ -345,23 +382,28 @@ impl Runner for SimRunner {
         })
     }
 
-    fn metadata(&self, observer: NodeId, subject: NodeId, key: &str) -> Option<Vec<u8>> {
+    /// Returns a value in the metadata of another node, as a running node knows it.
+    pub(super) fn metadata(&self, observer: NodeId, subject: NodeId, key: &str) -> Option<Vec<u8>> {
         let id = self.network.membership(subject)?.local().id();
         let known = self.network.membership(observer)?.metadata(id)?;
         known.entries.get(key).map(<[u8]>::to_vec)
     }
 
-    fn quorum(&self, node: NodeId) -> Option<QuorumStatus> {
+    /// Returns whether a running node is with the majority.
+    pub(super) fn quorum(&self, node: NodeId) -> Option<QuorumStatus> {
         let now = self.network.time_at(node);
         let core = self.network.membership(node)?;
         Some(core.quorum().status(now))
     }
 
-    fn live_members(&self, observer: NodeId) -> usize {
+    /// Returns how many members a node sees as alive or suspect, itself included, or 0 if it does
+    /// not run.
+    pub(super) fn live_members(&self, observer: NodeId) -> usize {
         self.network.live_members_seen_by(observer)
     }
 
-    fn observe(&mut self) -> Vec<Observation> {
+    /// Returns the observations since the last call.
+    pub(super) fn observe(&mut self) -> Vec<Observation> {
         let transcript = self.network.transcript();
         let entries = &transcript.entries()[self.entries_seen..];
         self.entries_seen += entries.len();
@@ -379,11 +421,13 @@ impl Runner for SimRunner {
         entries.iter().filter_map(observation).collect()
     }
 
-    fn sent(&self, node: NodeId) -> TrafficCount {
+    /// Returns the traffic that a node has sent so far.
+    pub(super) fn sent(&self, node: NodeId) -> TrafficCount {
         self.network.traffic(node).all_sent()
     }
 
-    fn trace_hash(&self) -> u64 {
+    /// Returns a hash of all events so far. Equal runs have equal hashes.
+    pub(super) fn trace_hash(&self) -> u64 {
         self.network.transcript().trace_hash()
     }
 }

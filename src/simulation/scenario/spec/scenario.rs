@@ -24,9 +24,6 @@ pub struct Scenario {
     pub about: String,
     /// The cost of a run.
     pub cost: ScenarioCost,
-    /// No longer has an effect. Remove it.
-    #[serde(default)]
-    pub runners: Vec<String>,
     /// The length of a run, in virtual time.
     pub duration: DurationSpec,
     /// The nodes.
