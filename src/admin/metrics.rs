@@ -4,49 +4,47 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::context::{AdminState, RejectionCounts};
 use crate::auth::DenyReason;
-use phalanx_node::metrics::{MetricDefinition, MetricKind};
+use phalanx_node::metrics::{MetricDefinition, counter, counter_vec, gauge, gauge_vec};
 
 /// The number of lost lines of this process's log. The writer of the log counts them.
 pub static LOG_LINES_LOST: AtomicU64 = AtomicU64::new(0);
 
 /// The metrics of the management port, in the order of the page.
 const METRICS: &[MetricDefinition<AdminState>] = &[
-    MetricDefinition {
-        name: "phalanx_cluster_size",
-        labels: &[],
-        help: "Expected number of brokers (clusterSize). Brokers only.",
-        read: MetricKind::Gauge(|context, put| {
+    gauge_vec(
+        "phalanx_cluster_size",
+        &[],
+        "Expected number of brokers (clusterSize). Brokers only.",
+        |context, emit| {
             if let Some(size) = context.config.settings().cluster_size() {
-                put(&[], f64::from(size));
+                emit(&[], f64::from(size));
             }
-        }),
-    },
-    MetricDefinition {
-        name: "phalanx_log_lines_lost_total",
-        labels: &[],
-        help: "Lost lines of the log, because its output is full, closed or blocked.",
-        read: MetricKind::Counter(|_, put| put(&[], LOG_LINES_LOST.load(Ordering::Relaxed) as f64)),
-    },
-    MetricDefinition {
-        name: "phalanx_management_denied_total",
-        labels: &["reason"],
-        help: "Refused requests to the management port.",
-        read: MetricKind::Counter(|context, put| {
+        },
+    ),
+    counter(
+        "phalanx_log_lines_lost_total",
+        "Lost lines of the log, because its output is full, closed or blocked.",
+        |_| LOG_LINES_LOST.load(Ordering::Relaxed) as f64,
+    ),
+    counter_vec(
+        "phalanx_management_denied_total",
+        &["reason"],
+        "Refused requests to the management port.",
+        |context, emit| {
             for (_, reason, fault) in DenyReason::ALL.map(DenyReason::details) {
-                put(&[reason], context.rejections.count_of(fault.cause) as f64);
+                emit(&[reason], context.rejections.count_of(fault.cause) as f64);
             }
-            put(
+            emit(
                 &[RejectionCounts::BUSY],
                 context.rejections.count_of(RejectionCounts::BUSY) as f64,
             );
-        }),
-    },
-    MetricDefinition {
-        name: "phalanx_management_streams",
-        labels: &[],
-        help: "Open streams of events.",
-        read: MetricKind::Gauge(|context, put| put(&[], context.streams_open() as f64)),
-    },
+        },
+    ),
+    gauge(
+        "phalanx_management_streams",
+        "Open streams of events.",
+        |context| context.streams_open() as f64,
+    ),
 ];
 
 /// Returns all metrics that have a value now, in the text format of Prometheus.
@@ -61,6 +59,7 @@ mod tests {
 
     use super::*;
     use crate::doc_tables::assert_doc_table;
+    use phalanx_node::metrics::MetricKind;
 
     /// After a change of the table, `UPDATE_DOCS=1 cargo test docs` updates the page.
     #[test]

@@ -80,10 +80,98 @@ pub enum MetricKind<R> {
     Histogram(fn(&R) -> RttHistogram),
 }
 
-/// Passes each value of a metric to a function.
-pub type ReadMetric<R> = fn(&R, &mut Emit<'_>);
+/// The function that reads a counter or a gauge from an `R`.
+#[derive(Debug)]
+pub enum ReadMetric<R> {
+    /// Returns the only value.
+    Single(fn(&R) -> f64),
+    /// Emits any number of values, each with its labels.
+    Labeled(fn(&R, &mut Emit<'_>)),
+}
+
+impl<R> ReadMetric<R> {
+    fn emit_all(&self, source: &R, emit: &mut Emit<'_>) {
+        match self {
+            Self::Single(read) => emit(&[], read(source)),
+            Self::Labeled(read) => read(source, emit),
+        }
+    }
+}
+
 /// Receives the values of the labels, and the value of the metric.
 pub type Emit<'a> = dyn FnMut(&[&str], f64) + 'a;
+
+/// Defines a counter with one value.
+pub const fn counter<R>(
+    name: &'static str,
+    help: &'static str,
+    read: fn(&R) -> f64,
+) -> MetricDefinition<R> {
+    MetricDefinition {
+        name,
+        labels: &[],
+        help,
+        read: MetricKind::Counter(ReadMetric::Single(read)),
+    }
+}
+
+/// Defines a counter that has labels, or that does not always have a value.
+pub const fn counter_vec<R>(
+    name: &'static str,
+    labels: &'static [&'static str],
+    help: &'static str,
+    read: fn(&R, &mut Emit<'_>),
+) -> MetricDefinition<R> {
+    MetricDefinition {
+        name,
+        labels,
+        help,
+        read: MetricKind::Counter(ReadMetric::Labeled(read)),
+    }
+}
+
+/// Defines a gauge with one value.
+pub const fn gauge<R>(
+    name: &'static str,
+    help: &'static str,
+    read: fn(&R) -> f64,
+) -> MetricDefinition<R> {
+    MetricDefinition {
+        name,
+        labels: &[],
+        help,
+        read: MetricKind::Gauge(ReadMetric::Single(read)),
+    }
+}
+
+/// Defines a gauge that has labels, or that does not always have a value.
+pub const fn gauge_vec<R>(
+    name: &'static str,
+    labels: &'static [&'static str],
+    help: &'static str,
+    read: fn(&R, &mut Emit<'_>),
+) -> MetricDefinition<R> {
+    MetricDefinition {
+        name,
+        labels,
+        help,
+        read: MetricKind::Gauge(ReadMetric::Labeled(read)),
+    }
+}
+
+/// Defines a histogram of durations.
+pub const fn histogram<R>(
+    name: &'static str,
+    help: &'static str,
+    read: fn(&R) -> RttHistogram,
+) -> MetricDefinition<R> {
+    MetricDefinition {
+        name,
+        labels: &[],
+        help,
+        read: MetricKind::Histogram(read),
+    }
+}
 
 impl<R> MetricDefinition<R> {
     /// Reads all values that the metric has now.
@@ -99,11 +187,11 @@ impl<R> MetricDefinition<R> {
                 value,
             });
         };
-        match self.read {
-            MetricKind::Counter(read) => read(snapshot, &mut |labels, value| {
+        match &self.read {
+            MetricKind::Counter(read) => read.emit_all(snapshot, &mut |labels, value| {
                 emit(labels, MetricValue::Counter(value));
             }),
-            MetricKind::Gauge(read) => read(snapshot, &mut |labels, value| {
+            MetricKind::Gauge(read) => read.emit_all(snapshot, &mut |labels, value| {
                 emit(labels, MetricValue::Gauge(value));
             }),
             MetricKind::Histogram(read) => emit(&[], read(snapshot).into()),
