@@ -59,7 +59,7 @@
 //!
 //! | module | owns |
 //! |---|---|
-//! | `model` | what both simulators share: nodes, links, fault rules, randomness, certificates, and the `Fabric`, which delays or drops each packet |
+//! | `model` | what both simulators share: nodes, links, fault rules, TCP flows, randomness, certificates, and the `Fabric`, which delays or drops each packet |
 //! | `transcript` | [`Transcript`]: the events of a run, and the trace hash |
 //! | `engine` | [`Network`]: the event loop, hosts, TCP, UDP and the invariant checks |
 //! | `testbed` | [`Testbed`]: real nodes and programs on the same `Fabric` |

@@ -4,10 +4,11 @@
 use std::net::SocketAddr;
 
 use crate::model::nodes::NodeId;
+use crate::model::tcp::{EndpointId, TcpConnectionId};
 use crate::model::traffic::PacketKind;
 use phalanx_gossip::swim::PortState;
 use phalanx_gossip::wire::frame::{Frame, PeerCheckFailure};
-use phalanx_gossip::wire::hello::{Side, SignedIdentity};
+use phalanx_gossip::wire::hello::SignedIdentity;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::admission::{LinkChange, LinkId, VerificationId};
 use phalanx_protocol::membership::{ChainId, ContactPoint, FailedHandshake};
@@ -99,35 +100,6 @@ pub(crate) struct PortCheckSyn {
     pub(crate) host: NodeId,
     /// The time at which the node gives up.
     pub(crate) deadline: Timestamp,
-}
-
-/// Identifies a connection. Connections are numbered in dial order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct TcpConnectionId(pub(crate) u64);
-
-/// One end of a connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct EndpointId {
-    pub(crate) connection: TcpConnectionId,
-    pub(crate) side: Side,
-}
-
-impl EndpointId {
-    pub(crate) const fn dialer(connection: TcpConnectionId) -> Self {
-        Self {
-            connection,
-            side: Side::Dialer,
-        }
-    }
-
-    /// Returns the other end of the same connection.
-    pub(crate) const fn other(self) -> Self {
-        let side = match self.side {
-            Side::Dialer => Side::Listener,
-            Side::Listener => Side::Dialer,
-        };
-        Self { side, ..self }
-    }
 }
 
 /// A unit that travels on a connection.

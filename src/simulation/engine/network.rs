@@ -10,12 +10,12 @@ use super::clock::{ClockChange, ClockSelection};
 use super::input::{DriverResponse, NodeInput, ScheduledEvent, TcpSegment};
 use super::invariants::{RecoveryOptions, check, compatible_groups, views_stay_stable};
 use super::options::{NetworkOptions, plain_options};
-use super::tcp::ResumeMode;
 use super::udp::ForgeryKind;
 use super::world::World;
-use crate::model::fault_rule::{FaultEffect, FaultRule, RuleId};
+use crate::model::fault_rule::{FaultRule, RuleId};
 use crate::model::link::LinkConfig;
 use crate::model::nodes::NodeId;
+use crate::model::tcp::ResumeMode;
 use crate::model::traffic::NodeTraffic;
 use crate::model::violation::InvariantViolation;
 use crate::transcript::{ProcessState, Transcript};
@@ -276,10 +276,7 @@ impl Network {
         let Some((effect, datagrams)) = removed else {
             return;
         };
-        world.resume_connections(match effect {
-            FaultEffect::Hold => ResumeMode::Immediately,
-            _ => ResumeMode::AfterBackoff,
-        });
+        world.resume_connections(ResumeMode::after(effect));
         for (delay, arrival) in datagrams {
             world.queue.push(now + delay, arrival);
         }

@@ -2,17 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use super::input::{EndpointId, TcpConnectionId, TcpSegment};
+use super::input::TcpSegment;
 use crate::model::nodes::NodeId;
-use phalanx_gossip::wire::hello::Side;
+use crate::model::tcp::{EndpointId, TcpConnectionId, TcpFlow, TcpTable};
 use phalanx_protocol::admission::LinkId;
-use phalanx_time::Timestamp;
 
 /// The table of all connections.
 #[derive(Debug, Default)]
 pub(crate) struct TcpConnections {
-    open: BTreeMap<TcpConnectionId, TcpConnection>,
-    dialed: u64,
+    table: TcpTable<TcpEndpoint>,
     /// The connections of each node's process, by link id.
     link_tables: Vec<LinkTable>,
 }
@@ -21,14 +19,6 @@ pub(crate) struct TcpConnections {
 struct LinkTable {
     ends: BTreeMap<LinkId, EndpointId>,
     accepted: u64,
-}
-
-#[derive(Debug)]
-struct TcpConnection {
-    dialer: TcpEndpoint,
-    listener: TcpEndpoint,
-    /// The value that both nodes export from TLS.
-    exporter: [u8; 32],
 }
 
 /// One end of a connection: its state, and the segments in flight to it.
@@ -40,10 +30,9 @@ pub(crate) struct TcpEndpoint {
     pub(crate) state: TcpState,
     /// True if the end was closed without notice. It resets the connection when anything arrives.
     pub(crate) is_abandoned: bool,
-    pub(crate) unacknowledged_since: Option<Timestamp>,
-    last_arrival: Timestamp,
-    /// The stalled segments. Later segments queue behind them.
-    pub(crate) waiting: Vec<TcpSegment>,
+    /// The value that both nodes export from TLS.
+    exporter: [u8; 32],
+    pub(crate) inbound: TcpFlow<TcpSegment>,
 }
 
 /// The state of an end.
@@ -63,14 +52,10 @@ impl TcpConnections {
         listener: NodeId,
         exporter: [u8; 32],
     ) -> TcpConnectionId {
-        let id = TcpConnectionId(self.dialed);
-        self.dialed += 1;
-        let connection = TcpConnection {
-            dialer: TcpEndpoint::new(dialer, Some(link)),
-            listener: TcpEndpoint::new(listener, None),
-            exporter,
-        };
-        self.open.insert(id, connection);
+        let id = self.table.insert(
+            TcpEndpoint::new(dialer, listener, Some(link), exporter),
+            TcpEndpoint::new(listener, dialer, None, exporter),
+        );
         let table = self.link_table_mut(dialer);
         table.ends.insert(link, EndpointId::dialer(id));
         id
@@ -79,7 +64,6 @@ impl TcpConnections {
     /// Opens an end whose handshake is complete. Returns its link id and the value that both nodes
     /// export from TLS, or `None` if the end was not opening.
     pub(crate) fn open(&mut self, end: EndpointId) -> Option<(LinkId, [u8; 32])> {
-        let exporter = self.open.get(&end.connection)?.exporter;
         let endpoint = self.end(end)?;
         let node = endpoint.node;
         let known = endpoint.link;
@@ -96,28 +80,28 @@ impl TcpConnections {
         let endpoint = self.end_mut(end)?;
         endpoint.state = TcpState::Open;
         endpoint.link = Some(link);
-        Some((link, exporter))
+        Some((link, endpoint.exporter))
     }
 
     /// Closes an end. Returns whether the other end must be notified.
     pub(crate) fn close(&mut self, end: EndpointId) -> bool {
-        let Some(connection) = self.open.get_mut(&end.connection) else {
+        let Some(endpoint) = self.end_mut(end) else {
             return false;
         };
-        let state = &mut connection.end_mut(end.side).state;
-        let was_closed = std::mem::replace(state, TcpState::Closed) == TcpState::Closed;
+        let was_closed =
+            std::mem::replace(&mut endpoint.state, TcpState::Closed) == TcpState::Closed;
         !self.remove_if_closed(end.connection) && !was_closed
     }
 
     /// Closes an end without notice. Its waiting segments are lost.
     pub(crate) fn abandon(&mut self, end: EndpointId) {
-        let Some(connection) = self.open.get_mut(&end.connection) else {
-            return;
-        };
-        connection.end_mut(end.side).abandon();
-        let other = connection.end_mut(end.other().side);
-        other.waiting.clear();
-        other.unacknowledged_since = None;
+        if let Some(endpoint) = self.end_mut(end) {
+            endpoint.abandon();
+        }
+        if let Some(other) = self.end_mut(end.other()) {
+            other.inbound.waiting.clear();
+            other.inbound.unacknowledged_since = None;
+        }
         self.remove_if_closed(end.connection);
     }
 
@@ -129,7 +113,8 @@ impl TcpConnections {
 
     /// Returns the ends of a node that are not closed, in dial order.
     pub(crate) fn ends_of(&self, node: NodeId) -> Vec<EndpointId> {
-        self.ends(|end| end.node == node && end.state != TcpState::Closed)
+        self.table
+            .ends(|end| end.node == node && end.state != TcpState::Closed)
     }
 
     /// Removes the link id of an end, and returns it.
@@ -142,16 +127,11 @@ impl TcpConnections {
     }
 
     pub(crate) fn end_mut(&mut self, id: EndpointId) -> Option<&mut TcpEndpoint> {
-        let connection = self.open.get_mut(&id.connection)?;
-        Some(connection.end_mut(id.side))
+        self.table.end_mut(id)
     }
 
     pub(crate) fn end(&self, id: EndpointId) -> Option<&TcpEndpoint> {
-        let connection = self.open.get(&id.connection)?;
-        Some(match id.side {
-            Side::Dialer => &connection.dialer,
-            Side::Listener => &connection.listener,
-        })
+        self.table.end(id)
     }
 
     /// Returns the end to which a process gives this link id.
@@ -161,39 +141,19 @@ impl TcpConnections {
 
     /// Returns the node that sends to this end, and the node that holds it.
     pub(crate) fn nodes(&self, to: EndpointId) -> Option<(NodeId, NodeId)> {
-        Some((self.end(to.other())?.node, self.end(to)?.node))
+        let flow = &self.end(to)?.inbound;
+        Some((flow.from, flow.to))
     }
 
     /// Returns the ends with segments that are not acknowledged, in dial order.
     pub(crate) fn unacknowledged(&self) -> Vec<EndpointId> {
-        self.ends(|end| end.unacknowledged_since.is_some())
-    }
-
-    fn ends(&self, is_wanted: impl Fn(&TcpEndpoint) -> bool) -> Vec<EndpointId> {
-        self.open
-            .iter()
-            .flat_map(|(id, connection)| {
-                let dialer = EndpointId::dialer(*id);
-                [
-                    (dialer, &connection.dialer),
-                    (dialer.other(), &connection.listener),
-                ]
-            })
-            .filter(|(_, end)| is_wanted(end))
-            .map(|(id, _)| id)
-            .collect()
+        self.table
+            .ends(|end| end.inbound.unacknowledged_since.is_some())
     }
 
     fn remove_if_closed(&mut self, id: TcpConnectionId) -> bool {
-        let is_closed = |end: &TcpEndpoint| end.state == TcpState::Closed;
-        let connection = self.open.get(&id);
-        let is_finished = connection.is_some_and(|connection| {
-            is_closed(&connection.dialer) && is_closed(&connection.listener)
-        });
-        if is_finished {
-            self.open.remove(&id);
-        }
-        is_finished
+        self.table
+            .remove_if_closed(id, |end| end.state == TcpState::Closed)
     }
 
     fn link_table_mut(&mut self, node: NodeId) -> &mut LinkTable {
@@ -205,42 +165,16 @@ impl TcpConnections {
     }
 }
 
-impl TcpConnection {
-    const fn end_mut(&mut self, side: Side) -> &mut TcpEndpoint {
-        match side {
-            Side::Dialer => &mut self.dialer,
-            Side::Listener => &mut self.listener,
-        }
-    }
-}
-
 impl TcpEndpoint {
-    const fn new(node: NodeId, link: Option<LinkId>) -> Self {
+    const fn new(node: NodeId, peer: NodeId, link: Option<LinkId>, exporter: [u8; 32]) -> Self {
         Self {
             node,
             link,
             state: TcpState::Opening,
             is_abandoned: false,
-            unacknowledged_since: None,
-            last_arrival: Timestamp::ZERO,
-            waiting: Vec::new(),
+            exporter,
+            inbound: TcpFlow::new(peer, node),
         }
-    }
-
-    /// Returns when a segment arrives that would arrive at `at` by itself. It never arrives before
-    /// an earlier segment.
-    pub(crate) fn schedule_arrival(&mut self, at: Timestamp) -> Timestamp {
-        self.last_arrival = self.last_arrival.max(at);
-        self.last_arrival
-    }
-
-    /// Records that a segment to this end is not acknowledged. Returns whether it is the first one.
-    pub(crate) const fn await_ack(&mut self, now: Timestamp) -> bool {
-        let is_first = self.unacknowledged_since.is_none();
-        if is_first {
-            self.unacknowledged_since = Some(now);
-        }
-        is_first
     }
 
     /// Closes the end without notice.

@@ -1,4 +1,4 @@
-//! The network model that both simulators use: nodes, links, latency, fault rules, seeded
+//! The network model that both simulators use: nodes, links, latency, fault rules, TCP, seeded
 //! randomness and certificates. It also lists the invariants.
 
 pub(crate) mod ca;
@@ -9,5 +9,6 @@ pub(crate) mod latency;
 pub(crate) mod link;
 pub(crate) mod nodes;
 pub(crate) mod rng;
+pub(crate) mod tcp;
 pub(crate) mod traffic;
 pub(crate) mod violation;

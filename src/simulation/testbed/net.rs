@@ -1,10 +1,8 @@
 //! [`SimNet`]: the hosts of a [`Testbed`](super::Testbed), and the packets in flight between them.
 //!
-//! The [`Fabric`] decides whether and when a packet arrives, as in the simulator of the state
-//! machine. For a node, connections behave like those of Linux:
+//! The [`Fabric`] and the [`TcpFlow`]s decide whether and when a packet arrives, as in the
+//! simulator of the state machine. For a node, sockets behave like those of Linux:
 //!
-//! * A cut stalls segments. They are retransmitted at the sender's next timeout, which has backed
-//!   off in the meantime.
 //! * A port without a listener refuses a connection immediately. A cut path gives no response.
 //! * If an end is closed while it has unread bytes, or receives more bytes later, the connection is
 //!   reset.
@@ -26,12 +24,13 @@ use tokio::time::Instant;
 
 use crate::model::ca::{CertValidity, CertificateAuthority, NodeCertificate};
 use crate::model::fabric::{Fabric, RETRANSMIT_TIMEOUT, SYN_RETRANSMIT_TIMEOUT};
-use crate::model::fault_rule::{FaultEffect, FaultRule, RuleId};
+use crate::model::fault_rule::{FaultRule, RuleId};
 use crate::model::link::LinkConfig;
 use crate::model::nodes::NodeId;
 use crate::model::rng::SimRng;
+use crate::model::tcp::{EndpointId, ResumeMode, TcpFlow, TcpTable, Transmission};
 use crate::model::traffic::PacketKind;
-use crate::transcript::{PacketOutcome, ProcessState, SentPacket, Transcript, TranscriptDetail};
+use crate::transcript::{ProcessState, Transcript, TranscriptDetail};
 use phalanx_gossip::member::MemberId;
 use phalanx_time::Timestamp;
 
@@ -51,9 +50,7 @@ pub(super) struct SimNet {
     fabric: Fabric<InFlightPacket>,
     pub(super) transcript: Transcript,
     hosts: Vec<TestbedHost>,
-    /// The ends of each connection. The dialer's end is the first one.
-    connections: BTreeMap<u64, [SocketState; 2]>,
-    dialed: u64,
+    connections: TcpTable<SocketState>,
     in_flight: BTreeMap<(Timestamp, u64), InFlightPacket>,
     sent: u64,
     /// Notifies the runtime that something is due earlier than before.
@@ -65,26 +62,18 @@ struct TestbedHost {
     certificate: NodeCertificate,
     random: SimRng,
     last_port: u16,
-    listeners: BTreeMap<u16, UnboundedSender<(SocketId, ChunkReceiver, SocketAddr)>>,
+    listeners: BTreeMap<u16, UnboundedSender<(EndpointId, ChunkReceiver, SocketAddr)>>,
     udp_sockets: BTreeMap<u16, Sender<(SocketAddr, Vec<u8>)>>,
     /// The ends that its process had when it was killed. The value is true if an end had unread
     /// bytes.
-    pending_closes: Option<BTreeMap<SocketId, bool>>,
+    pending_closes: Option<BTreeMap<EndpointId, bool>>,
 }
-
-/// One end of a connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct SocketId(u64, usize);
 
 /// The state of an end, and of the segments in flight to it.
 struct SocketState {
-    node: NodeId,
     reader: UnboundedSender<StreamChunk>,
     is_closed: bool,
-    last_arrival: Timestamp,
-    /// The stalled segments. They wait since `stalled_since`.
-    stalled: Vec<StreamChunk>,
-    stalled_since: Timestamp,
+    inbound: TcpFlow<StreamChunk>,
 }
 
 /// A part of a byte stream. Empty bytes end the stream, and an error resets the connection.
@@ -102,7 +91,7 @@ struct InFlightDatagram {
 /// A datagram or a segment that arrives at a host.
 enum InFlightPacket {
     Datagram(InFlightDatagram),
-    Segment(SocketId, StreamChunk),
+    Segment(EndpointId, StreamChunk),
 }
 
 // Hosts.
@@ -115,8 +104,7 @@ impl SimNet {
             fabric: Fabric::new(seed, LinkConfig::LAN),
             transcript: Transcript::new(seed, START, TranscriptDetail::Packets),
             hosts: Vec::new(),
-            connections: BTreeMap::new(),
-            dialed: 0,
+            connections: TcpTable::default(),
             in_flight: BTreeMap::new(),
             sent: 0,
             rescheduled: Arc::default(),
@@ -253,23 +241,18 @@ impl SimNet {
         for (delay, arrival) in datagrams {
             self.push(now + delay, arrival);
         }
-        let connections: Vec<u64> = self.connections.keys().copied().collect();
-        for to in connections
-            .iter()
-            .flat_map(|id| [SocketId(*id, 0), SocketId(*id, 1)])
-        {
-            let Some((from, end)) = ends(&mut self.connections, to) else {
+        let mode = ResumeMode::after(effect);
+        let can_resume = |SocketState { inbound, .. }: &SocketState| {
+            !inbound.waiting.is_empty() && !self.fabric.is_stalled(inbound.from, inbound.to)
+        };
+        for to in self.connections.ends(can_resume) {
+            let Some(end) = self.connections.end_mut(to) else {
                 continue;
             };
-            if end.stalled.is_empty() || self.fabric.is_stalled(from, end.node) {
-                continue;
-            }
-            if effect != FaultEffect::Hold {
-                let waited = now.saturating_since(end.stalled_since);
-                let late = self.fabric.draw_backoff(from, waited);
-                end.last_arrival = end.last_arrival.max(now + late);
-            }
-            for segment in std::mem::take(&mut end.stalled) {
+            for segment in end
+                .inbound
+                .resume(now, mode, TCP_USER_TIMEOUT, &mut self.fabric)
+            {
                 self.send(to, segment);
             }
         }
@@ -351,7 +334,7 @@ impl SimNet {
         &mut self,
         node: NodeId,
         port: u16,
-        listener: UnboundedSender<(SocketId, ChunkReceiver, SocketAddr)>,
+        listener: UnboundedSender<(EndpointId, ChunkReceiver, SocketAddr)>,
     ) -> Result<SocketAddr, ErrorKind> {
         let addr = self.open_port(node, port);
         let listeners = &mut self.hosts[node.index()].listeners;
@@ -399,72 +382,57 @@ impl SimNet {
         &mut self,
         node: NodeId,
         to: SocketAddr,
-    ) -> Option<(SocketId, ChunkReceiver)> {
+    ) -> Option<(EndpointId, ChunkReceiver)> {
         let host = self.host_at(node, to.ip())?;
         let from = self.open_port(node, 0);
-        let listener = self.hosts[host.index()].listeners.get(&to.port())?;
-        self.dialed += 1;
-        let (near, arriving) = SocketState::new(node);
-        let (far, accepted) = SocketState::new(host);
-        listener
-            .send((SocketId(self.dialed, 1), accepted, from))
-            .ok()?;
-        self.connections.insert(self.dialed, [near, far]);
-        Some((SocketId(self.dialed, 0), arriving))
+        let listener = self.hosts[host.index()]
+            .listeners
+            .get(&to.port())
+            .filter(|listener| !listener.is_closed())?;
+        let (near, arriving) = SocketState::new(node, host);
+        let (far, accepted) = SocketState::new(host, node);
+        let dialer = EndpointId::dialer(self.connections.insert(near, far));
+        listener.send((dialer.other(), accepted, from)).ok()?;
+        Some((dialer, arriving))
     }
 
     /// Sends a segment from an end to the other end.
-    pub(super) fn send_from(&mut self, SocketId(connection, side): SocketId, segment: StreamChunk) {
-        self.send(SocketId(connection, 1 - side), segment);
+    pub(super) fn send_from(&mut self, from: EndpointId, segment: StreamChunk) {
+        self.send(from.other(), segment);
     }
 
     /// Sends a segment to an end, or holds it back while it cannot pass.
-    fn send(&mut self, to: SocketId, segment: StreamChunk) {
+    fn send(&mut self, to: EndpointId, segment: StreamChunk) {
         let now = self.now();
-        let Some((from, end)) = ends(&mut self.connections, to) else {
+        let Some(SocketState { inbound, .. }) = self.connections.end_mut(to) else {
             return;
         };
-        let recipient = end.node;
-        let len = segment.as_ref().map_or(0, Bytes::len);
-        let at = if end.stalled.is_empty() && !self.fabric.is_stalled(from, recipient) {
-            self.fabric.send_segment(
-                now,
-                from,
-                recipient,
-                len,
-                RETRANSMIT_TIMEOUT,
-                TCP_USER_TIMEOUT,
-            )
-        } else {
-            None
-        };
-        let outcome = match at.map(|at| at.max(end.last_arrival)) {
-            Some(at) => {
-                end.last_arrival = at;
-                self.push(at, InFlightPacket::Segment(to, segment));
-                PacketOutcome::Arrives(at.saturating_since(now))
-            }
-            None => {
-                if end.stalled.is_empty() {
-                    end.stalled_since = now;
-                }
-                end.stalled.push(segment);
-                PacketOutcome::Held
-            }
-        };
-        self.transcript.record_sent(SentPacket {
-            at: now,
-            from,
-            to: recipient,
+        let transmission = Transmission {
             kind: PacketKind::Application,
-            len,
-            outcome,
-        });
+            len: segment.as_ref().map_or(0, Bytes::len),
+            // The bytes of a real node already contain its records.
+            records_len: 0,
+            retransmit: RETRANSMIT_TIMEOUT,
+            timeout: TCP_USER_TIMEOUT,
+            is_reachable: true,
+        };
+        let arrival = inbound.transmit(
+            now,
+            segment,
+            transmission,
+            &mut self.fabric,
+            &mut self.transcript,
+        );
+        if let Some((at, segment)) = arrival {
+            self.push(at, InFlightPacket::Segment(to, segment));
+        } else {
+            inbound.await_ack(now);
+        }
     }
 
-    fn arrive(&mut self, to: SocketId, segment: StreamChunk) {
+    fn arrive(&mut self, to: EndpointId, segment: StreamChunk) {
         let is_data = segment.as_ref().is_ok_and(|bytes| !bytes.is_empty());
-        if let Some((_, end)) = ends(&mut self.connections, to)
+        if let Some(end) = self.connections.end(to)
             && end.reader.send(segment).is_err()
             && is_data
         {
@@ -473,11 +441,11 @@ impl SimNet {
     }
 
     /// Closes an end, as the kernel does after the last handle is closed.
-    pub(super) fn close(&mut self, id: SocketId, is_unread: bool) {
-        let Some((_, end)) = ends(&mut self.connections, id) else {
+    pub(super) fn close(&mut self, id: EndpointId, is_unread: bool) {
+        let Some(end) = self.connections.end_mut(id) else {
             return;
         };
-        if let Some(pending) = &mut self.hosts[end.node.index()].pending_closes {
+        if let Some(pending) = &mut self.hosts[end.inbound.to.index()].pending_closes {
             pending.insert(id, is_unread);
             return;
         }
@@ -488,34 +456,21 @@ impl SimNet {
             Ok(Bytes::new())
         };
         self.send_from(id, last);
-        if self.connections[&id.0].iter().all(|end| end.is_closed) {
-            self.connections.remove(&id.0);
-        }
+        self.connections
+            .remove_if_closed(id.connection, |end| end.is_closed);
     }
 }
 
 impl SocketState {
-    fn new(node: NodeId) -> (Self, ChunkReceiver) {
+    fn new(node: NodeId, peer: NodeId) -> (Self, ChunkReceiver) {
         let (reader, arriving) = tokio::sync::mpsc::unbounded_channel();
         let end = Self {
-            node,
             reader,
             is_closed: false,
-            last_arrival: Timestamp::ZERO,
-            stalled: Vec::new(),
-            stalled_since: Timestamp::ZERO,
+            inbound: TcpFlow::new(peer, node),
         };
         (end, arriving)
     }
-}
-
-/// Returns an end, and the node at the other end.
-fn ends(
-    connections: &mut BTreeMap<u64, [SocketState; 2]>,
-    id: SocketId,
-) -> Option<(NodeId, &mut SocketState)> {
-    let ends = connections.get_mut(&id.0)?;
-    Some((ends[1 - id.1].node, &mut ends[id.1]))
 }
 
 /// Returns the validity of all certificates. It begins an hour early, because clocks may be slow by

@@ -17,10 +17,11 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc::{Receiver, UnboundedReceiver, channel, unbounded_channel};
 use tokio::time::sleep;
 
-use super::net::{ChunkReceiver, SimNet, SocketId};
+use super::net::{ChunkReceiver, SimNet};
 use crate::model::fabric::SYN_RETRANSMIT_TIMEOUT;
 use crate::model::nodes::NodeId;
 use crate::model::rng::SimRng;
+use crate::model::tcp::EndpointId;
 use phalanx_node::runtime::traits::{
     AsyncTcpListener, AsyncTcpStream, AsyncUdpSocket, BoxedTcpStream, NodeRuntime,
 };
@@ -148,7 +149,7 @@ impl SecureRandom for SeededRandom {
 struct SimTcpListener(
     SharedNet,
     SocketAddr,
-    Mutex<UnboundedReceiver<(SocketId, ChunkReceiver, SocketAddr)>>,
+    Mutex<UnboundedReceiver<(EndpointId, ChunkReceiver, SocketAddr)>>,
 );
 
 impl AsyncTcpListener for SimTcpListener {
@@ -215,7 +216,7 @@ fn copy((from, payload): (SocketAddr, Vec<u8>), buffer: &mut [u8]) -> (usize, So
 
 /// One end of a connection.
 #[derive(Debug)]
-struct SimTcpStream(SharedNet, SocketId, Mutex<ReceiveBuffer>);
+struct SimTcpStream(SharedNet, EndpointId, Mutex<ReceiveBuffer>);
 
 #[derive(Debug)]
 struct ReceiveBuffer {
@@ -225,7 +226,7 @@ struct ReceiveBuffer {
 }
 
 impl SimTcpStream {
-    fn new(network: &SharedNet, end: SocketId, arriving: ChunkReceiver) -> Self {
+    fn new(network: &SharedNet, end: EndpointId, arriving: ChunkReceiver) -> Self {
         let inbox = ReceiveBuffer {
             arriving,
             unread: Bytes::new(),

@@ -3,9 +3,10 @@
 use super::{
     CLIENT_HELLO, FINISHED, SERVER_HELLO, SYN_ACK, TcpStack, frame_segment, link_security,
 };
-use crate::engine::input::{EndpointId, TcpEvent, TcpSegment};
+use crate::engine::input::{TcpEvent, TcpSegment};
 use crate::engine::net_context::NetContext;
 use crate::engine::tls::HostCredentials;
+use crate::model::tcp::EndpointId;
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::transport::tls::refusal_code;

@@ -1,4 +1,4 @@
-//! [`TcpStack`]: a model of TCP connections, which deliver bytes reliably and in order.
+//! [`TcpStack`]: the connections of the state machines, with their handshakes and timeouts.
 //!
 //! ```text
 //! dialer                            listener
@@ -9,8 +9,7 @@
 //!   | 4  Finished -------------------> |   TLS: the listener's end is open
 //! ```
 //!
-//! A lost segment is retransmitted, which delays it and all segments behind it. While a path is
-//! cut, segments wait until the rule is removed.
+//! [`crate::model::tcp`] decides when a segment arrives.
 //!
 //! If the segments to an end are not acknowledged within the timeout, the sending end is
 //! *abandoned*. Its node learns that the connection is lost, and sends nothing more on it. The same
@@ -25,9 +24,7 @@ mod handshake;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::input::{
-    DriverResponse, EndpointId, NodeInput, ScheduledEvent, TcpConnectionId, TcpEvent, TcpSegment,
-};
+use super::input::{DriverResponse, NodeInput, ScheduledEvent, TcpEvent, TcpSegment};
 use super::options::NetworkOptions;
 use super::tcp_table::{TcpConnections, TcpState};
 use super::tls::{HostCredentials, records_len};
@@ -35,8 +32,8 @@ use crate::engine::net_context::NetContext;
 use crate::model::fabric::{RETRANSMIT_TIMEOUT, SYN_RETRANSMIT_TIMEOUT};
 use crate::model::nodes::NodeId;
 use crate::model::rng::SimRng;
+use crate::model::tcp::{EndpointId, ResumeMode, TcpConnectionId, TcpFlow, Transmission};
 use crate::model::traffic::PacketKind;
-use crate::transcript::{PacketOutcome, SentPacket};
 use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, Frame, FrameHeader};
 use phalanx_gossip::wire::hello::{LinkSecurity, Side};
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -61,14 +58,6 @@ pub(crate) struct TcpStack {
     connect_timeout: Duration,
     /// The time after which a sender without an acknowledgement gives up.
     stream_timeout: Duration,
-}
-
-/// The time at which stalled segments are retransmitted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ResumeMode {
-    /// At the sender's next retransmission timeout, which has backed off in the meantime.
-    AfterBackoff,
-    Immediately,
 }
 
 // Called on behalf of the process at one end.
@@ -171,7 +160,7 @@ impl TcpStack {
         match segment {
             TcpSegment::Handshake(SYN, _) if !is_reachable => end.abandon(),
             segment if !is_reachable => {
-                end.waiting.push(segment);
+                end.inbound.waiting.push(segment);
                 self.await_ack(net, to);
             }
             _ if is_abandoned => self.send(net, to.other(), TcpSegment::Reset),
@@ -263,15 +252,15 @@ impl TcpStack {
         let node = sender.node;
         let is_opening = sender.state == TcpState::Opening;
         let end = self.connections.end_mut(to)?;
-        if end.unacknowledged_since != Some(since) {
+        if end.inbound.unacknowledged_since != Some(since) {
             return None;
         }
         if to.side == Side::Listener && is_opening {
-            end.unacknowledged_since = None;
+            end.inbound.unacknowledged_since = None;
             self.await_ack(net, to);
             return None;
         }
-        end.waiting.clear();
+        end.inbound.waiting.clear();
         Some((node, NodeInput::TimedOut(to.other())))
     }
 
@@ -283,7 +272,7 @@ impl TcpStack {
             if let Some((from, recipient)) = self.connections.nodes(to)
                 && is_path_open(net, from, recipient)
             {
-                self.retransmit(net, to, from, resume);
+                self.retransmit(net, to, resume);
             }
         }
     }
@@ -303,36 +292,16 @@ impl TcpStack {
 
     /// Schedules the arrival of a segment, or keeps the segment while it cannot arrive.
     fn transmit(&mut self, net: &mut NetContext<'_>, to: EndpointId, segment: TcpSegment) {
-        let stream_timeout = self.stream_timeout;
-        let Some((from, recipient)) = self.connections.nodes(to) else {
-            return;
-        };
         let Some(end) = self.connections.end_mut(to) else {
             return;
         };
-        // Later segments stay behind segments that wait.
-        let may_leave = end.waiting.is_empty() && is_path_open(net, from, recipient);
-        let at = if may_leave {
-            arrival(net, from, recipient, &segment, stream_timeout)
-        } else {
-            None
-        };
-        let is_acked = at.is_some() && !net.fabric.is_stalled(recipient, from);
+        let flow = &mut end.inbound;
+        let transmission = transmission(net, flow, &segment, self.stream_timeout);
         let now = net.queue.now();
-        let at = at.map(|at| end.schedule_arrival(at));
-        net.transcript.record_sent(SentPacket {
-            at: now,
-            from,
-            to: recipient,
-            kind: segment.kind(),
-            len: segment.len(),
-            outcome: at.map_or(PacketOutcome::Held, |at| {
-                PacketOutcome::Arrives(at.saturating_since(now))
-            }),
-        });
-        match at {
-            None => end.waiting.push(segment),
-            Some(at) => net.queue.push(at, ScheduledEvent::Segment(to, segment)),
+        let arrival = flow.transmit(now, segment, transmission, net.fabric, net.transcript);
+        let is_acked = arrival.is_some() && !net.fabric.is_stalled(flow.to, flow.from);
+        if let Some((at, segment)) = arrival {
+            net.queue.push(at, ScheduledEvent::Segment(to, segment));
         }
         if !is_acked {
             self.await_ack(net, to);
@@ -364,38 +333,22 @@ impl TcpStack {
         let now = net.queue.now();
         let timeout = now + self.stream_timeout;
         if let Some(end) = self.connections.end_mut(to)
-            && end.await_ack(now)
+            && end.inbound.await_ack(now)
         {
             let event = ScheduledEvent::StreamTimeout(to, now);
             net.queue.push(timeout, event);
         }
     }
 
-    fn retransmit(
-        &mut self,
-        net: &mut NetContext<'_>,
-        to: EndpointId,
-        from: NodeId,
-        resume: ResumeMode,
-    ) {
+    fn retransmit(&mut self, net: &mut NetContext<'_>, to: EndpointId, resume: ResumeMode) {
         let now = net.queue.now();
-        let longest = self.stream_timeout;
         let Some(end) = self.connections.end_mut(to) else {
             return;
         };
-        let waiting = std::mem::take(&mut end.waiting);
-        let Some(since) = end.unacknowledged_since.take() else {
-            return;
-        };
-        let late = match resume {
-            ResumeMode::AfterBackoff => {
-                let waited = now.saturating_since(since);
-                net.fabric.draw_backoff(from, waited.min(longest))
-            }
-            ResumeMode::Immediately => Duration::ZERO,
-        };
-        end.schedule_arrival(now + late);
-        for segment in waiting {
+        for segment in end
+            .inbound
+            .resume(now, resume, self.stream_timeout, net.fabric)
+        {
             self.transmit(net, to, segment);
         }
     }
@@ -437,28 +390,30 @@ pub(crate) fn is_path_open(net: &NetContext<'_>, from: NodeId, to: NodeId) -> bo
     net.hosts[to].is_reachable && !net.fabric.is_stalled(from, to)
 }
 
-/// Returns when a segment arrives, after all repetitions of its packets, or `None` if that takes
-/// longer than the sender waits.
-fn arrival(
-    net: &mut NetContext<'_>,
-    from: NodeId,
-    to: NodeId,
+/// Returns the properties of a segment that decide when it arrives.
+fn transmission(
+    net: &NetContext<'_>,
+    flow: &TcpFlow<TcpSegment>,
     segment: &TcpSegment,
-    stream_timeout: Duration,
-) -> Option<Timestamp> {
+    timeout: Duration,
+) -> Transmission {
     let retransmit = match segment {
         TcpSegment::Handshake(SYN | SYN_ACK, _) => SYN_RETRANSMIT_TIMEOUT,
         _ => RETRANSMIT_TIMEOUT,
     };
     // Nodes with TLS send their bytes in records.
-    let records = match segment {
-        TcpSegment::Frame(_, bytes) if net.hosts[from].is_tls() => records_len(bytes.len()),
+    let records_len = match segment {
+        TcpSegment::Frame(_, bytes) if net.hosts[flow.from].is_tls() => records_len(bytes.len()),
         _ => 0,
     };
-    let now = net.queue.now();
-    let len = segment.len() + records;
-    net.fabric
-        .send_segment(now, from, to, len, retransmit, stream_timeout)
+    Transmission {
+        kind: segment.kind(),
+        len: segment.len(),
+        records_len,
+        retransmit,
+        timeout,
+        is_reachable: net.hosts[flow.to].is_reachable,
+    }
 }
 
 /// Returns the facts that a node learns about a connection from TLS.

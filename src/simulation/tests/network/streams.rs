@@ -1,7 +1,8 @@
 //! The behaviour of connections when they carry bytes, are cut, or end.
 
-use crate::engine::input::{EndpointId, ScheduledEvent, TcpSegment};
+use crate::engine::input::{ScheduledEvent, TcpSegment};
 use crate::engine::tcp_table::TcpState;
+use crate::model::tcp::EndpointId;
 use crate::model::traffic::PacketKind;
 use crate::tests::*;
 use crate::{Bandwidth, FaultEffect, FaultRule, LinkSet, LossModel, Probability};
