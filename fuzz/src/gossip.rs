@@ -102,7 +102,7 @@ fn check_frame_contents(frame: &Frame) {
         Frame::Body(bytes) => check_body(bytes),
         Frame::Hello { hello, .. } => {
             if let Ok(hello) = Hello::decode(hello) {
-                let _ = hello.correlation();
+                let _ = CorrelationId::from_hello(&hello);
                 assert_eq!(Hello::decode(&hello.encode()), Ok(hello));
             }
         }

@@ -13,7 +13,7 @@
 //! |---|---|---|
 //! | `MembershipView` | `state/view` | this node's view of all members; it consists of the next four parts |
 //! | `LocalRecord` | `state/local_record` | this node's own record, and its refutations |
-//! | `MemberTable` | `state/members`, `state/intern` | the other members, including tombstones |
+//! | `MemberTable` | `state/members`, `state/index`, `state/intern` | the other members, including tombstones |
 //! | `Suspicions` | `state/suspicion` | the accusers of each suspect, and when each suspicion ends |
 //! | `UntrustedMembers` | `state/untrusted` | members that other nodes trust and this node does not |
 //! | `ProbeOrder` | `probe/order` | the validated live members, and which one to probe next |
@@ -71,7 +71,7 @@ use self::probe::order::ProbeOrder;
 use self::spread::dissemination::Dissemination;
 use self::spread::leave::LeaveAnnouncer;
 use self::spread::sync::SyncScheduler;
-use self::state::members::MemberIndex;
+use self::state::index::MemberIndex;
 #[cfg(feature = "fault-injection")]
 use crate::fault_injection::FaultSwitch;
 use crate::member::{Generation, MemberId, MemberRecord};
@@ -92,9 +92,10 @@ pub use spread::dissemination::{GOSSIP_DATAGRAMS_MAX, REMOTE_ACCUSATIONS_MAX};
 pub use spread::leave::{LEAVE_ACKS, LEAVE_ATTEMPTS_MAX};
 pub use spread::queue::{UpdateQueue, transmissions_max};
 pub use spread::sync::SYNCS_MAX;
+pub use state::index::MEMBERS_MAX;
 pub use state::intern::RecordStore;
 pub use state::local_record::{INCARNATION_JUMP_MAX, RecordSigner};
-pub use state::members::{MEMBERS_MAX, Member, TOMBSTONES_EXTRA_MAX};
+pub use state::members::{Member, TOMBSTONES_EXTRA_MAX};
 pub use state::suspicion::CONFIRMATIONS_MAX;
 pub use state::untrusted::UNTRUSTED_MAX;
 pub use state::view::{MembershipView, ViewDiff};

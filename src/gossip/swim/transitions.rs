@@ -7,7 +7,7 @@ use super::probe::prober::{ProbeHandler, ProbeResult};
 use super::spread::dissemination::MessageSender;
 use super::spread::leave::LeaveStep;
 use super::state::apply::{MemberChange, QueueEffect, UpdateHandler};
-use super::state::members::MemberIndex;
+use super::state::index::MemberIndex;
 use super::state::suspicion::SuspicionStep;
 use super::{BROADCAST_FANOUT, Event, MEMBERS_MAX, Swim, SwimAction, SwimTimer};
 use crate::wire::update::{AccusationKind, UpdateRef};

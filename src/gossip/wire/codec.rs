@@ -2,7 +2,7 @@
 //!
 //! It uses the standard configuration, which is little endian with integers of variable length.
 //! Decoding has a limit for memory, not for bytes. A sequence counts as `size_of::<T>() × len`. For
-//! this reason, the limit is a multiple of [`FRAME_LEN_MAX`](super::frame::FRAME_LEN_MAX).
+//! this reason, the limit is a multiple of [`FRAME_LEN_MAX`].
 //!
 //! One value can have several encodings, because a number can have a longer form than necessary.
 //! For this reason, always hash, compare and forward the received bytes, and never encode a
@@ -16,9 +16,11 @@ use bincode::{BorrowDecode, Encode, error};
 use super::refusal::RefusalCode;
 use crate::member::{Generation, MemberId};
 
+/// The longest payload of a frame, in bytes.
+pub const FRAME_LEN_MAX: usize = 512 * 1024;
 /// The most memory that decoding one value may use, in bytes. It is 8 times the size of the largest
 /// frame.
-pub const DECODE_MEMORY_MAX: usize = 8 * super::frame::FRAME_LEN_MAX;
+pub const DECODE_MEMORY_MAX: usize = 8 * FRAME_LEN_MAX;
 
 type LimitedConfig = Configuration<LittleEndian, Varint, Limit<DECODE_MEMORY_MAX>>;
 

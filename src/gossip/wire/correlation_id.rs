@@ -39,6 +39,12 @@ impl CorrelationId {
         Self(*hash.first_chunk().expect("32 bytes hold 4"))
     }
 
+    /// Returns the id of a connection without TLS on which the dialer has sent this hello.
+    #[must_use]
+    pub fn from_hello(hello: &Hello) -> Self {
+        Self::from_random(&hello.nonce)
+    }
+
     /// Returns the id of a connection whose dialer begins with these bytes. Returns `None` if they
     /// are neither a ClientHello nor a [`Frame::Hello`], or too few.
     #[must_use]
@@ -60,7 +66,7 @@ impl CorrelationId {
         let header = FrameHeader::decode(header).ok()?;
         let payload = rest.get(..header.len)?;
         match Frame::decode(header, payload).ok()? {
-            Frame::Hello { hello, .. } => Some(Hello::decode(&hello).ok()?.correlation()),
+            Frame::Hello { hello, .. } => Some(Self::from_hello(&Hello::decode(&hello).ok()?)),
             _ => None,
         }
     }

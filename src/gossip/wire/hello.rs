@@ -4,7 +4,6 @@
 use bincode::{BorrowDecode, Encode};
 
 use super::codec::{self, DecodeError};
-use super::correlation_id::CorrelationId;
 use super::hash::sha256;
 use crate::member::{ClusterOrigin, Generation, IdentityDigest, MemberId, ProtocolRange};
 
@@ -93,12 +92,6 @@ impl Hello {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         codec::encode(self)
-    }
-
-    /// Returns the id of a connection without TLS on which the dialer has sent this hello.
-    #[must_use]
-    pub fn correlation(&self) -> CorrelationId {
-        CorrelationId::from_random(&self.nonce)
     }
 
     /// Decodes a hello.

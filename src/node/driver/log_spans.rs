@@ -12,6 +12,7 @@ use std::net::SocketAddr;
 use tracing::Span;
 use tracing::field::{Empty, display};
 
+use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::hello::{Hello, LinkPurpose};
 use phalanx_protocol::admission::{LinkId, LinkInfo};
 
@@ -75,7 +76,7 @@ impl ConnectionSpans {
             return;
         };
         self.record(LinkInfo {
-            correlation: (!self.is_dialed).then(|| hello.correlation()),
+            correlation: (!self.is_dialed).then(|| CorrelationId::from_hello(&hello)),
             purpose: Some(hello.purpose),
             member: Some(hello.id),
             join_link: None,

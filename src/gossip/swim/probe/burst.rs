@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use super::prober::ProbeHandler;
 use crate::member::MemberState;
-use crate::swim::state::members::MemberIndex;
+use crate::swim::state::index::MemberIndex;
 use phalanx_time::Timestamp;
 
 /// The number of members in the first burst.

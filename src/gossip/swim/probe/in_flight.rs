@@ -17,7 +17,7 @@
 use std::time::Duration;
 
 use crate::member::{MemberId, MemberVersion};
-use crate::swim::state::members::MemberIndex;
+use crate::swim::state::index::MemberIndex;
 use crate::swim::{FallbackOutcome, PortState};
 use phalanx_time::Timestamp;
 

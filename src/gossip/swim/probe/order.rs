@@ -33,7 +33,7 @@ use rand::RngExt;
 use rand::seq::{IteratorRandom, SliceRandom};
 use rand_pcg::Pcg64;
 
-use crate::swim::state::members::MemberIndex;
+use crate::swim::state::index::MemberIndex;
 use crate::swim::{BROADCAST_FANOUT, BROADCAST_MEMBERS_MAX};
 
 /// The most members that can wait for a priority probe. Further ones wait for their turn.

@@ -32,7 +32,7 @@ use std::time::Duration;
 
 use super::prober::{ProbeHandler, ProbeResult};
 use crate::member::Generation;
-use crate::swim::state::members::MemberIndex;
+use crate::swim::state::index::MemberIndex;
 use crate::swim::{LinkEnd, PortState, Swim, SwimAction};
 use phalanx_time::Timestamp;
 

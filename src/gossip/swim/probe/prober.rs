@@ -34,7 +34,7 @@ use super::unvalidated::UnvalidatedMembers;
 use crate::member::{Generation, MemberId, MemberState};
 use crate::swim::context::SwimContext;
 use crate::swim::spread::dissemination::MessageSender;
-use crate::swim::state::members::MemberIndex;
+use crate::swim::state::index::MemberIndex;
 use crate::swim::{SwimAction, SwimConfig, SwimTimer};
 use crate::wire::hash::sha256;
 use crate::wire::message::{AckMac, GossipMessage, ProbeOrigin};

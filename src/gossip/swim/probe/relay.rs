@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::order::KeyGroup;
 use crate::member::Generation;
-use crate::swim::state::members::MemberIndex;
+use crate::swim::state::index::MemberIndex;
 use phalanx_time::Timestamp;
 
 /// The most probes for others that run at the same time. Further requests are dropped, so the

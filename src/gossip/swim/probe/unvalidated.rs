@@ -29,7 +29,7 @@ use foldhash::HashMap;
 
 use super::prober::ProbeHandler;
 use crate::swim::SwimConfig;
-use crate::swim::state::members::MemberIndex;
+use crate::swim::state::index::MemberIndex;
 use phalanx_time::Timestamp;
 
 /// The number of pings before the first probe.

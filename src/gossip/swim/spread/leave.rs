@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::swim::state::members::MemberIndex;
+use crate::swim::state::index::MemberIndex;
 use phalanx_time::Timestamp;
 
 /// The most times that this node announces its leave to one member.

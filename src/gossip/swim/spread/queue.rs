@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use crate::swim::state::members::{MEMBERS_MAX, MemberIndex};
+use crate::swim::state::index::{MEMBERS_MAX, MemberIndex};
 
 /// The most updates that are skipped because they do not fit, to find one that does.
 const SKIPPED_MAX: usize = 8;

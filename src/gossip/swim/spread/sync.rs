@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use crate::member::{MemberId, MemberVersion};
 use crate::swim::context::SwimContext;
-use crate::swim::state::members::MemberIndex;
+use crate::swim::state::index::MemberIndex;
 use crate::swim::state::suspicion::ln;
 use crate::swim::state::view::{MembershipView, page_entry};
 use crate::swim::{Swim, SwimAction};

@@ -37,7 +37,8 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use super::members::{MEMBERS_MAX, Member, MemberIndex, MemberTable};
+use super::index::{MEMBERS_MAX, MemberIndex};
+use super::members::{Member, MemberTable};
 use super::suspicion::{SuspicionTimeout, Suspicions};
 use super::untrusted::UntrustedMembers;
 use super::view::page_entry;

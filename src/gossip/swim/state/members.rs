@@ -14,6 +14,7 @@ use foldhash::HashMap;
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 
+use super::index::{MEMBERS_MAX, MemberIndex};
 use super::intern::{RecordStore, StoredRecord};
 use super::local_record::RecordSigner;
 use crate::member::{MemberId, MemberRecord, MemberState, MemberVersion};
@@ -22,23 +23,8 @@ use crate::swim::spread::queue::UpdateQueue;
 use crate::wire::update::{AccusationKind, AccusationRef, RecordRef, encode_accusation};
 use phalanx_time::Timestamp;
 
-/// The most live members in the table.
-pub const MEMBERS_MAX: usize = 65_536;
 /// The number of tombstones that the table can have in addition to two for each live member.
 pub const TOMBSTONES_EXTRA_MAX: usize = 1_024;
-
-/// The number of a row in the table. It refers to the same member until that member is forgotten.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct MemberIndex(pub(crate) u32);
-
-impl MemberIndex {
-    /// The index of the local member, which has no row.
-    pub(crate) const LOCAL: Self = Self(u32::MAX);
-
-    const fn row(self) -> usize {
-        self.0 as usize
-    }
-}
 
 /// One member in this node's view.
 #[derive(Clone, Debug)]

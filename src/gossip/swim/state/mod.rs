@@ -2,6 +2,7 @@
 //! and the rules that apply updates to them.
 
 pub(super) mod apply;
+pub(super) mod index;
 pub(super) mod intern;
 pub(super) mod local_record;
 pub(super) mod members;

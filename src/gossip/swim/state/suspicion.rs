@@ -33,7 +33,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::members::MemberIndex;
+use super::index::MemberIndex;
 use crate::member::MemberId;
 use crate::swim::SwimConfig;
 use phalanx_time::Timestamp;

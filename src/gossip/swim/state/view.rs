@@ -19,8 +19,9 @@
 
 use foldhash::HashSet;
 
+use super::index::MemberIndex;
 use super::local_record::LocalRecord;
-use super::members::{Member, MemberIndex, MemberTable};
+use super::members::{Member, MemberTable};
 use super::suspicion::Suspicions;
 use super::untrusted::UntrustedMembers;
 use crate::member::{Generation, Incarnation, MemberRecord, MemberState, MemberVersion};

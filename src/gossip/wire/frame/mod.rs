@@ -27,6 +27,7 @@ use bincode::{BorrowDecode, Encode};
 pub use payloads::{DigestEntry, PageEntry, WireAccusationKind, WireKey, WireKeyring};
 pub use peer_check::{DETAIL_LEN_MAX, PeerCheck, PeerCheckFailure};
 
+pub use super::codec::FRAME_LEN_MAX;
 use super::codec::{self, DecodeError};
 use super::hello::{CHAIN_LEN_MAX, JoinId, SignedIdentity};
 use super::metadata::SaltedMetadata;
@@ -39,8 +40,6 @@ pub const FRAME_MAGIC: [u8; 2] = *b"PH";
 pub const FRAME_VERSION: u8 = 1;
 /// The length of a frame's header, in bytes.
 pub const FRAME_HEADER_LEN: usize = 8;
-/// The longest payload, in bytes.
-pub const FRAME_LEN_MAX: usize = 512 * 1024;
 /// The most bytes of entries in a page or digest. Further entries are sent in further frames.
 pub const PAGE_LEN_MAX: usize = 256 * 1024;
 /// The most peer checks in one report.
