@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::identities::VerificationId;
 use super::link::{AuthenticatedLink, LinkId};
 use phalanx_gossip::member::{ClusterOrigin, Generation, IdentityDigest, MemberId, MemberRecord};
 use phalanx_gossip::wire::correlation_id::CorrelationId;
@@ -13,6 +12,10 @@ use phalanx_gossip::wire::hello::{
 };
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
+
+/// The id of one verification. It is never used twice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct VerificationId(pub(super) u64);
 
 /// An action or a report for the parent.
 #[derive(Clone, Debug)]

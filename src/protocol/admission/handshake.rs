@@ -305,6 +305,35 @@ impl LinkHandshake {
         })
     }
 
+    /// Returns the proof for this connection that this node knows the join token, or `None` if it
+    /// has no token.
+    pub(super) fn prove_token(&self, local: &LocalIdentity) -> Option<[u8; 32]> {
+        let token = local.token()?;
+        let statement = self.token_statement(self.side())?;
+        Some(token.prove(&statement))
+    }
+
+    /// Checks the proof of the join token from the other end. If this node has no token, it accepts
+    /// everything.
+    pub(super) fn check_token(
+        &self,
+        local: &LocalIdentity,
+        proof: Option<[u8; 32]>,
+    ) -> Result<(), RefusalCode> {
+        let Some(token) = local.token() else {
+            return Ok(());
+        };
+        let proof = proof.ok_or(RefusalCode::TokenRequired)?;
+        let statement = self
+            .token_statement(self.side().other())
+            .expect("both ends of an authenticated connection have sent hellos");
+        if token.verify(&statement, &proof) {
+            Ok(())
+        } else {
+            Err(RefusalCode::TokenMismatch)
+        }
+    }
+
     /// Returns the bytes over which the end `side` proves that it has the join token. Returns
     /// `None` before both ends have sent hellos.
     pub(super) fn token_statement(&self, side: Side) -> Option<Vec<u8>> {

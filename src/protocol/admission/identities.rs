@@ -13,7 +13,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use super::action::AdmissionAction;
+use super::action::{AdmissionAction, VerificationId};
 use super::link::LinkId;
 use phalanx_gossip::member::IdentityDigest;
 use phalanx_gossip::wire::hello::{IdentityClaims, IdentityHash, SignedIdentity};
@@ -27,10 +27,6 @@ pub const VERIFICATIONS_MAX: usize = 16;
 /// The maximum number of verified identities in memory. If there are more, the oldest is dropped,
 /// and fetched again when it is needed. The parent stores those of its members itself.
 pub const CACHED_IDENTITIES_MAX: usize = 16_384;
-
-/// The id of one verification. It is never used twice.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct VerificationId(u64);
 
 /// A signed identity that this node has verified, and data that follows from it.
 #[derive(Debug, PartialEq, Eq)]

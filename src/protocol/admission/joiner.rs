@@ -110,7 +110,7 @@ impl Joiner {
         let authenticated = handshake
             .authenticated()
             .expect("the handshake is complete");
-        let token = context.local.prove_token(handshake);
+        let token = handshake.prove_token(context.local);
         let identity = context
             .local
             .identity()
@@ -236,7 +236,7 @@ impl Joiner {
                 let handshake = links
                     .handshake(link)
                     .ok_or(RefusalCode::ProtocolViolation)?;
-                context.local.check_token(handshake, token)?;
+                handshake.check_token(context.local, token)?;
                 if !context.local.accepts_contact_keys(&ring) {
                     return Err(RefusalCode::ProtocolViolation);
                 }

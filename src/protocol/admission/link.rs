@@ -4,12 +4,14 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::acceptor::DIAL_BACK_TIMEOUT;
 use phalanx_gossip::member::{IdentityDigest, MemberId};
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::frame::PeerCheckFailure;
 use phalanx_gossip::wire::hello::{JoinId, LinkPurpose, LinkSecurity, Side};
 use phalanx_gossip::wire::refusal::RefusalCode;
+
+/// The timeout of a dial-back.
+pub const DIAL_BACK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The id of one connection. It is never used twice. Connections that [`super::Admission`] dials
 /// have even ids. Connections that the driver accepts have odd ids.

@@ -1,7 +1,6 @@
 //! [`LocalIdentity`] creates this node's hellos and proofs, and checks those of each peer.
 
 use super::action::PeerInfo;
-use super::handshake::LinkHandshake;
 use super::identities::IdentityCache;
 use super::options::{AdmissionOptions, GossipCredentials, NodeIdentity};
 use crate::crypto::{self, JoinToken};
@@ -228,33 +227,9 @@ impl LocalIdentity {
         }
     }
 
-    /// Returns the proof for one connection that this node knows the join token, or `None` if it
-    /// has no token.
-    pub(super) fn prove_token(&self, handshake: &LinkHandshake) -> Option<[u8; 32]> {
-        let token = self.options.token.as_ref()?;
-        let statement = handshake.token_statement(handshake.side())?;
-        Some(token.prove(&statement))
-    }
-
-    /// Checks the proof of the join token from the other end. If this node has no token, it accepts
-    /// everything.
-    pub(super) fn check_token(
-        &self,
-        handshake: &LinkHandshake,
-        proof: Option<[u8; 32]>,
-    ) -> Result<(), RefusalCode> {
-        let Some(token) = &self.options.token else {
-            return Ok(());
-        };
-        let proof = proof.ok_or(RefusalCode::TokenRequired)?;
-        let statement = handshake
-            .token_statement(handshake.side().other())
-            .expect("both ends of an authenticated connection have sent hellos");
-        if token.verify(&statement, &proof) {
-            Ok(())
-        } else {
-            Err(RefusalCode::TokenMismatch)
-        }
+    /// Returns the join token, if this node has one.
+    pub(super) const fn token(&self) -> Option<&JoinToken> {
+        self.options.token.as_ref()
     }
 
     /// Returns the gossip keys that a frame may contain. Without TLS there are none, because such a

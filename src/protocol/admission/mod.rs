@@ -62,19 +62,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use acceptor::{
-    DIAL_BACK_TIMEOUT, DIAL_BACKS_MAX, LIVE_OLD_ADDRESS_TIMEOUT, OLD_ADDRESS_TIMEOUT,
-    PENDING_JOIN_TIMEOUT, PENDING_JOINS_MAX, PENDING_PER_SOURCE_MAX,
+    DIAL_BACKS_MAX, LIVE_OLD_ADDRESS_TIMEOUT, OLD_ADDRESS_TIMEOUT, PENDING_JOIN_TIMEOUT,
+    PENDING_JOINS_MAX, PENDING_PER_SOURCE_MAX,
 };
 pub use action::{
-    AcceptedJoin, AdmissionAction, JoinOutcome, JoinVerdict, LinkRefusal, OldAddressCheck, PeerInfo,
+    AcceptedJoin, AdmissionAction, JoinOutcome, JoinVerdict, LinkRefusal, OldAddressCheck,
+    PeerInfo, VerificationId,
 };
 pub(crate) use amplification::AmplificationLimit;
 pub use handshake::UNAUTHENTICATED_LEN_MAX;
 pub use identities::{
-    CACHED_IDENTITIES_MAX, IdentityInterner, VERIFICATIONS_MAX, VerificationId, VerifiedIdentity,
+    CACHED_IDENTITIES_MAX, IdentityInterner, VERIFICATIONS_MAX, VerifiedIdentity,
 };
 pub use joiner::{ATTEMPTS_MAX, JOIN_REPLY_TIMEOUT, RETRIES_MAX};
-pub use link::{AuthenticatedLink, LinkChange, LinkId, LinkInfo, OpenedLink};
+pub use link::{AuthenticatedLink, DIAL_BACK_TIMEOUT, LinkChange, LinkId, LinkInfo, OpenedLink};
 pub use link_table::UNAUTHENTICATED_MAX;
 pub use options::{AdmissionOptions, DialBackPolicy, GossipCredentials, NodeIdentity};
 

@@ -88,11 +88,11 @@ pub use identities::{
     UNVALIDATED_PER_KEY_MAX, UntrustedMember,
 };
 pub use interned::Interned;
-pub use joining::{ADDRESS_BOOK_LEN_MAX, DryRunOutcome, JoinCoordinator};
+pub use joining::{ADDRESS_BOOK_LEN_MAX, JoinCoordinator};
 pub use options::{CertExpiryPolicy, LocalCertificate, LocalMember, MembershipOptions};
 pub use output::{
-    ChainId, ChainToVerify, Event, MembershipTimer, Output, PeerCheckReport, TransportChoice,
-    Wakeup,
+    ChainId, ChainToVerify, DryRunOutcome, Event, MembershipTimer, Output, PeerCheckReport,
+    TransportChoice, Wakeup,
 };
 pub use phalanx_gossip::member::ContactPoint;
 pub use replication::barrier::{BARRIER_SUBJECT, PropagationBarrier};

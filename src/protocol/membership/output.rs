@@ -2,9 +2,9 @@
 
 use std::net::SocketAddr;
 
-use super::joining::DryRunOutcome;
-use crate::admission::{LinkId, PeerInfo, VerificationId, VerifiedIdentity};
+use crate::admission::{JoinOutcome, LinkId, PeerInfo, VerificationId, VerifiedIdentity};
 use phalanx_gossip::member::{ContactPoint, MemberId};
+use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::frame::{Frame, PeerCheckFailure};
 use phalanx_gossip::wire::hello::{Side, SignedIdentity};
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -177,4 +177,17 @@ impl ChainToVerify {
             chain,
         }
     }
+}
+
+/// The result of a dry-run join.
+#[derive(Clone, Debug)]
+pub struct DryRunOutcome {
+    /// The dialed address.
+    pub addr: SocketAddr,
+    /// The node that has responded there, if it has authenticated.
+    pub peer: Option<PeerInfo>,
+    /// The result that the join would have.
+    pub outcome: JoinOutcome,
+    /// The correlation id of the connection, if known.
+    pub correlation: Option<CorrelationId>,
 }

@@ -35,8 +35,6 @@ pub const PENDING_PER_SOURCE_MAX: usize = 4;
 pub const DIAL_BACKS_MAX: usize = 16;
 /// The timeout from a join request to its acceptance, and again from there to the end of the join.
 pub const PENDING_JOIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// The timeout of a dial-back.
-pub const DIAL_BACK_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for a response at the address of a previous generation of the joiner.
 pub const OLD_ADDRESS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Replaces [`OLD_ADDRESS_TIMEOUT`] if that generation is alive in this node's view. Its process
@@ -186,7 +184,7 @@ impl Acceptor {
         pending.stage = PendingJoinStage::Accepted;
         let link = pending.link;
         let handshake = links.handshake(link.id());
-        let token = handshake.and_then(|handshake| context.local.prove_token(handshake));
+        let token = handshake.and_then(|handshake| handshake.prove_token(context.local));
         let ring = context.local.keys_to_send(ring);
         let accept = Frame::JoinAccept {
             join,
@@ -258,7 +256,7 @@ impl Acceptor {
                 record,
                 token,
             } => {
-                context.local.check_token(handshake, token)?;
+                handshake.check_token(context.local, token)?;
                 let pending = PendingJoin::new(context, cache, handshake, record, is_dry_run)?;
                 self.insert(context, links, join, pending)?;
             }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::sync::SyncRound;
+use super::sync_round::SyncRound;
 use crate::admission::PeerInfo;
 use phalanx_gossip::member::ClusterOrigin;
 use phalanx_gossip::wire::frame::{PageEntry, WireKeyring};

@@ -5,7 +5,7 @@
 //! | `jobs` | the work on a connection, and the jobs that wait for one |
 //! | `dials` | the members that are being dialed, and the jobs that wait for them |
 //! | `messages` | message connections, which the driver takes over |
-//! | `sync` | the progress of a sync, and its frames |
+//! | `sync`, `sync_round` | the frames of a sync, and its progress |
 //! | `refusals` | the number of refusals for each reason |
 //! | `connectivity` | the connectivity check, in which all members dial each other |
 //!
@@ -29,6 +29,7 @@ mod jobs;
 mod messages;
 mod refusals;
 mod sync;
+mod sync_round;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -47,10 +48,11 @@ pub(super) use jobs::{
 };
 pub use messages::{ConnectError, MESSAGE_LINKS_MAX};
 pub use refusals::{FailedHandshake, RefusalStats};
-#[cfg(test)]
-pub(super) use sync::DIGEST_ENTRIES_MAX;
 pub use sync::SyncStats;
-pub(super) use sync::{DigestStep, pages, paginate, reply_to_sync, send_pages};
+pub(super) use sync::{pages, paginate, reply_to_sync, send_pages};
+#[cfg(test)]
+pub(super) use sync_round::DIGEST_ENTRIES_MAX;
+pub(super) use sync_round::DigestStep;
 
 use dials::PendingDials;
 use refusals::RefusalCounters;

@@ -17,16 +17,13 @@
 //! corrections ends.
 
 use super::jobs::{ConnectionWork, JoinStage, PageCorrections};
+use super::sync_round::{DIGEST_ENTRIES_MAX, DigestStep, SyncRound};
 use super::{MembershipContext, PeerConnections};
 use crate::admission::LinkId;
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::swim::{MEMBERS_MAX, SyncOutcome, UNTRUSTED_MAX};
+use phalanx_gossip::swim::SyncOutcome;
 use phalanx_gossip::wire::frame::{DigestEntry, Frame, PAGE_LEN_MAX, PageEntry};
 use phalanx_time::Timestamp;
-
-/// The maximum number of digest entries in one sync. A digest has its sender, the live members, and
-/// the members that its sender does not trust.
-pub(in crate::membership) const DIGEST_ENTRIES_MAX: usize = 1 + MEMBERS_MAX + UNTRUSTED_MAX;
 
 /// The maximum number of entries of incomplete digests, in all syncs together. A digest that fits
 /// into one frame is never stored, so this limit concerns only clusters with more than 10,000
@@ -41,76 +38,6 @@ pub struct SyncStats {
     pub completed: u64,
     /// Syncs that ended early, made no progress or found no connection.
     pub failed: u64,
-}
-
-/// A sync that this node has started.
-#[derive(Debug)]
-pub(in crate::membership) struct SyncRound {
-    deadline: Timestamp,
-    stage: SyncStage,
-}
-
-#[derive(Debug)]
-enum SyncStage {
-    /// The digest from the other end is arriving. These are the entries so far.
-    Digest(Vec<DigestEntry>),
-    Pages,
-}
-
-/// The next step after a digest frame.
-#[derive(Debug, PartialEq, Eq)]
-pub(in crate::membership) enum DigestStep {
-    /// The digest is complete. Compare it with this node's view.
-    Complete(Vec<DigestEntry>),
-    /// More digest frames will follow.
-    More,
-    /// This node has not asked for a digest, or the digest exceeds a limit.
-    Unexpected,
-}
-
-impl SyncRound {
-    pub(super) const fn new(deadline: Timestamp) -> Self {
-        Self {
-            deadline,
-            stage: SyncStage::Digest(Vec::new()),
-        }
-    }
-
-    pub(super) const fn deadline(&self) -> Timestamp {
-        self.deadline
-    }
-
-    /// Handles a part of the digest from the other end.
-    pub(super) fn receive_digest(
-        &mut self,
-        entries: Vec<DigestEntry>,
-        last: bool,
-        deadline: Timestamp,
-    ) -> DigestStep {
-        let SyncStage::Digest(received) = &mut self.stage else {
-            return DigestStep::Unexpected;
-        };
-        if received.len() + entries.len() > DIGEST_ENTRIES_MAX {
-            return DigestStep::Unexpected;
-        }
-        received.extend(entries);
-        self.deadline = deadline;
-        if !last {
-            return DigestStep::More;
-        }
-        let complete = std::mem::take(received);
-        self.stage = SyncStage::Pages;
-        DigestStep::Complete(complete)
-    }
-
-    /// Records that a page has arrived. Returns whether it ends the sync.
-    pub(super) const fn receive_page(&mut self, last: bool, deadline: Timestamp) -> bool {
-        let is_expected = matches!(self.stage, SyncStage::Pages);
-        if is_expected {
-            self.deadline = deadline;
-        }
-        is_expected && last
-    }
 }
 
 // Syncs.
@@ -152,10 +79,7 @@ impl PeerConnections {
 
     fn stored_digest_entries(&self) -> usize {
         let stored = |work: &ConnectionWork| match work {
-            ConnectionWork::Sync(SyncRound {
-                stage: SyncStage::Digest(entries),
-                ..
-            }) => entries.len(),
+            ConnectionWork::Sync(round) => round.stored_entries(),
             _ => 0,
         };
         self.work.values().flatten().map(stored).sum()

@@ -9,22 +9,9 @@ use super::{JoinCoordinator, JoinReason};
 use crate::admission::{ATTEMPTS_MAX, JoinOutcome, PeerInfo, RETRIES_MAX};
 use crate::membership::context::MembershipContext;
 use crate::membership::local_member::LocalNode;
-use crate::membership::output::Output;
+use crate::membership::output::{DryRunOutcome, Output};
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::refusal::RefusalCode;
-
-/// The result of a dry-run join.
-#[derive(Clone, Debug)]
-pub struct DryRunOutcome {
-    /// The dialed address.
-    pub addr: SocketAddr,
-    /// The node that has responded there, if it has authenticated.
-    pub peer: Option<PeerInfo>,
-    /// The result that the join would have.
-    pub outcome: JoinOutcome,
-    /// The correlation id of the connection, if known.
-    pub correlation: Option<CorrelationId>,
-}
 
 /// The dry runs of a node that does not join.
 #[derive(Debug)]

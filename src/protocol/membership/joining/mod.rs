@@ -58,7 +58,6 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 pub(super) use accept::authorize_joiner;
-pub use dry_run::DryRunOutcome;
 pub use partition_healing::ADDRESS_BOOK_LEN_MAX;
 
 use bootstrap::{Bootstrap, BootstrapResult, ContactOutcome, canonical};
