@@ -19,7 +19,7 @@
 
 pub(crate) mod cert_reload;
 mod cert_renewal;
-mod dry_run;
+pub(crate) mod dry_run;
 mod links;
 mod log_spans;
 mod messages;

@@ -6,23 +6,17 @@
 //! ([`Membership::dry_run`](phalanx_protocol::membership::Membership::dry_run)) and does not commit
 //! it.
 //!
-//! | module | owns |
-//! |---|---|
-//! | `while_running` | dry runs while the node is already running |
-//! | `report` | the results |
-//! | `clock_skew` | differences between clocks |
+//! `while_running` has the dry runs while the node is already running.
 
-mod clock_skew;
-mod report;
 mod while_running;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-pub use clock_skew::ClockSkew;
-pub(crate) use clock_skew::{SkewEvidence, diagnose};
-pub use report::{DryRunAttempt, DryRunFailure, DryRunReport, OwnCertificate};
+pub use crate::driver::dry_run::clock_skew::ClockSkew;
+pub use crate::driver::dry_run::own_certificate::OwnCertificate;
+pub use crate::driver::dry_run::report::{DryRunAttempt, DryRunFailure, DryRunReport};
 
 use super::start::assemble;
 use crate::config::NodeConfig;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
-use super::report::DryRunAttempt;
 use crate::config::NodeConfig;
+use crate::driver::dry_run::report::DryRunAttempt;
 use crate::error::StartError;
 use crate::startup::start::{BoundResources, prepare};
 use crate::transport::Transport;

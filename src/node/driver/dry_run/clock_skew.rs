@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use super::report::OwnCertificate;
+use super::own_certificate::OwnCertificate;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 use phalanx_trust::VerifyError;

@@ -1,14 +1,23 @@
 //! Dry runs of joins, for `phalanx doctor`.
+//!
+//! | module | owns |
+//! |---|---|
+//! | `report`, `own_certificate` | the results |
+//! | `clock_skew` | differences between clocks |
+
+pub(crate) mod clock_skew;
+pub(crate) mod own_certificate;
+pub(crate) mod report;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use tokio::sync::mpsc;
 
+use self::clock_skew::{ClockSkew, SkewEvidence, diagnose};
+use self::own_certificate::OwnCertificate;
+use self::report::{DryRunAttempt, DryRunFailure};
 use super::Driver;
-use crate::startup::dry_run::{
-    DryRunAttempt, DryRunFailure, OwnCertificate, SkewEvidence, diagnose,
-};
 use crate::telemetry::log::LoggedRefusal;
 use crate::transport::LinkError;
 use crate::transport::handshake::SecuredStream;
@@ -143,11 +152,7 @@ impl DryRunTracker {
         let _ = self.results.send(attempt);
     }
 
-    fn diagnose(
-        &self,
-        now: Timestamp,
-        evidence: SkewEvidence<'_>,
-    ) -> Option<crate::startup::dry_run::ClockSkew> {
+    fn diagnose(&self, now: Timestamp, evidence: SkewEvidence<'_>) -> Option<ClockSkew> {
         diagnose(now, self.certificate.as_ref(), evidence)
     }
 }

@@ -4,11 +4,11 @@ use std::io;
 use std::net::SocketAddr;
 
 use super::clock_skew::ClockSkew;
+use super::own_certificate::OwnCertificate;
 use crate::transport::tls::session::TlsSession;
 use phalanx_gossip::member::{ClusterOrigin, ContactPoint, MemberId};
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_time::Timestamp;
-use phalanx_trust::{Fingerprint, TlsContext, VerifiedPeer};
+use phalanx_trust::VerifiedPeer;
 
 /// The results of a dry run of a node's joins.
 #[derive(Debug)]
@@ -32,20 +32,6 @@ pub struct DryRunReport {
     pub ready_on_tls_mismatch: bool,
     /// Its contact points in their order, each with the results of its addresses.
     pub contacts: Vec<(ContactPoint, Vec<DryRunAttempt>)>,
-}
-
-/// The certificate that the node presents.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct OwnCertificate {
-    /// SHA-256 of its public key.
-    pub key_sha256: Fingerprint,
-    /// Its subject.
-    pub subject: String,
-    /// The first second at which it is valid.
-    pub not_before: Timestamp,
-    /// The last second at which it is valid.
-    pub not_after: Timestamp,
 }
 
 /// One address of a contact point.
@@ -92,17 +78,6 @@ pub struct DryRunFailure {
     pub detail: Option<String>,
 }
 
-impl From<&TlsContext> for OwnCertificate {
-    fn from(tls: &TlsContext) -> Self {
-        Self {
-            key_sha256: tls.key_sha256(),
-            subject: tls.subject(),
-            not_before: tls.not_before(),
-            not_after: tls.not_after(),
-        }
-    }
-}
-
 impl DryRunAttempt {
     /// Creates an attempt without a result.
     pub(crate) const fn new(addr: Option<SocketAddr>) -> Self {
@@ -119,7 +94,7 @@ impl DryRunAttempt {
     }
 
     /// Creates the attempt for a contact point whose name does not resolve.
-    pub(super) fn unresolved(error: &io::Error) -> Self {
+    pub(crate) fn unresolved(error: &io::Error) -> Self {
         Self {
             failure: Some(DryRunFailure {
                 step: "resolve",
