@@ -23,7 +23,7 @@ use phalanx_protocol::membership::{
 use phalanx_time::Timestamp;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let mut world = World::default();
+    let mut world = EventLoop::default();
     for id in ["1", "2"] {
         world.add_host(id)?;
     }
@@ -68,13 +68,13 @@ enum Input {
 }
 
 #[derive(Default)]
-struct World {
+struct EventLoop {
     now: Timestamp,
     hosts: Vec<Host>,
     inputs: VecDeque<(usize, Input)>,
 }
 
-impl World {
+impl EventLoop {
     fn add_host(&mut self, id: &str) -> Result<(), Box<dyn Error>> {
         let number = u8::try_from(self.hosts.len())?;
         let addr = SocketAddr::from(([10, 0, 0, number], 26_502));

@@ -12,11 +12,11 @@ use phalanx_protocol::admission::LinkId;
 pub(crate) struct TcpConnections {
     table: TcpTable<TcpEndpoint>,
     /// The connections of each node's process, by link id.
-    link_tables: Vec<LinkTable>,
+    link_tables: Vec<ProcessLinks>,
 }
 
 #[derive(Debug, Default)]
-struct LinkTable {
+struct ProcessLinks {
     ends: BTreeMap<LinkId, EndpointId>,
     accepted: u64,
 }
@@ -107,7 +107,7 @@ impl TcpConnections {
 
     /// Returns the ends of a process that has ended, in dial order, and clears their link ids.
     pub(crate) fn end_process(&mut self, node: NodeId) -> Vec<EndpointId> {
-        *self.link_table_mut(node) = LinkTable::default();
+        *self.link_table_mut(node) = ProcessLinks::default();
         self.ends_of(node)
     }
 
@@ -156,10 +156,10 @@ impl TcpConnections {
             .remove_if_closed(id, |end| end.state == TcpState::Closed)
     }
 
-    fn link_table_mut(&mut self, node: NodeId) -> &mut LinkTable {
+    fn link_table_mut(&mut self, node: NodeId) -> &mut ProcessLinks {
         if self.link_tables.len() <= node.index() {
             self.link_tables
-                .resize_with(node.index() + 1, LinkTable::default);
+                .resize_with(node.index() + 1, ProcessLinks::default);
         }
         &mut self.link_tables[node.index()]
     }

@@ -12,7 +12,7 @@ use crate::{Testbed, for_each_seed};
 use phalanx_node::{AdminHandle, Node};
 use phalanx_protocol::membership::QuorumStatus::{self, Majority, Minority, Unknown};
 
-type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
+type TestResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 /// The longest time until a node knows that it is cut off, plus one tick of the simulated clock.
 const QUORUM_LOSS_DELAY: Duration = Duration::from_millis(4_510);
@@ -27,7 +27,7 @@ struct VoterCluster {
 }
 
 impl VoterCluster {
-    async fn start(&self, index: usize) -> Result<Node> {
+    async fn start(&self, index: usize) -> TestResult<Node> {
         let node = self.network.node(&self.ids[index]).voters(&self.ids);
         let mut config = node.config()?;
         if !self.has_tls {
@@ -38,7 +38,7 @@ impl VoterCluster {
 }
 
 /// Waits until each of these nodes reaches all voters.
-async fn wait_for_all_voters(nodes: &[&Node]) -> Result<()> {
+async fn wait_for_all_voters(nodes: &[&Node]) -> TestResult<()> {
     let has_all = |node: &&Node| {
         let count = AdminHandle::new(node).quorum_count();
         count.is_some_and(|count| count.responding == count.voters)
@@ -64,7 +64,7 @@ async fn assert_quorum_stays(nodes: &[&Node], expected: QuorumStatus, lasts: Dur
     }
 }
 
-async fn run_quorum_faults(network: Testbed, voters: usize) -> Result<()> {
+async fn run_quorum_faults(network: Testbed, voters: usize) -> TestResult<()> {
     let cluster = VoterCluster {
         ids: (0..voters).map(|id| id.to_string()).collect(),
         has_tls: network.random(2) == 0,

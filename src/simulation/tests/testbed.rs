@@ -20,10 +20,10 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_messages::{DeliveryStatus, MessageError};
 use phalanx_node::{Node, Request, StreamItem};
 
-type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
+type TestResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 /// Starts members in the runtime of the test. The last one has a process of its own.
-async fn cluster(network: &Testbed, count: usize) -> Result<Vec<Node>> {
+async fn cluster(network: &Testbed, count: usize) -> TestResult<Vec<Node>> {
     let mut nodes = Vec::new();
     for id in 1..=count {
         let start = network.node(id).start();
@@ -41,7 +41,7 @@ async fn cluster(network: &Testbed, count: usize) -> Result<Vec<Node>> {
     Ok(nodes)
 }
 
-async fn timed_echo(from: &Node, to: &str) -> (std::result::Result<(), MessageError>, Duration) {
+async fn timed_echo(from: &Node, to: &str) -> (Result<(), MessageError>, Duration) {
     let to = MemberId::new(to).expect("digits");
     let began = Instant::now();
     let reply = from.messenger().request(&to, "echo", "hello").await;

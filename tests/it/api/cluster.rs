@@ -27,7 +27,7 @@ async fn plaintext_cluster_forms_with_and_without_udp() {
 /// With `{memberId}` in a rule, a certificate of the cluster can take only its own id.
 #[tokio::test]
 async fn identity_rule_binds_certificate_to_member_id() {
-    let ca = TestCa::new();
+    let ca = ClusterCa::new();
     let rules = || TlsPem {
         identity: PeerIdentityConfig {
             common_name: vec!["node-{memberId}".to_owned()],
@@ -35,7 +35,7 @@ async fn identity_rule_binds_certificate_to_member_id() {
         },
         ..TlsPem::default()
     };
-    let node = |id, name| ca.node(id, TestCa::named(name), rules());
+    let node = |id, name| ca.node(id, ClusterCa::named(name), rules());
     let first = start(node("1", "node-1")).await;
     let second = start(node("2", "node-2").contact_point(first.addr())).await;
     with_timeout(second.joined()).await.unwrap();
@@ -48,7 +48,7 @@ async fn identity_rule_binds_certificate_to_member_id() {
 /// name.
 #[tokio::test]
 async fn hostname_verification_rejects_name_mismatch() {
-    let ca = TestCa::new();
+    let ca = ClusterCa::new();
     let verifying = || TlsPem {
         identity: PeerIdentityConfig {
             hostname_verification: HostnameVerification::Require,
@@ -88,7 +88,7 @@ async fn hostname_verification_rejects_name_mismatch() {
 /// Listeners with required, optional and no client authentication form one cluster.
 #[tokio::test]
 async fn nodes_with_different_client_auth_modes_form_cluster() {
-    let ca = TestCa::new();
+    let ca = ClusterCa::new();
     let node = |id: &str, client_auth| {
         let more = TlsPem {
             client_auth,
@@ -167,9 +167,9 @@ async fn refusal_code(node: &Node) -> RefusalCode {
 }
 
 /// A CA for this test.
-struct TestCa(CertifiedIssuer<'static, KeyPair>);
+struct ClusterCa(CertifiedIssuer<'static, KeyPair>);
 
-impl TestCa {
+impl ClusterCa {
     fn new() -> Self {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, "ours");

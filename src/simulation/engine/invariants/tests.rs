@@ -32,7 +32,7 @@ use phalanx_protocol::membership::{Event, Member, Membership, MembershipOptions,
 const SECOND: Duration = Duration::from_secs(1);
 
 /// The events of a run. It returns the first violation as an error.
-type Workload = fn(&mut Network) -> Result<(), InvariantViolation>;
+type FaultWorkload = fn(&mut Network) -> Result<(), InvariantViolation>;
 
 /// Seven nodes live through loss, a crash and a restart, a pause, a partition that heals, a member
 /// that leaves, another restart and another crash.
@@ -227,7 +227,7 @@ fn short_pause(network: &mut Network) -> Result<(), InvariantViolation> {
     heal_and_check(network)
 }
 
-fn first_violation(faults: &[Interference], workload: Workload) -> Option<InvariantViolation> {
+fn first_violation(faults: &[Interference], workload: FaultWorkload) -> Option<InvariantViolation> {
     let mut network = Network::new(NetworkOptions::default(), 11);
     network.interfere(faults);
     workload(&mut network).err()
@@ -235,7 +235,7 @@ fn first_violation(faults: &[Interference], workload: Workload) -> Option<Invari
 
 #[test]
 fn invariants_hold_without_injected_bugs() {
-    let workloads: [Workload; 10] = [
+    let workloads: [FaultWorkload; 10] = [
         mixed_faults,
         metadata_during_partition,
         rapid_metadata_changes,
@@ -257,7 +257,7 @@ fn invariants_hold_without_injected_bugs() {
 }
 
 /// Each injected bug, the workload that exposes it, and the invariant that must fail first.
-const FAULTS: &[(Interference, Workload, Invariant)] = {
+const FAULTS: &[(Interference, FaultWorkload, Invariant)] = {
     use Interference::{FreezeWhen, Input, Output};
     &[
         (
@@ -409,7 +409,7 @@ const FAULTS: &[(Interference, Workload, Invariant)] = {
 };
 
 /// The faults that only a state machine itself can have.
-const CORE_FAULTS: &[(FaultSwitch, Workload, Invariant)] = &[
+const CORE_FAULTS: &[(FaultSwitch, FaultWorkload, Invariant)] = &[
     (
         FaultSwitch::RefutationDropped,
         mixed_faults,

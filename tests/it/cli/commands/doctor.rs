@@ -98,7 +98,7 @@ fn doctor_dry_run_leaves_cluster_unchanged() {
 
 /// The expected result of a dry run.
 #[derive(Clone, Copy)]
-struct ExpectedRefusal {
+struct ExpectedDryRun {
     cause: &'static str,
     code: &'static str,
     /// The step of the join that fails.
@@ -108,11 +108,11 @@ struct ExpectedRefusal {
 }
 
 /// Each row has the name and the value of a variable, and the refusal that it causes.
-const CASES: &[(&str, &str, ExpectedRefusal)] = &[
+const CASES: &[(&str, &str, ExpectedDryRun)] = &[
     (
         "ZEEBE_BROKER_CLUSTER_NODEID",
         "0",
-        ExpectedRefusal {
+        ExpectedDryRun {
             cause: "the id of the contact point",
             code: "MemberIdInUse",
             step: "authenticate",
@@ -122,7 +122,7 @@ const CASES: &[(&str, &str, ExpectedRefusal)] = &[
     (
         "ZEEBE_BROKER_CLUSTER_NODEID",
         "1",
-        ExpectedRefusal {
+        ExpectedDryRun {
             cause: "the id of another member",
             code: "MemberIdInUse",
             step: "validate",
@@ -132,7 +132,7 @@ const CASES: &[(&str, &str, ExpectedRefusal)] = &[
     (
         "ZEEBE_BROKER_CLUSTER_CLUSTERNAME",
         "other",
-        ExpectedRefusal {
+        ExpectedDryRun {
             cause: "another cluster",
             code: "ClusterNameMismatch",
             step: "authenticate",
@@ -142,7 +142,7 @@ const CASES: &[(&str, &str, ExpectedRefusal)] = &[
     (
         "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS",
         "127.0.0.1:UNUSED_PORT",
-        ExpectedRefusal {
+        ExpectedDryRun {
             cause: "a closed port",
             code: "Unreachable",
             step: "connect",
@@ -152,7 +152,7 @@ const CASES: &[(&str, &str, ExpectedRefusal)] = &[
     (
         "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS",
         "nowhere.invalid:1",
-        ExpectedRefusal {
+        ExpectedDryRun {
             cause: "an unknown host name",
             code: "Unreachable",
             step: "resolve",
@@ -162,7 +162,7 @@ const CASES: &[(&str, &str, ExpectedRefusal)] = &[
     (
         "ZEEBE_BROKER_NETWORK_INTERNALAPI_ADVERTISEDPORT",
         "UNUSED_PORT",
-        ExpectedRefusal {
+        ExpectedDryRun {
             cause: "a wrong advertised port",
             code: "DialBackFailed",
             step: "dial back",
@@ -184,7 +184,7 @@ fn doctor_predicts_join_refusals() {
     let mut rows = vec![
         (
             with(&BrokerSecurity::Plain),
-            ExpectedRefusal {
+            ExpectedDryRun {
                 cause: "plaintext",
                 code: "SecurityMismatch",
                 step: "authenticate",
@@ -193,7 +193,7 @@ fn doctor_predicts_join_refusals() {
         ),
         (
             with(&files(untrusted)),
-            ExpectedRefusal {
+            ExpectedDryRun {
                 cause: "another CA",
                 code: "BadSignature",
                 step: "secure",

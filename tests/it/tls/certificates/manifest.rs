@@ -36,7 +36,7 @@ pub(crate) struct CertCase {
     pub(crate) own_key: Option<String>,
     pub(crate) system_roots: Option<String>,
     #[serde(default)]
-    identity: IdentityRules,
+    identity: ManifestIdentity,
     pub(crate) at: Option<u64>,
     pub(crate) count: Option<usize>,
     pub(crate) expect: ExpectedResult,
@@ -46,7 +46,7 @@ pub(crate) struct CertCase {
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct IdentityRules {
+struct ManifestIdentity {
     cn: Vec<String>,
     dns: Vec<String>,
     ip: Vec<String>,
