@@ -20,7 +20,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quinn::{Chunk, ReadError, RecvStream, SendStream, VarInt, WriteError, Written};
+use quinn::{Chunk, Connection, ReadError, RecvStream, SendStream, VarInt, WriteError, Written};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -68,11 +68,13 @@ impl QuicConnection {
                 Some(Ok(id)) = tasks.join_next() => drop(streams.remove(&id)),
                 Ok((send, recv)) = connection.open_bi(), if !opening.is_empty() => {
                     let (id, frames) = opening.pop_front().expect("one is opening");
-                    tasks.spawn(CarriedStream::new(id, send, recv, &sink).run(frames, true));
+                    let stream = CarriedStream::new(id, connection, send, recv, &sink);
+                    tasks.spawn(stream.run(frames, true));
                 }
                 Ok((send, recv)) = connection.accept_bi(), if !arriving.is_empty() => {
                     let (id, frames) = arriving.pop_front().expect("one is arriving");
-                    tasks.spawn(CarriedStream::new(id, send, recv, &sink).run(frames, false));
+                    let stream = CarriedStream::new(id, connection, send, recv, &sink);
+                    tasks.spawn(stream.run(frames, false));
                 }
                 else => std::future::pending().await,
             }
@@ -88,6 +90,7 @@ const fn is_opener(side: Side, id: u64) -> bool {
 /// A byte stream and the QUIC stream that carries it.
 struct CarriedStream {
     id: StreamId,
+    connection: Connection,
     send: SendStream,
     recv: RecvStream,
     sink: FrameSink,
@@ -95,17 +98,38 @@ struct CarriedStream {
     waiting: VecDeque<Bytes>,
     /// True if the stream must end after the waiting bytes.
     is_finishing: bool,
+    /// True after the QUIC stream was finished or reset.
+    has_sent: bool,
+}
+
+impl Drop for CarriedStream {
+    /// quinn finishes a stream that is dropped, so the peer would take a truncated stream for a
+    /// complete one. An open stream is dropped only when its session or the runtime ends. Closing
+    /// the connection first gives the peer the same error as over TCP.
+    fn drop(&mut self) {
+        if !self.has_sent {
+            self.connection.close(VarInt::from_u32(0), &[]);
+        }
+    }
 }
 
 impl CarriedStream {
-    fn new(id: StreamId, send: SendStream, recv: RecvStream, sink: &FrameSink) -> Self {
+    fn new(
+        id: StreamId,
+        connection: &Connection,
+        send: SendStream,
+        recv: RecvStream,
+        sink: &FrameSink,
+    ) -> Self {
         Self {
             id,
+            connection: connection.clone(),
             send,
             recv,
             sink: Arc::clone(sink),
             waiting: VecDeque::new(),
             is_finishing: false,
+            has_sent: false,
         }
     }
 
@@ -115,7 +139,6 @@ impl CarriedStream {
         mut frames: mpsc::UnboundedReceiver<SessionFrame>,
         is_opener: bool,
     ) -> StreamId {
-        let mut has_sent = false;
         let mut has_received = false;
         if is_opener {
             // QUIC announces a stream to the peer only with its first byte.
@@ -126,7 +149,7 @@ impl CarriedStream {
         }
         let mut stopped = std::pin::pin!(self.send.stopped());
         let mut is_stopped = false;
-        while !(has_sent && has_received) {
+        while !(self.has_sent && has_received) {
             tokio::select! {
                 biased;
                 frame = frames.recv() => match frame {
@@ -136,7 +159,7 @@ impl CarriedStream {
                     Some(SessionFrame::Reset(code)) => {
                         self.waiting.clear();
                         let _ = self.send.reset(code.into());
-                        has_sent = true;
+                        self.has_sent = true;
                     }
                     Some(SessionFrame::Stop(code)) if !has_received => {
                         let _ = self.recv.stop(code.into());
@@ -150,16 +173,16 @@ impl CarriedStream {
                 chunk = self.recv.read_chunk(usize::MAX, true),
                     if !has_received => has_received = self.handle_chunk(chunk),
                 // A writer without credit writes nothing, so no write would report this.
-                stop = &mut stopped, if !has_sent && !is_stopped => {
+                stop = &mut stopped, if !self.has_sent && !is_stopped => {
                     is_stopped = true;
                     if let Ok(Some(code)) = stop {
                         self.deliver(SessionFrame::Stop(code_of(code)));
                     }
                 }
             }
-            if self.is_finishing && self.waiting.is_empty() && !has_sent {
+            if self.is_finishing && self.waiting.is_empty() && !self.has_sent {
                 let _ = self.send.finish();
-                has_sent = true;
+                self.has_sent = true;
             }
         }
         self.id
