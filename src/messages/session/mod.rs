@@ -148,7 +148,10 @@ impl MessageSession {
     /// that the transport has flushed for this end.
     pub fn handle_native_frame(&mut self, now: Timestamp, id: StreamId, frame: SessionFrame) {
         if self.close_reason.is_none() {
-            self.heartbeat.record_received(now);
+            // The transport produces `Window` and some `Fin` frames without the peer.
+            if matches!(frame, SessionFrame::Data(_)) {
+                self.heartbeat.record_received(now);
+            }
             if let SessionFrame::Window(len) = frame {
                 self.streams.handle_flushed(id.0, len, &mut self.work);
             } else if let Err(violation) = self.streams.handle_frame(id.0, frame, &mut self.work) {
