@@ -601,7 +601,7 @@ impl MessageSession {
     }
 
     /// Gives credit back when it reaches a quarter of a window, or at once if the longest message
-    /// would have to wait for it.
+    /// or a new stream may have to wait for it.
     fn send_credit(&mut self, now: Timestamp, out: &mut SendBuffer) {
         if self.is_credit_due() {
             let credit = std::mem::take(&mut self.work.credit);
@@ -632,6 +632,7 @@ impl MessageSession {
             || (is_short && credit.requests > 0)
             || credit.replies > self.ours.replies_window / 4
             || credit.streams > self.ours.streams_max / 4
+            || credit.streams > self.streams.peer_slots()
     }
 
     /// Returns whether `Shutdown` may be sent. The calls and streams that have started are sent

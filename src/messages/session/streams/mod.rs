@@ -531,6 +531,11 @@ impl StreamTable {
         self.peer_slots += more;
     }
 
+    /// Returns the number of streams that the peer may still open.
+    pub(crate) const fn peer_slots(&self) -> u32 {
+        self.peer_slots
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.streams.len()
     }
