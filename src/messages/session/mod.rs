@@ -433,11 +433,7 @@ impl MessageSession {
             self.shutdown.transmit(out);
         }
         self.advance(now);
-        if self.is_shutdown_complete()
-            && self
-                .shutdown
-                .poll_close(self.work.native_frames.is_some(), out)
-        {
+        if self.is_shutdown_complete() && self.shutdown.poll_close(out) {
             self.terminate(CloseReason {
                 code: RefusalCode::ConnectionClosed,
                 cause: CloseCause::Shutdown,
@@ -477,7 +473,8 @@ impl MessageSession {
             || self.work.has_native_frames()
             || self.heartbeat.has_output()
             || self.shutdown.has_output()
-            || self.is_credit_due();
+            || self.is_credit_due()
+            || (!self.shutdown.is_go_away_sent() && self.is_shutdown_complete());
         has_event || self.pending_go_away.is_some() || (self.close_reason.is_none() && has_frames)
     }
 
@@ -643,15 +640,16 @@ impl MessageSession {
     }
 
     fn is_shutdown_complete(&self) -> bool {
+        if !self.shutdown.is_agreed() || self.close_reason.is_some() {
+            return false;
+        }
         let work = &self.work;
         let is_done =
             work.control.is_empty() && work.send_slots.is_empty() && !work.has_native_frames();
         let has_calls = !self.outbound.is_empty() || !self.inbound.is_empty();
-        self.shutdown.is_agreed()
-            && is_done
-            && self.close_reason.is_none()
-            && !has_calls
-            && self.streams.all_finished()
+        // After its `GoAway`, the peer waits for no handler. An example is a queued one-way message.
+        let is_peer_done = self.shutdown.is_go_away_received();
+        is_done && (is_peer_done || !has_calls) && self.streams.all_finished(is_peer_done)
     }
 
     fn terminate(&mut self, reason: CloseReason) {
@@ -666,7 +664,12 @@ impl MessageSession {
         self.outbound.close(reason.code, &mut self.work);
         self.inbound.close(&mut self.work);
         self.streams.close(reason.code, &mut self.work);
-        if !matches!(reason.cause, CloseCause::Lost | CloseCause::GoAway) {
+        let sends_go_away = match reason.cause {
+            CloseCause::Lost | CloseCause::GoAway => false,
+            CloseCause::Shutdown => !self.shutdown.is_go_away_sent(),
+            CloseCause::Local | CloseCause::Violation(_) => true,
+        };
+        if sends_go_away {
             self.pending_go_away = Some(reason.code);
         }
     }

@@ -6,8 +6,12 @@
 //!   | Shutdown -----------------------------> | starts no calls or streams
 //!   | <----------------------------- Shutdown |
 //!   |  both finish open calls and streams     |
-//!   | GoAway -------------------------------> |
+//!   | GoAway -------------------------------> | has received everything
+//!   | <------------------------------- GoAway |
 //! ```
+//!
+//! An end closes the connection only after the peer's `GoAway`. Until then, its last bytes may
+//! still be in a buffer or on the network.
 //!
 //! An end shuts a connection down at the request of its application or of the peer, or if the
 //! connection was not used for the idle timeout.
@@ -77,11 +81,10 @@ impl GracefulShutdown {
         out.push_frame(0, &SessionFrame::Shutdown);
     }
 
-    /// Returns whether the connection may end, because this end has nothing left to do. If there
-    /// were native streams, both ends must send `GoAway`, because the last bytes of these streams
-    /// may still be on the way.
-    pub(crate) fn poll_close(&mut self, has_native_streams: bool, out: &mut SendBuffer) -> bool {
-        let can_close = !has_native_streams || self.is_go_away_received;
+    /// Returns whether the connection may end, because this end has nothing left to do. Otherwise
+    /// sends `GoAway`, to which the peer responds.
+    pub(crate) fn poll_close(&mut self, out: &mut SendBuffer) -> bool {
+        let can_close = self.is_go_away_received;
         if !can_close && !self.is_go_away_sent {
             self.is_go_away_sent = true;
             out.push_frame(0, &SessionFrame::GoAway(RefusalCode::ConnectionClosed));
@@ -89,7 +92,8 @@ impl GracefulShutdown {
         can_close
     }
 
-    /// Handles the `GoAway` of the peer. Returns whether it ends the connection.
+    /// Handles the `GoAway` of the peer. Returns whether it ends the connection. It can overtake
+    /// the last bytes of native streams.
     pub(crate) const fn handle_go_away(&mut self, has_native_streams: bool) -> bool {
         self.is_go_away_received = true;
         !has_native_streams || self.is_go_away_sent
@@ -108,6 +112,16 @@ impl GracefulShutdown {
     /// Returns whether the peer has sent `Shutdown`.
     pub(crate) const fn is_shutdown_received(&self) -> bool {
         self.is_shutdown_received
+    }
+
+    /// Returns whether this end has reported that its calls and streams are finished.
+    pub(crate) const fn is_go_away_sent(&self) -> bool {
+        self.is_go_away_sent
+    }
+
+    /// Returns whether the peer has reported that its calls and streams are finished.
+    pub(crate) const fn is_go_away_received(&self) -> bool {
+        self.is_go_away_received
     }
 
     /// Returns whether both ends have sent `Shutdown`.

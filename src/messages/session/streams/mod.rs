@@ -544,11 +544,14 @@ impl StreamTable {
         self.streams.is_empty()
     }
 
-    /// Returns whether no stream will send or receive anything more.
-    pub(crate) fn all_finished(&self) -> bool {
-        let is_closed =
-            |stream: &StreamState| stream.outbound.is_closed() && stream.inbound.has_ended();
-        self.streams.values().all(is_closed)
+    /// Returns whether no stream will send or receive anything more. A stream that its opener has
+    /// dropped does not count, even if no handler has responded to it yet.
+    pub(crate) fn all_finished(&self, is_peer_done: bool) -> bool {
+        self.streams.values().all(|stream| match stream.opening {
+            StreamOpenState::Requested { .. } if !stream.has_handle => true,
+            StreamOpenState::Incoming if is_peer_done => true,
+            _ => stream.outbound.is_closed() && stream.inbound.has_ended(),
+        })
     }
 
     /// Returns the memory that streams use.
