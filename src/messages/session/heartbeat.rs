@@ -2,6 +2,9 @@
 //!
 //! An end that has received nothing for an interval sends a ping. If nothing comes until the
 //! timeout, the peer counts as lost. All received bytes count, so a busy connection sends no pings.
+//!
+//! An end that receives bytes but has sent none for an interval sends a keepalive. On a slow
+//! network, the peer's ping may wait behind its data for longer than the timeout.
 
 use std::time::Duration;
 
@@ -16,6 +19,7 @@ pub(crate) struct Heartbeat {
     interval: Duration,
     timeout: Duration,
     last_received: Timestamp,
+    last_sent: Timestamp,
     is_ping_due: bool,
     /// The time of the ping that awaits its pong.
     ping_sent_at: Option<Timestamp>,
@@ -33,6 +37,7 @@ impl Heartbeat {
             interval: options.heartbeat_interval,
             timeout: options.heartbeat_timeout,
             last_received: now,
+            last_sent: now,
             is_ping_due: true,
             ping_sent_at: None,
             pong: None,
@@ -47,13 +52,19 @@ impl Heartbeat {
         // Native streams go on during a pause. They must not delay the keepalive.
         if !self.is_paused {
             self.last_received = now;
+            self.is_keepalive_due |= now >= self.last_sent + self.interval;
         }
+    }
+
+    /// Records that bytes were sent.
+    pub(crate) const fn record_sent(&mut self, now: Timestamp) {
+        self.last_sent = now;
     }
 
     /// Records that the waiting bytes are handled.
     pub(crate) fn resume(&mut self, now: Timestamp) {
         self.is_paused = false;
-        self.last_received = now;
+        self.record_received(now);
     }
 
     /// Records that bytes wait unhandled. A ping may be among them, so the peer gets a keepalive in
@@ -104,7 +115,7 @@ impl Heartbeat {
             self.ping_sent_at = Some(now);
             out.push_frame(0, &SessionFrame::Ping(now.as_micros()));
         }
-        if std::mem::take(&mut self.is_keepalive_due) {
+        if std::mem::take(&mut self.is_keepalive_due) && self.pong.is_none() {
             // Only one ping may be outstanding. Empty credit needs no response.
             let frame = SessionFrame::Credit {
                 requests: 0,

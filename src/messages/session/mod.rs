@@ -418,6 +418,7 @@ impl MessageSession {
 
     /// Appends bytes to be sent, until about `len_max` wait in `out`.
     pub fn poll_transmit(&mut self, now: Timestamp, out: &mut SendBuffer, len_max: usize) {
+        let len_before = out.len();
         self.send_control(now, out, len_max);
         while out.len() < len_max
             && let Some(slot) = self.work.send_slots.pop_front()
@@ -431,6 +432,9 @@ impl MessageSession {
         }
         if self.is_shutdown_due() {
             self.shutdown.transmit(out);
+        }
+        if out.len() > len_before {
+            self.heartbeat.record_sent(now);
         }
         self.advance(now);
         if self.is_shutdown_complete() && self.shutdown.poll_close(out) {
