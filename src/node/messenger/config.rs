@@ -19,7 +19,8 @@ pub struct MessagingConfig {
     pub message_len_max: u64,
     /// The maximum number of bytes of one stream that wait to be read, up to 1 GiB. A stream to
     /// this node moves at most this many bytes per round trip. Each stream with a slow reader needs
-    /// this much memory.
+    /// this much memory. Over QUIC, all streams of a connection together move at most 12 MiB per
+    /// round trip.
     pub stream_window: NonZeroU32,
     /// The maximum number of streams that one member may have open to this node. Further ones wait.
     /// An HTTP connection is a stream, even while it is idle.

@@ -49,6 +49,12 @@ impl Endpoint {
 
     /// There is no endpoint.
     #[must_use]
+    pub const fn with_stream_window(self, _: u32) -> Self {
+        match self.0 {}
+    }
+
+    /// There is no endpoint.
+    #[must_use]
     pub const fn port(&self) -> u16 {
         match self.0 {}
     }

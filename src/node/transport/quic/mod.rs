@@ -17,12 +17,14 @@
 //! * If a certificate is refused, the peer receives the same code as over TCP. It is the error code
 //!   that closes the connection.
 
+mod first_stream;
 mod streams;
 
 use std::any::Any;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use quinn::crypto::rustls::{HandshakeData, QuicClientConfig, QuicServerConfig};
@@ -43,6 +45,7 @@ use super::tcp::{self, BindError, PENDING_HANDSHAKES_MAX, SocketOptions};
 use super::tls::session::TlsSession;
 use super::tls::{EXPORTER_LABEL, alert_code, certificate_code};
 use super::{LinkError, canonical};
+use first_stream::FirstStream;
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::hash::sha256;
 use phalanx_gossip::wire::hello::{LinkSecurity, Side};
@@ -58,8 +61,9 @@ const HANDSHAKE_WINDOW: u32 = super::link::HANDSHAKE_LEN_MAX as u32;
 const WINDOW: u32 = 16 << 20;
 /// Replaces [`WINDOW`] if many connections share a foreign key.
 const SMALL_WINDOW: u32 = 128 << 10;
-/// The maximum number of bytes in flight in one byte stream. The session's credit limits them too.
-const STREAM_WINDOW: u32 = 768 << 10;
+/// The least window of a QUIC stream. The first stream has the same window as the others, so a
+/// small [`stream_window`](crate::MessagingConfig::stream_window) must not reduce it.
+const STREAM_WINDOW_MIN: u32 = 768 << 10;
 /// The maximum number of incoming connections that wait, and of buffered bytes for each.
 const INCOMING_MAX: usize = 1_024;
 const INCOMING_LEN_MAX: u64 = 16 << 10;
@@ -94,7 +98,11 @@ pub struct IncomingQuic {
 
 /// A secured QUIC connection, without its first stream.
 #[derive(Clone, Debug)]
-pub struct QuicConnection(quinn::Connection);
+pub struct QuicConnection {
+    inner: quinn::Connection,
+    /// The most bytes that QUIC buffers for sending.
+    send_window: Arc<AtomicU32>,
+}
 
 /// A certificate of this node, or an address, that QUIC cannot use.
 #[derive(Debug, thiserror::Error)]
@@ -117,7 +125,7 @@ impl QuicEndpoint {
             addr,
             source,
         };
-        let transport = Arc::new(transport_config());
+        let transport = Arc::new(transport_config(STREAM_WINDOW_MIN));
         let (crypto, _) = server_crypto(trust).map_err(failed)?;
         let mut server = ServerConfig::with_crypto(crypto);
         server
@@ -140,6 +148,16 @@ impl QuicEndpoint {
             transport,
             pending: PendingHandshakes::new(PENDING_HANDSHAKES_MAX),
         })
+    }
+
+    /// Lets new connections make use of a session's `stream_window`, in bytes.
+    #[must_use]
+    pub fn with_stream_window(mut self, stream_window: u32) -> Self {
+        // A session returns credit when a quarter of its window was read. The rest can be in flight.
+        let window = (stream_window / 4 * 3).clamp(STREAM_WINDOW_MIN, WINDOW);
+        self.transport = Arc::new(transport_config(window));
+        self.server.transport_config(Arc::clone(&self.transport));
+        self
     }
 
     /// Returns the bound port.
@@ -259,22 +277,49 @@ impl IncomingQuic {
 }
 
 impl QuicConnection {
+    fn new(inner: quinn::Connection) -> Self {
+        Self {
+            inner,
+            send_window: Arc::new(AtomicU32::new(WINDOW)),
+        }
+    }
+
     /// Raises the peer's limit to that of a member, because the peer is authenticated.
     pub fn lift_limit(&self) {
-        self.0.set_receive_window(VarInt::from_u32(WINDOW));
-        self.0.set_send_window(WINDOW.into());
+        self.set_windows(WINDOW);
     }
 
     /// Lets QUIC buffer only a few bytes in each direction.
     pub fn use_small_windows(&self) {
-        self.0.set_receive_window(VarInt::from_u32(SMALL_WINDOW));
-        self.0.set_send_window(SMALL_WINDOW.into());
+        self.set_windows(SMALL_WINDOW);
     }
 
     /// Closes the connection now. The peer receives the code.
     pub fn close(&self, code: RefusalCode) {
-        self.0.close(code.number().into(), &[]);
+        self.inner.close(code.number().into(), &[]);
     }
+
+    fn set_windows(&self, window: u32) {
+        self.send_window.store(window, Ordering::Relaxed);
+        self.inner.set_receive_window(VarInt::from_u32(window));
+        self.inner.set_send_window(without_reserve(window));
+    }
+
+    /// Runs a write that may use the whole send window.
+    fn with_reserve<T>(&self, write: impl FnOnce() -> T) -> T {
+        let window = self.send_window.load(Ordering::Relaxed);
+        self.inner.set_send_window(window.into());
+        let written = write();
+        self.inner.set_send_window(without_reserve(window));
+        written
+    }
+}
+
+/// Returns the part of a send window that byte streams may fill. The rest is reserved for the
+/// [`FirstStream`]. It also keeps byte streams from exhausting a receive window of the same size,
+/// which quinn renews in steps of an eighth.
+const fn without_reserve(window: u32) -> u64 {
+    window as u64 / 4 * 3
 }
 
 /// Waits for a handshake, verifies the peer, and begins to use the first stream.
@@ -291,14 +336,14 @@ async fn secure(
         Side::Listener => connection.accept_bi().await,
     };
     let (send, recv) = stream.map_err(handshake_error)?;
-    // Messages go before the bytes of byte streams, which have the priority 0.
-    let _ = send.set_priority(1);
+    let connection = QuicConnection::new(connection);
+    let send = FirstStream::new(send, connection.clone());
     Ok(SecuredStream {
         stream: Box::new(tokio::io::join(recv, send)),
         security,
         peer,
         session: Some(TlsSession::quic()),
-        quic: Some(QuicConnection(connection)),
+        quic: Some(connection),
         correlation: None,
     })
 }
@@ -319,7 +364,7 @@ fn verify_peer(
     let negotiated: Option<Box<HandshakeData>> = downcast(connection.handshake_data());
     let protocol = negotiated.and_then(|negotiated| negotiated.protocol);
     if protocol.as_deref() != Some(ALPN_QUIC) {
-        QuicConnection(connection.clone()).close(RefusalCode::ProtocolMismatch);
+        QuicConnection::new(connection.clone()).close(RefusalCode::ProtocolMismatch);
         return Err(RefusalCode::ProtocolMismatch.into());
     }
     let mut exporter = [0; 32];
@@ -343,7 +388,7 @@ fn downcast<T: 'static>(value: Option<Box<dyn Any>>) -> Option<Box<T>> {
 /// Refuses the peer with the code, and sends nothing else.
 fn refuse(connection: &quinn::Connection, error: VerifyError) -> LinkError {
     let code = certificate_code(&error);
-    QuicConnection(connection.clone()).close(code);
+    QuicConnection::new(connection.clone()).close(code);
     LinkError::new(code, io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
@@ -364,15 +409,15 @@ fn initial_suite() -> Suite {
 
 /// Returns the transport settings. There is no idle timeout, because the session has heartbeats and
 /// the handshake has its own timeout.
-fn transport_config() -> TransportConfig {
+fn transport_config(stream_window: u32) -> TransportConfig {
     let mut config = TransportConfig::default();
     config
         .max_concurrent_bidi_streams(VarInt::from_u32(1))
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .datagram_receive_buffer_size(None)
         .receive_window(VarInt::from_u32(HANDSHAKE_WINDOW))
-        .stream_receive_window(VarInt::from_u32(STREAM_WINDOW))
-        .send_window(WINDOW.into())
+        .stream_receive_window(VarInt::from_u32(stream_window))
+        .send_window(without_reserve(WINDOW))
         .max_idle_timeout(None);
     config
 }

@@ -42,7 +42,7 @@ impl QuicConnection {
         mut frames: CarriedFrames,
         sink: FrameSink,
     ) -> Infallible {
-        let connection = &self.0;
+        let connection = &self.inner;
         let mut streams = BTreeMap::new();
         let mut opening = VecDeque::new();
         let mut arriving = VecDeque::new();

@@ -1,0 +1,51 @@
+//! [`FirstStream`]: the sending half of the QUIC stream that carries calls, credit and pings.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use quinn::SendStream;
+use tokio::io::AsyncWrite;
+
+use super::QuicConnection;
+
+/// Sends before all byte streams.
+///
+/// quinn applies priorities only to bytes that it has buffered, and all streams share its send
+/// window. On a slow network, byte streams keep that window full. Therefore a part of the window
+/// is reserved for this stream.
+pub(super) struct FirstStream {
+    send: SendStream,
+    connection: QuicConnection,
+}
+
+impl FirstStream {
+    pub(super) fn new(send: SendStream, connection: QuicConnection) -> Self {
+        // Byte streams have the priority 0.
+        let _ = send.set_priority(1);
+        Self { send, connection }
+    }
+}
+
+impl AsyncWrite for FirstStream {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let Self { send, connection } = self.get_mut();
+        let mut write = || AsyncWrite::poll_write(Pin::new(&mut *send), cx, bytes);
+        match write() {
+            Poll::Pending => connection.with_reserve(write),
+            written => written,
+        }
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.send).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.send).poll_shutdown(cx)
+    }
+}
