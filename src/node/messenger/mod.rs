@@ -2,6 +2,7 @@
 //!
 //! | module | owns |
 //! |---|---|
+//! | `blocking` | the warning about handlers that block their thread |
 //! | `calls` | requests of this node: their connections, and their retries |
 //! | `http` | servers and clients of HTTP and gRPC over streams |
 //! | `pool` | the open connections, and the callers that wait for one |
@@ -21,6 +22,7 @@
 //! connection when the member dies, leaves or is no longer trusted. A node reaches itself over an
 //! in-memory connection, with the same code and the same limits.
 
+mod blocking;
 mod calls;
 mod config;
 mod handler_queue;
@@ -51,6 +53,7 @@ use crate::runtime::clock::NodeClock;
 use crate::transport::messages::{
     self, ByteStream, Inbox, IncomingCall, MessageChannel, RemoteFailure,
 };
+use blocking::warn_if_blocking;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 pub use phalanx_messages::MessageError;
@@ -101,9 +104,10 @@ impl Messenger {
     /// [`IntoReply`] lists the types that a handler may return, and [`HandlerError`] the errors
     /// that `?` converts. A handler that captures variables needs [`Messenger::handle_with`].
     ///
-    /// The handler runs on the task of the connection, so it may await but must not block. It is
-    /// dropped when its caller has gone. A panic counts as a failure. A handler with a
-    /// [`Node`](crate::Node) keeps the node running.
+    /// The handler runs on the task of the connection, so it may await but must not block. If it
+    /// blocks for more than a second, the node logs a warning with the subject. It is dropped when
+    /// its caller has gone. A panic counts as a failure. A handler with a [`Node`](crate::Node)
+    /// keeps the node running.
     ///
     /// # Panics
     ///
@@ -118,10 +122,13 @@ impl Messenger {
         F: Future<Output: IntoReply> + Send + 'static,
     {
         assert!(is_application_subject(subject), "{NOT_A_SUBJECT}");
-        let handler = Arc::new(handler);
+        let shared = Arc::new((subject.to_owned(), handler));
         let boxed = Box::new(move |request| {
-            let handler = Arc::clone(&handler);
-            let future = async move { handler(request).await.into_reply() };
+            let shared = Arc::clone(&shared);
+            let future = async move {
+                let (subject, handler) = &*shared;
+                warn_if_blocking(subject, async { handler(request).await.into_reply() }).await
+            };
             Box::pin(future) as handler_queue::HandlerFuture
         });
         self.0.registry.handle(subject, boxed)
@@ -171,10 +178,14 @@ impl Messenger {
         F: Future<Output: IntoReply> + Send + 'static,
     {
         assert!(is_application_subject(subject), "{NOT_A_SUBJECT}");
-        let handler = Arc::new(handler);
+        let shared = Arc::new((subject.to_owned(), handler));
         let boxed = Box::new(move |stream| {
-            let handler = Arc::clone(&handler);
-            let handling = async move { handler(stream).await.into_reply().map(drop) };
+            let shared = Arc::clone(&shared);
+            let handling = async move {
+                let (subject, handler) = &*shared;
+                let handled = async { handler(stream).await.into_reply().map(drop) };
+                warn_if_blocking(subject, handled).await
+            };
             Box::pin(handling) as registry::StreamHandlerFuture
         });
         self.0.registry.handle_streams(subject, boxed)

@@ -1,0 +1,32 @@
+//! Reports handlers that block their thread.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// The longest poll of a handler that causes no warning.
+const POLL_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// Runs a handler, and logs a warning after each poll that took too long.
+///
+/// One blocked worker can stop all timers and sockets of a tokio runtime, even if other workers are
+/// idle. The node then acks no probes, and only this warning shows the cause.
+pub(super) async fn warn_if_blocking<T>(subject: &str, handler: impl Future<Output = T>) -> T {
+    let mut handler = pin!(handler);
+    poll_fn(|cx| {
+        let started = Instant::now();
+        let poll = handler.as_mut().poll(cx);
+        let elapsed = started.elapsed();
+        if elapsed > POLL_TIME_MAX {
+            tracing::warn!(
+                subject,
+                seconds = elapsed.as_secs(),
+                "a handler blocked its thread, so other members may declare this node dead; move blocking work to `tokio::task::spawn_blocking`"
+            );
+        }
+        poll
+    })
+    .await
+}
