@@ -19,133 +19,133 @@ use super::echo;
 use super::fixture::{NodeFixture, id, open, send_request, until, with_timeout};
 use phalanx_node::AdminHandle;
 
-#[tokio::test]
-async fn failed_request_returns_specific_error() {
-    for fixture in NodeFixture::all() {
-        let options = MessagingConfig {
-            message_len_max: 100_000,
-            ..MessagingConfig::default()
-        };
-        let (one, two) = fixture.pair_with(options).await;
-        let served = two.messenger();
-        let _handlers = [
-            served.handle("echo", echo),
-            served.handle("long", async |_: Request| {
-                Ok::<_, HandlerError>(vec![0; 100_001])
-            }),
-            served.handle("fails", async |_: Request| {
-                let number: u32 = "seven".parse()?;
-                Ok::<_, HandlerError>(number.to_string())
-            }),
-            served.handle("panics", async |request: Request| {
-                assert!(request.payload().is_empty(), "not today");
-                Ok::<_, HandlerError>("")
-            }),
-            served.handle("panics later", async |request: Request| {
-                tokio::task::yield_now().await;
-                assert!(request.payload().is_empty(), "not today");
-                Ok::<_, HandlerError>("")
-            }),
-        ];
-        let failed = |message: &str| MessageError::HandlerFailed {
-            message: message.to_owned(),
-        };
-        let too_large = MessageError::TooLarge {
-            len: 100_001,
-            max: 100_000,
-        };
-        let reply_too_large = MessageError::ReplyTooLarge {
-            len: 100_001,
-            max: 100_000,
-        };
-        let rows = [
-            ("2", "nobody", 1, MessageError::NoHandler, NotSent),
-            ("9", "echo", 1, MessageError::NotAMember, NotSent),
-            (
-                "2",
-                "fails",
-                1,
-                failed("invalid digit found in string"),
-                Unknown,
-            ),
-            ("2", "panics", 1, failed("the handler panicked"), Unknown),
-            (
-                "2",
-                "panics later",
-                1,
-                failed("the handler panicked"),
-                Unknown,
-            ),
-            ("2", "echo", 100_001, too_large, NotSent),
-            ("2", "long", 1, reply_too_large, Unknown),
-            ("2", "", 1, MessageError::InvalidSubject { len: 0 }, NotSent),
-        ];
-        // The result is the same if the sender is another member or the node itself.
-        for sender in [&one, &two] {
-            for (to, subject, len, error, delivery) in &rows {
-                let payload = vec![7; *len];
-                let failed = send_request(sender, to, subject, payload)
-                    .await
-                    .unwrap_err();
-                assert_eq!(failed, *error, "{subject}");
-                assert_eq!(failed.delivery(), *delivery, "{subject}");
-            }
-            let longest = vec![7; 100_000];
-            let reply = send_request(sender, "2", "echo", longest.clone())
+over_all_transports!(
+    failed_request_returns_specific_error,
+    maximum_timeout_does_not_overflow,
+    handler_can_be_added_replaced_and_removed,
+    handler_is_cancelled_when_caller_gives_up,
+    aborted_node_fails_pending_requests,
+    unauthenticated_peer_cannot_send_requests,
+);
+
+async fn failed_request_returns_specific_error(fixture: NodeFixture) {
+    let options = MessagingConfig {
+        message_len_max: 100_000,
+        ..MessagingConfig::default()
+    };
+    let (one, two) = fixture.pair_with(options).await;
+    let served = two.messenger();
+    let _handlers = [
+        served.handle("echo", echo),
+        served.handle("long", async |_: Request| {
+            Ok::<_, HandlerError>(vec![0; 100_001])
+        }),
+        served.handle("fails", async |_: Request| {
+            let number: u32 = "seven".parse()?;
+            Ok::<_, HandlerError>(number.to_string())
+        }),
+        served.handle("panics", async |request: Request| {
+            assert!(request.payload().is_empty(), "not today");
+            Ok::<_, HandlerError>("")
+        }),
+        served.handle("panics later", async |request: Request| {
+            tokio::task::yield_now().await;
+            assert!(request.payload().is_empty(), "not today");
+            Ok::<_, HandlerError>("")
+        }),
+    ];
+    let failed = |message: &str| MessageError::HandlerFailed {
+        message: message.to_owned(),
+    };
+    let too_large = MessageError::TooLarge {
+        len: 100_001,
+        max: 100_000,
+    };
+    let reply_too_large = MessageError::ReplyTooLarge {
+        len: 100_001,
+        max: 100_000,
+    };
+    let rows = [
+        ("2", "nobody", 1, MessageError::NoHandler, NotSent),
+        ("9", "echo", 1, MessageError::NotAMember, NotSent),
+        (
+            "2",
+            "fails",
+            1,
+            failed("invalid digit found in string"),
+            Unknown,
+        ),
+        ("2", "panics", 1, failed("the handler panicked"), Unknown),
+        (
+            "2",
+            "panics later",
+            1,
+            failed("the handler panicked"),
+            Unknown,
+        ),
+        ("2", "echo", 100_001, too_large, NotSent),
+        ("2", "long", 1, reply_too_large, Unknown),
+        ("2", "", 1, MessageError::InvalidSubject { len: 0 }, NotSent),
+    ];
+    // The result is the same if the sender is another member or the node itself.
+    for sender in [&one, &two] {
+        for (to, subject, len, error, delivery) in &rows {
+            let payload = vec![7; *len];
+            let failed = send_request(sender, to, subject, payload)
                 .await
-                .unwrap();
-            assert_eq!(reply, longest);
+                .unwrap_err();
+            assert_eq!(failed, *error, "{subject}");
+            assert_eq!(failed.delivery(), *delivery, "{subject}");
         }
-        let refused = open(&one, "2", "echo").await.err();
-        assert_eq!(
-            refused,
-            Some(MessageError::NoHandler),
-            "no handler of streams"
-        );
+        let longest = vec![7; 100_000];
+        let reply = send_request(sender, "2", "echo", longest.clone())
+            .await
+            .unwrap();
+        assert_eq!(reply, longest);
     }
+    let refused = open(&one, "2", "echo").await.err();
+    assert_eq!(
+        refused,
+        Some(MessageError::NoHandler),
+        "no handler of streams"
+    );
 }
 
-#[tokio::test]
-async fn maximum_timeout_does_not_overflow() {
-    for fixture in NodeFixture::all() {
-        let options = MessagingConfig {
-            request_timeout: Duration::MAX,
-            idle_timeout: Duration::MAX,
-            ..MessagingConfig::default()
-        };
-        let (one, two) = fixture.pair_with(options).await;
-        let _echo = two.messenger().handle("echo", echo);
-        assert_eq!(send_request(&one, "2", "echo", "x").await.unwrap(), "x");
-        let messenger = one.messenger();
-        let to = id("2");
-        let timeout = Duration::MAX;
-        let sent = messenger.send_with_timeout(timeout, &to, "echo", "x");
-        with_timeout(sent).await.unwrap();
-        let opened = messenger.open_stream_with_timeout(timeout, &to, "echo");
-        let refused = with_timeout(opened).await.err();
-        assert_eq!(refused, Some(MessageError::NoHandler));
-    }
+async fn maximum_timeout_does_not_overflow(fixture: NodeFixture) {
+    let options = MessagingConfig {
+        request_timeout: Duration::MAX,
+        idle_timeout: Duration::MAX,
+        ..MessagingConfig::default()
+    };
+    let (one, two) = fixture.pair_with(options).await;
+    let _echo = two.messenger().handle("echo", echo);
+    assert_eq!(send_request(&one, "2", "echo", "x").await.unwrap(), "x");
+    let messenger = one.messenger();
+    let to = id("2");
+    let timeout = Duration::MAX;
+    let sent = messenger.send_with_timeout(timeout, &to, "echo", "x");
+    with_timeout(sent).await.unwrap();
+    let opened = messenger.open_stream_with_timeout(timeout, &to, "echo");
+    let refused = with_timeout(opened).await.err();
+    assert_eq!(refused, Some(MessageError::NoHandler));
 }
 
-#[tokio::test]
-async fn handler_can_be_added_replaced_and_removed() {
-    for fixture in NodeFixture::all() {
-        let (one, two) = fixture.pair().await;
-        let messenger = one.messenger();
-        let to = id("2");
-        let call = async || with_timeout(messenger.request(&to, "late", "x")).await;
-        assert_eq!(call().await, Err(MessageError::NoHandler));
-        let first = two.messenger().handle("late", echo);
-        assert_eq!(call().await.unwrap(), "x");
-        let second = two
-            .messenger()
-            .handle("late", async |_: Request| Ok::<_, HandlerError>("second"));
-        assert_eq!(call().await.unwrap(), "second");
-        drop(first);
-        assert_eq!(call().await.unwrap(), "second", "it was replaced before");
-        drop(second);
-        assert_eq!(call().await, Err(MessageError::NoHandler));
-    }
+async fn handler_can_be_added_replaced_and_removed(fixture: NodeFixture) {
+    let (one, two) = fixture.pair().await;
+    let messenger = one.messenger();
+    let to = id("2");
+    let call = async || with_timeout(messenger.request(&to, "late", "x")).await;
+    assert_eq!(call().await, Err(MessageError::NoHandler));
+    let first = two.messenger().handle("late", echo);
+    assert_eq!(call().await.unwrap(), "x");
+    let second = two
+        .messenger()
+        .handle("late", async |_: Request| Ok::<_, HandlerError>("second"));
+    assert_eq!(call().await.unwrap(), "second");
+    drop(first);
+    assert_eq!(call().await.unwrap(), "second", "it was replaced before");
+    drop(second);
+    assert_eq!(call().await, Err(MessageError::NoHandler));
 }
 
 /// Counts the handlers that have begun, and those that were dropped.
@@ -174,110 +174,101 @@ impl HandlerCounters {
     }
 }
 
-#[tokio::test]
-async fn handler_is_cancelled_when_caller_gives_up() {
-    for fixture in NodeFixture::all() {
-        let (one, two) = fixture.pair().await;
-        let counters = HandlerCounters::default();
-        let handled = counters.clone();
-        let _never = two
-            .messenger()
-            .handle("never", move |_| handled.clone().never());
-        let messenger = one.messenger();
-        let to = id("2");
-        // After this request there is a connection, so the next request is sent at once.
-        let nobody = send_request(&one, "2", "nobody", "").await;
-        assert_eq!(nobody, Err(MessageError::NoHandler));
-        let soon = Duration::from_millis(500);
-        let timed_out = messenger
-            .request_with_timeout(soon, &to, "never", "x")
-            .await;
-        let expected = MessageError::TimedOut { delivery: Unknown };
-        assert_eq!(timed_out, Err(expected));
-        until(|| counters.dropped() == 1).await;
-        // A caller can also cancel its request.
-        let waits = tokio::spawn(async move { messenger.request(&id("2"), "never", "x").await });
-        until(|| counters.started() == 2).await;
-        waits.abort();
-        until(|| counters.dropped() == 2).await;
-        assert_eq!(AdminHandle::new(&one).stats().messaging.calls, 0);
-    }
+async fn handler_is_cancelled_when_caller_gives_up(fixture: NodeFixture) {
+    let (one, two) = fixture.pair().await;
+    let counters = HandlerCounters::default();
+    let handled = counters.clone();
+    let _never = two
+        .messenger()
+        .handle("never", move |_| handled.clone().never());
+    let messenger = one.messenger();
+    let to = id("2");
+    // After this request there is a connection, so the next request is sent at once.
+    let nobody = send_request(&one, "2", "nobody", "").await;
+    assert_eq!(nobody, Err(MessageError::NoHandler));
+    let soon = Duration::from_millis(500);
+    let timed_out = messenger
+        .request_with_timeout(soon, &to, "never", "x")
+        .await;
+    let expected = MessageError::TimedOut { delivery: Unknown };
+    assert_eq!(timed_out, Err(expected));
+    until(|| counters.dropped() == 1).await;
+    // A caller can also cancel its request.
+    let waits = tokio::spawn(async move { messenger.request(&id("2"), "never", "x").await });
+    until(|| counters.started() == 2).await;
+    waits.abort();
+    until(|| counters.dropped() == 2).await;
+    assert_eq!(AdminHandle::new(&one).stats().messaging.calls, 0);
 }
 
-#[tokio::test]
-async fn aborted_node_fails_pending_requests() {
-    for fixture in NodeFixture::all() {
-        let (one, two) = fixture.pair().await;
-        let counters = HandlerCounters::default();
-        let handled = counters.clone();
-        let _never = two
-            .messenger()
-            .handle("never", move |_| handled.clone().never());
-        let [here, there] = [(&one, "2"), (&two, "2")].map(|(node, to)| {
-            let messenger = node.messenger();
-            let to = id(to);
-            tokio::spawn(async move { messenger.request(&to, "never", "x").await })
-        });
-        until(|| counters.started() == 2).await;
-        two.abort().await;
-        let error = with_timeout(here).await.unwrap().unwrap_err();
-        assert!(matches!(error, MessageError::Closed { .. }), "{error}");
-        assert_eq!(error.delivery(), Unknown);
-        let error = with_timeout(there).await.unwrap().unwrap_err();
-        assert!(matches!(error, MessageError::NodeStopped { .. }), "{error}");
-        assert_eq!(error.delivery(), Unknown);
-        until(|| counters.dropped() == 2).await;
-        let error = send_request(&two, "1", "x", "").await.unwrap_err();
-        assert!(matches!(error, MessageError::NodeStopped { .. }), "{error}");
-        assert_eq!(error.delivery(), NotSent);
-        // The node still counts as a member, but its process is gone.
-        let error = send_request(&one, "2", "x", "").await.unwrap_err();
-        let is_gone = matches!(
-            error,
-            MessageError::Unreachable { .. } | MessageError::NotAMember
-        );
-        assert!(is_gone, "{error}");
-        assert_eq!(error.delivery(), NotSent);
-    }
+async fn aborted_node_fails_pending_requests(fixture: NodeFixture) {
+    let (one, two) = fixture.pair().await;
+    let counters = HandlerCounters::default();
+    let handled = counters.clone();
+    let _never = two
+        .messenger()
+        .handle("never", move |_| handled.clone().never());
+    let [here, there] = [(&one, "2"), (&two, "2")].map(|(node, to)| {
+        let messenger = node.messenger();
+        let to = id(to);
+        tokio::spawn(async move { messenger.request(&to, "never", "x").await })
+    });
+    until(|| counters.started() == 2).await;
+    two.abort().await;
+    let error = with_timeout(here).await.unwrap().unwrap_err();
+    assert!(matches!(error, MessageError::Closed { .. }), "{error}");
+    assert_eq!(error.delivery(), Unknown);
+    let error = with_timeout(there).await.unwrap().unwrap_err();
+    assert!(matches!(error, MessageError::NodeStopped { .. }), "{error}");
+    assert_eq!(error.delivery(), Unknown);
+    until(|| counters.dropped() == 2).await;
+    let error = send_request(&two, "1", "x", "").await.unwrap_err();
+    assert!(matches!(error, MessageError::NodeStopped { .. }), "{error}");
+    assert_eq!(error.delivery(), NotSent);
+    // The node still counts as a member, but its process is gone.
+    let error = send_request(&one, "2", "x", "").await.unwrap_err();
+    let is_gone = matches!(
+        error,
+        MessageError::Unreachable { .. } | MessageError::NotAMember
+    );
+    assert!(is_gone, "{error}");
+    assert_eq!(error.delivery(), NotSent);
 }
 
 /// The peer follows the messaging protocol, but has not authenticated.
-#[tokio::test]
-async fn unauthenticated_peer_cannot_send_requests() {
-    for fixture in NodeFixture::all() {
-        let (one, _two) = fixture.pair().await;
-        let handled = Arc::new(AtomicUsize::new(0));
-        let count = Arc::clone(&handled);
-        let _secret = one.messenger().handle("secret", move |_| {
-            count.fetch_add(1, Ordering::SeqCst);
-            async { Ok::<_, HandlerError>("42") }
-        });
-        let security = match fixture.ca_pem() {
-            None => TransportSecurity::Plain,
-            Some(ca_pem) => TransportSecurity::Tls(self_signed_context(&ca_pem)),
-        };
-        let sockets = SocketOptions::default();
-        let timeout = Duration::from_secs(10);
-        let dialed = handshake::dial(one.addr().into(), &sockets, &security, timeout);
-        let secured = with_timeout(dialed).await.unwrap();
-        let opened = MessageIo {
-            io: secured.stream,
-            buffered: Vec::new(),
-            preamble: Vec::new(),
-            side: Side::Dialer,
-            quic: None,
-            budget: None,
-        };
-        let options = SessionOptions::default();
-        let (channel, task) =
-            messages::open(opened, options, Arc::new(NullInbox), Arc::new(sockets));
-        let task = tokio::spawn(task);
-        let reply = channel.request("secret", Bytes::from_static(b"x"), timeout);
-        with_timeout(reply).await.unwrap_err();
-        with_timeout(task).await.unwrap();
-        assert_eq!(handled.load(Ordering::SeqCst), 0);
-        assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 0);
-    }
+async fn unauthenticated_peer_cannot_send_requests(fixture: NodeFixture) {
+    let (one, _two) = fixture.pair().await;
+    let handled = Arc::new(AtomicUsize::new(0));
+    let count = Arc::clone(&handled);
+    let _secret = one.messenger().handle("secret", move |_| {
+        count.fetch_add(1, Ordering::SeqCst);
+        async { Ok::<_, HandlerError>("42") }
+    });
+    let security = match fixture.ca_pem() {
+        None => TransportSecurity::Plain,
+        Some(ca_pem) => TransportSecurity::Tls(self_signed_context(&ca_pem)),
+    };
+    let sockets = SocketOptions::default();
+    let timeout = Duration::from_secs(10);
+    let dialed = handshake::dial(one.addr().into(), &sockets, &security, timeout);
+    let secured = with_timeout(dialed).await.unwrap();
+    let opened = MessageIo {
+        io: secured.stream,
+        buffered: Vec::new(),
+        preamble: Vec::new(),
+        side: Side::Dialer,
+        quic: None,
+        budget: None,
+    };
+    let options = SessionOptions::default();
+    let (channel, task) =
+        messages::open(opened, options, Arc::new(NullInbox), Arc::new(sockets));
+    let task = tokio::spawn(task);
+    let reply = channel.request("secret", Bytes::from_static(b"x"), timeout);
+    with_timeout(reply).await.unwrap_err();
+    with_timeout(task).await.unwrap();
+    assert_eq!(handled.load(Ordering::SeqCst), 0);
+    assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 0);
 }
 
 pub(super) struct NullInbox;

@@ -1,5 +1,37 @@
 //! Messages and streams between whole nodes on loopback sockets, in plaintext, over TLS and over
 //! QUIC.
+//!
+//! This is the conformance suite of the transports. A test is an `async fn` that takes a
+//! [`NodeFixture`], and is listed in `over_all_transports!`. A function that is not listed causes a
+//! warning about dead code.
+
+/// Runs each of these functions as the tests `NAME::plaintext`, `NAME::tls` and `NAME::quic`. An
+/// attribute before the list replaces `#[tokio::test]`.
+macro_rules! over_all_transports {
+    (#[$test:meta] $($name:ident),+ $(,)?) => {$(
+        mod $name {
+            use crate::api::messaging::fixture::NodeFixture;
+
+            #[$test]
+            async fn plaintext() {
+                super::$name(NodeFixture::plain()).await;
+            }
+
+            #[$test]
+            async fn tls() {
+                super::$name(NodeFixture::tls()).await;
+            }
+
+            #[$test]
+            async fn quic() {
+                super::$name(NodeFixture::quic()).await;
+            }
+        }
+    )+};
+    ($($name:ident),+ $(,)?) => {
+        over_all_transports!(#[tokio::test] $($name),+);
+    };
+}
 
 mod failures;
 mod fixture;
@@ -25,154 +57,148 @@ use tokio::task::JoinSet;
 use self::fixture::{NodeFixture, id, send_request, until, with_timeout};
 use phalanx_node::AdminHandle;
 
-#[tokio::test]
-async fn messages_flow_regardless_of_dial_direction() {
-    for fixture in NodeFixture::all() {
-        let [one, two, three] = fixture.trio().await;
-        let _echo = [&one, &two, &three].map(|node| {
-            let name = node.local().record().id.to_string();
-            node.messenger().handle("echo", move |request: Request| {
-                let payload = String::from_utf8_lossy(request.payload()).into_owned();
-                let reply = format!("{name} received {payload} from {}", request.sender());
-                async move { Ok::<_, HandlerError>(reply) }
-            })
-        });
-        for (from, to) in [
-            (&one, "2"),
-            (&two, "1"),
-            (&three, "1"),
-            (&one, "3"),
-            (&two, "2"),
-        ] {
-            let reply = send_request(from, to, "echo", "x").await.unwrap();
-            let sender = from.local().record().id.clone();
-            assert_eq!(reply, format!("{to} received x from {sender}"));
-        }
-        // Both ends use one connection for each pair.
-        assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 2);
-        let all_connections = one.connections();
-        let connections = all_connections.iter().filter(|it| it.has_messages);
-        assert!(connections.clone().count() == 2);
-        assert!(
-            connections
-                .into_iter()
-                .all(|it| it.transport == fixture.transport)
-        );
-        assert_eq!(AdminHandle::new(&one).stats().quic_fallbacks, 0);
-        assert_eq!(AdminHandle::new(&two).stats().messaging.connections, 1);
-        let stats = AdminHandle::new(&one).stats().messaging;
-        assert_eq!((stats.calls, stats.waiting, stats.subjects), (0, 0, 1));
-        assert!(stats.bytes_in > 0 && stats.bytes_out > 0);
+over_all_transports!(
+    messages_flow_regardless_of_dial_direction,
+    handler_sees_sender_id_and_certificate,
+    requests_succeed_when_peers_dial_simultaneously,
+    request_burst_respects_handler_concurrency_limit,
+    full_queue_applies_backpressure_without_loss,
+);
 
-        let (notify, mut received) = tokio::sync::mpsc::unbounded_channel();
-        let _notify = two.messenger().handle("notify", move |request: Request| {
-            let sent = notify.send((request.wants_reply(), request.into_payload()));
-            async move {
-                sent.map(|()| "nobody reads this")
-                    .map_err(HandlerError::from)
-            }
-        });
-        with_timeout(three.messenger().send(&id("2"), "notify", "it rains"))
-            .await
-            .unwrap();
-        let (wants_reply, payload) = with_timeout(received.recv()).await.unwrap();
-        assert_eq!((wants_reply, &payload[..]), (false, &b"it rains"[..]));
+async fn messages_flow_regardless_of_dial_direction(fixture: NodeFixture) {
+    let [one, two, three] = fixture.trio().await;
+    let _echo = [&one, &two, &three].map(|node| {
+        let name = node.local().record().id.to_string();
+        node.messenger().handle("echo", move |request: Request| {
+            let payload = String::from_utf8_lossy(request.payload()).into_owned();
+            let reply = format!("{name} received {payload} from {}", request.sender());
+            async move { Ok::<_, HandlerError>(reply) }
+        })
+    });
+    for (from, to) in [
+        (&one, "2"),
+        (&two, "1"),
+        (&three, "1"),
+        (&one, "3"),
+        (&two, "2"),
+    ] {
+        let reply = send_request(from, to, "echo", "x").await.unwrap();
+        let sender = from.local().record().id.clone();
+        assert_eq!(reply, format!("{to} received x from {sender}"));
     }
+    // Both ends use one connection for each pair.
+    assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 2);
+    let all_connections = one.connections();
+    let connections = all_connections.iter().filter(|it| it.has_messages);
+    assert!(connections.clone().count() == 2);
+    assert!(
+        connections
+            .into_iter()
+            .all(|it| it.transport == fixture.transport)
+    );
+    assert_eq!(AdminHandle::new(&one).stats().quic_fallbacks, 0);
+    assert_eq!(AdminHandle::new(&two).stats().messaging.connections, 1);
+    let stats = AdminHandle::new(&one).stats().messaging;
+    assert_eq!((stats.calls, stats.waiting, stats.subjects), (0, 0, 1));
+    assert!(stats.bytes_in > 0 && stats.bytes_out > 0);
+
+    let (notify, mut received) = tokio::sync::mpsc::unbounded_channel();
+    let _notify = two.messenger().handle("notify", move |request: Request| {
+        let sent = notify.send((request.wants_reply(), request.into_payload()));
+        async move {
+            sent.map(|()| "nobody reads this")
+                .map_err(HandlerError::from)
+        }
+    });
+    with_timeout(three.messenger().send(&id("2"), "notify", "it rains"))
+        .await
+        .unwrap();
+    let (wants_reply, payload) = with_timeout(received.recv()).await.unwrap();
+    assert_eq!((wants_reply, &payload[..]), (false, &b"it rains"[..]));
 }
 
 /// The handler sees the authenticated member id, and the member's certificate.
-#[tokio::test]
-async fn handler_sees_sender_id_and_certificate() {
-    for fixture in NodeFixture::all() {
-        let [one, two, three] = fixture.trio().await;
-        let _who = one.messenger().handle("who", |request: Request| {
-            let who = format!("{} {:?}", request.sender(), request.sender_certificate());
-            async move { Ok::<_, HandlerError>(who) }
-        });
-        let mut senders = BTreeSet::new();
-        for (node, name) in [(&one, "1"), (&two, "2"), (&three, "3")] {
-            let who = send_request(node, "1", "who", "").await.unwrap();
-            let expected = format!("{name} {:?}", fixture.certificate(name).as_ref());
-            assert_eq!(who, expected);
-            senders.insert(who);
-        }
-        assert_eq!(senders.len(), 3);
+async fn handler_sees_sender_id_and_certificate(fixture: NodeFixture) {
+    let [one, two, three] = fixture.trio().await;
+    let _who = one.messenger().handle("who", |request: Request| {
+        let who = format!("{} {:?}", request.sender(), request.sender_certificate());
+        async move { Ok::<_, HandlerError>(who) }
+    });
+    let mut senders = BTreeSet::new();
+    for (node, name) in [(&one, "1"), (&two, "2"), (&three, "3")] {
+        let who = send_request(node, "1", "who", "").await.unwrap();
+        let expected = format!("{name} {:?}", fixture.certificate(name).as_ref());
+        assert_eq!(who, expected);
+        senders.insert(who);
     }
+    assert_eq!(senders.len(), 3);
 }
 
-#[tokio::test]
-async fn requests_succeed_when_peers_dial_simultaneously() {
-    for fixture in NodeFixture::all() {
-        let (one, two) = fixture.pair().await;
-        let _echo = [&one, &two].map(|node| node.messenger().handle("echo", echo));
-        let here = one.messenger();
-        let there = two.messenger();
-        let to = id("2");
-        let back = id("1");
-        let mut requests = JoinSet::new();
-        for _ in 0..20 {
-            let here = here.clone();
-            let there = there.clone();
-            let to = to.clone();
-            let back = back.clone();
-            requests.spawn(async move { here.request(&to, "echo", "x").await });
-            requests.spawn(async move { there.request(&back, "echo", "x").await });
-        }
-        while let Some(done) = with_timeout(requests.join_next()).await {
-            assert_eq!(done.unwrap().unwrap(), "x");
-        }
-        assert!(AdminHandle::new(&one).stats().messaging.connections <= 2);
+async fn requests_succeed_when_peers_dial_simultaneously(fixture: NodeFixture) {
+    let (one, two) = fixture.pair().await;
+    let _echo = [&one, &two].map(|node| node.messenger().handle("echo", echo));
+    let here = one.messenger();
+    let there = two.messenger();
+    let to = id("2");
+    let back = id("1");
+    let mut requests = JoinSet::new();
+    for _ in 0..20 {
+        let here = here.clone();
+        let there = there.clone();
+        let to = to.clone();
+        let back = back.clone();
+        requests.spawn(async move { here.request(&to, "echo", "x").await });
+        requests.spawn(async move { there.request(&back, "echo", "x").await });
     }
+    while let Some(done) = with_timeout(requests.join_next()).await {
+        assert_eq!(done.unwrap().unwrap(), "x");
+    }
+    assert!(AdminHandle::new(&one).stats().messaging.connections <= 2);
 }
 
 /// A thousand requests at once are more than a node handles at a time. None is lost or refused.
-#[tokio::test]
-async fn request_burst_respects_handler_concurrency_limit() {
+async fn request_burst_respects_handler_concurrency_limit(fixture: NodeFixture) {
     const HANDLED_MAX: usize = 16;
-    for fixture in NodeFixture::all() {
-        let options = MessagingConfig {
-            handlers_max: NonZeroUsize::new(HANDLED_MAX).unwrap(),
-            ..MessagingConfig::default()
-        };
-        let (one, two) = fixture.pair_with(options).await;
-        let running = Arc::new(AtomicUsize::new(0));
-        let peak = Arc::new(AtomicUsize::new(0));
-        let count = Arc::clone(&running);
-        let peak_in_handler = Arc::clone(&peak);
-        let _slow = two.messenger().handle("slow", move |request: Request| {
-            let running = Arc::clone(&count);
-            let peak = Arc::clone(&peak_in_handler);
-            async move {
-                peak.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
-                tokio::time::sleep(Duration::from_millis(1)).await;
-                running.fetch_sub(1, Ordering::SeqCst);
-                Ok::<_, HandlerError>(request.into_payload())
-            }
+    let options = MessagingConfig {
+        handlers_max: NonZeroUsize::new(HANDLED_MAX).unwrap(),
+        ..MessagingConfig::default()
+    };
+    let (one, two) = fixture.pair_with(options).await;
+    let running = Arc::new(AtomicUsize::new(0));
+    let peak = Arc::new(AtomicUsize::new(0));
+    let count = Arc::clone(&running);
+    let peak_in_handler = Arc::clone(&peak);
+    let _slow = two.messenger().handle("slow", move |request: Request| {
+        let running = Arc::clone(&count);
+        let peak = Arc::clone(&peak_in_handler);
+        async move {
+            peak.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
+            tokio::time::sleep(Duration::from_millis(1)).await;
+            running.fetch_sub(1, Ordering::SeqCst);
+            Ok::<_, HandlerError>(request.into_payload())
+        }
+    });
+    let messenger = one.messenger();
+    let mut requests = JoinSet::new();
+    for n in 0..1_000_u32 {
+        let messenger = messenger.clone();
+        requests.spawn(async move {
+            let payload = n.to_string().repeat(1_000);
+            let reply = messenger.request(&id("2"), "slow", payload.clone()).await;
+            assert_eq!(reply.unwrap(), payload);
         });
-        let messenger = one.messenger();
-        let mut requests = JoinSet::new();
-        for n in 0..1_000_u32 {
-            let messenger = messenger.clone();
-            requests.spawn(async move {
-                let payload = n.to_string().repeat(1_000);
-                let reply = messenger.request(&id("2"), "slow", payload.clone()).await;
-                assert_eq!(reply.unwrap(), payload);
-            });
-        }
-        while let Some(done) = with_timeout(requests.join_next()).await {
-            done.unwrap();
-        }
-        assert_eq!(peak.load(Ordering::SeqCst), HANDLED_MAX);
-        assert_eq!(running.load(Ordering::SeqCst), 0);
-        assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 1);
     }
+    while let Some(done) = with_timeout(requests.join_next()).await {
+        done.unwrap();
+    }
+    assert_eq!(peak.load(Ordering::SeqCst), HANDLED_MAX);
+    assert_eq!(running.load(Ordering::SeqCst), 0);
+    assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 1);
 }
 
 /// While a queue is full, senders get no confirmation that their messages are queued. No message is
 /// dropped.
-#[tokio::test]
-async fn full_queue_applies_backpressure_without_loss() {
-    let fixture = NodeFixture::tls();
+async fn full_queue_applies_backpressure_without_loss(fixture: NodeFixture) {
     let options = MessagingConfig {
         handlers_max: NonZeroUsize::new(1).unwrap(),
         queue_len_max: NonZeroUsize::new(2).unwrap(),

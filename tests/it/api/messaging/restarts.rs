@@ -10,40 +10,42 @@ use super::echo;
 use super::fixture::{NodeFixture, TIMEOUT, id, send_request, until, wait_converged, with_timeout};
 use phalanx_node::AdminHandle;
 
+over_all_transports!(
+    requests_reach_member_restarted_at_new_address,
+    leaving_node_fails_requests_with_node_stopped,
+    idle_connection_closes_and_reopens_on_demand,
+    messenger_does_not_keep_node_alive,
+);
+
 /// A member restarts with a new generation at another address. The same messenger reaches it there.
-#[tokio::test]
-async fn requests_reach_member_restarted_at_new_address() {
-    for fixture in NodeFixture::all() {
-        let (one, two) = fixture.pair().await;
-        let echoes = two.messenger().handle("echo", echo);
-        let call = async || send_request(&one, "2", "echo", "x").await;
-        assert_eq!(call().await.unwrap(), "x");
-        let previous_addr = two.addr();
-        two.abort().await;
-        drop(echoes);
-        let two = fixture.start("2", Some(&one)).await;
-        assert_ne!(two.addr(), previous_addr);
-        let _echo = two.messenger().handle("echo", echo);
-        wait_converged(&[&one, &two]).await;
-        until(|| one.member(&id("2")).unwrap().record().addr == two.addr()).await;
-        assert_eq!(call().await.unwrap(), "x");
-        // The other direction works too.
-        let _here = one.messenger().handle("echo", echo);
-        let back = send_request(&two, "1", "echo", "y").await;
-        assert_eq!(back.unwrap(), "y");
-        assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 1);
-        two.leave(TIMEOUT).await;
-        let gone = call().await;
-        assert_eq!(gone, Err(MessageError::NotAMember));
-        until(|| AdminHandle::new(&one).stats().messaging.connections == 0).await;
-    }
+async fn requests_reach_member_restarted_at_new_address(fixture: NodeFixture) {
+    let (one, two) = fixture.pair().await;
+    let echoes = two.messenger().handle("echo", echo);
+    let call = async || send_request(&one, "2", "echo", "x").await;
+    assert_eq!(call().await.unwrap(), "x");
+    let previous_addr = two.addr();
+    two.abort().await;
+    drop(echoes);
+    let two = fixture.start("2", Some(&one)).await;
+    assert_ne!(two.addr(), previous_addr);
+    let _echo = two.messenger().handle("echo", echo);
+    wait_converged(&[&one, &two]).await;
+    until(|| one.member(&id("2")).unwrap().record().addr == two.addr()).await;
+    assert_eq!(call().await.unwrap(), "x");
+    // The other direction works too.
+    let _here = one.messenger().handle("echo", echo);
+    let back = send_request(&two, "1", "echo", "y").await;
+    assert_eq!(back.unwrap(), "y");
+    assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 1);
+    two.leave(TIMEOUT).await;
+    let gone = call().await;
+    assert_eq!(gone, Err(MessageError::NotAMember));
+    until(|| AdminHandle::new(&one).stats().messaging.connections == 0).await;
 }
 
 /// The node waits for a dead member to confirm that it leaves. A caller learns in the meantime
 /// which of the two nodes is gone.
-#[tokio::test]
-async fn leaving_node_fails_requests_with_node_stopped() {
-    let fixture = NodeFixture::plain();
+async fn leaving_node_fails_requests_with_node_stopped(fixture: NodeFixture) {
     let (one, two) = fixture.pair().await;
     two.abort().await;
     let messenger = one.messenger();
@@ -153,35 +155,30 @@ fn identity_digests(nodes: &[Node]) -> Vec<Option<phalanx_gossip::member::Identi
         .collect()
 }
 
-#[tokio::test]
-async fn idle_connection_closes_and_reopens_on_demand() {
-    for fixture in NodeFixture::all() {
-        let options = MessagingConfig {
-            idle_timeout: Duration::from_millis(200),
-            ..MessagingConfig::default()
-        };
-        let (one, two) = fixture.pair_with(options).await;
-        let _echo = two.messenger().handle("echo", echo);
-        let mut before = 0;
-        for _ in 0..3 {
-            let reply = send_request(&one, "2", "echo", "x").await;
-            assert_eq!(reply.unwrap(), "x");
-            until(|| AdminHandle::new(&one).stats().messaging.connections == 0).await;
-            until(|| AdminHandle::new(&two).stats().messaging.connections == 0).await;
-            let bytes = AdminHandle::new(&one).stats().messaging.bytes_out;
-            assert!(bytes > before, "what has ended still counts");
-            before = bytes;
-        }
-        let suspected = AdminHandle::new(&one).stats().membership.swim.probes_failed;
-        assert_eq!(suspected, 0);
+async fn idle_connection_closes_and_reopens_on_demand(fixture: NodeFixture) {
+    let options = MessagingConfig {
+        idle_timeout: Duration::from_millis(200),
+        ..MessagingConfig::default()
+    };
+    let (one, two) = fixture.pair_with(options).await;
+    let _echo = two.messenger().handle("echo", echo);
+    let mut before = 0;
+    for _ in 0..3 {
+        let reply = send_request(&one, "2", "echo", "x").await;
+        assert_eq!(reply.unwrap(), "x");
+        until(|| AdminHandle::new(&one).stats().messaging.connections == 0).await;
+        until(|| AdminHandle::new(&two).stats().messaging.connections == 0).await;
+        let bytes = AdminHandle::new(&one).stats().messaging.bytes_out;
+        assert!(bytes > before, "what has ended still counts");
+        before = bytes;
     }
+    let suspected = AdminHandle::new(&one).stats().membership.swim.probes_failed;
+    assert_eq!(suspected, 0);
 }
 
 /// A messenger may exist longer than its node. It does not keep the node running, and its calls
 /// end.
-#[tokio::test]
-async fn messenger_does_not_keep_node_alive() {
-    let fixture = NodeFixture::plain();
+async fn messenger_does_not_keep_node_alive(fixture: NodeFixture) {
     let (one, two) = fixture.pair().await;
     let messenger = two.messenger();
     let _echo = messenger.handle("echo", echo);

@@ -13,6 +13,15 @@ use tokio::sync::mpsc;
 use super::fixture::{NodeFixture, id, open, send_request, until, with_timeout};
 use phalanx_node::AdminHandle;
 
+over_all_transports!(
+    stream_supports_half_close,
+    stream_reset_reaches_peer_with_code,
+    dropped_stream_resets_remote_end,
+    stalled_stream_does_not_block_others,
+    leaving_node_flushes_stream_to_slow_reader,
+    node_can_open_stream_to_itself,
+);
+
 /// Passes each opened stream to the test.
 fn accept_streams(
     node: &Node,
@@ -28,192 +37,175 @@ fn accept_streams(
     (guard, receiver)
 }
 
-#[tokio::test]
-async fn stream_supports_half_close() {
-    for fixture in NodeFixture::all() {
-        let (one, two) = fixture.pair().await;
-        let _upper = two
-            .messenger()
-            .handle_streams("upper", async |stream: IncomingStream| {
-                assert_eq!((stream.sender(), stream.subject()), (&id("1"), "upper"));
-                let mut stream = stream.accept();
-                let mut text = String::new();
-                stream.read_to_string(&mut text).await.unwrap();
-                stream
-                    .write_all(text.to_uppercase().as_bytes())
-                    .await
-                    .unwrap();
-                stream.shutdown().await.unwrap();
-            });
-        let _refuses = two
-            .messenger()
-            .handle_streams("full", async |stream: IncomingStream| {
-                stream.refuse(HandlerError::new("queue full"));
-            });
-        let mut stream = open(&one, "2", "upper").await.unwrap();
-        stream.write_all(b"half ").await.unwrap();
-        stream.write_all(b"closed").await.unwrap();
-        stream.shutdown().await.unwrap();
-        let mut reply = String::new();
-        with_timeout(stream.read_to_string(&mut reply))
-            .await
-            .unwrap();
-        assert_eq!(reply, "HALF CLOSED");
-        drop(stream);
-        let refused = open(&one, "2", "full").await.err();
-        let message = "queue full".to_owned();
-        assert_eq!(refused, Some(MessageError::HandlerFailed { message }));
-        until(|| AdminHandle::new(&one).stats().messaging.streams == 0).await;
-        until(|| AdminHandle::new(&two).stats().messaging.streams == 0).await;
-    }
+async fn stream_supports_half_close(fixture: NodeFixture) {
+    let (one, two) = fixture.pair().await;
+    let _upper = two
+        .messenger()
+        .handle_streams("upper", async |stream: IncomingStream| {
+            assert_eq!((stream.sender(), stream.subject()), (&id("1"), "upper"));
+            let mut stream = stream.accept();
+            let mut text = String::new();
+            stream.read_to_string(&mut text).await.unwrap();
+            stream
+                .write_all(text.to_uppercase().as_bytes())
+                .await
+                .unwrap();
+            stream.shutdown().await.unwrap();
+        });
+    let _refuses = two
+        .messenger()
+        .handle_streams("full", async |stream: IncomingStream| {
+            stream.refuse(HandlerError::new("queue full"));
+        });
+    let mut stream = open(&one, "2", "upper").await.unwrap();
+    stream.write_all(b"half ").await.unwrap();
+    stream.write_all(b"closed").await.unwrap();
+    stream.shutdown().await.unwrap();
+    let mut reply = String::new();
+    with_timeout(stream.read_to_string(&mut reply))
+        .await
+        .unwrap();
+    assert_eq!(reply, "HALF CLOSED");
+    drop(stream);
+    let refused = open(&one, "2", "full").await.err();
+    let message = "queue full".to_owned();
+    assert_eq!(refused, Some(MessageError::HandlerFailed { message }));
+    until(|| AdminHandle::new(&one).stats().messaging.streams == 0).await;
+    until(|| AdminHandle::new(&two).stats().messaging.streams == 0).await;
 }
 
-#[tokio::test]
-async fn stream_reset_reaches_peer_with_code() {
-    for fixture in NodeFixture::all() {
-        let (one, two) = fixture.pair().await;
-        let (_log, mut opened) = accept_streams(&two, "log");
-        let mut local = open(&one, "2", "log").await.unwrap();
-        let mut remote = with_timeout(opened.recv()).await.unwrap();
-        local.write_bytes(Bytes::from_static(b"x")).await.unwrap();
-        assert_eq!(
-            with_timeout(remote.read_bytes()).await.unwrap().unwrap(),
-            "x"
-        );
-        remote.reset(7);
-        let read = with_timeout(local.read_bytes()).await;
-        assert_eq!(read, Err(StreamError::Reset(7)));
-        let written = with_timeout(async {
-            loop {
-                if let Err(error) = local.write_bytes(Bytes::from_static(b"x")).await {
-                    return error;
-                }
-                tokio::task::yield_now().await;
+async fn stream_reset_reaches_peer_with_code(fixture: NodeFixture) {
+    let (one, two) = fixture.pair().await;
+    let (_log, mut opened) = accept_streams(&two, "log");
+    let mut local = open(&one, "2", "log").await.unwrap();
+    let mut remote = with_timeout(opened.recv()).await.unwrap();
+    local.write_bytes(Bytes::from_static(b"x")).await.unwrap();
+    assert_eq!(
+        with_timeout(remote.read_bytes()).await.unwrap().unwrap(),
+        "x"
+    );
+    remote.reset(7);
+    let read = with_timeout(local.read_bytes()).await;
+    assert_eq!(read, Err(StreamError::Reset(7)));
+    let written = with_timeout(async {
+        loop {
+            if let Err(error) = local.write_bytes(Bytes::from_static(b"x")).await {
+                return error;
             }
-        });
-        assert_eq!(written.await, StreamError::Stopped(7));
-        // If a node dies, its streams end.
-        let mut local = open(&one, "2", "log").await.unwrap();
-        let remote = with_timeout(opened.recv()).await.unwrap();
-        two.abort().await;
-        let read = with_timeout(local.read_bytes()).await;
-        assert!(matches!(read, Err(StreamError::Closed(_))), "{read:?}");
-        drop(remote);
-    }
+            tokio::task::yield_now().await;
+        }
+    });
+    assert_eq!(written.await, StreamError::Stopped(7));
+    // If a node dies, its streams end.
+    let mut local = open(&one, "2", "log").await.unwrap();
+    let remote = with_timeout(opened.recv()).await.unwrap();
+    two.abort().await;
+    let read = with_timeout(local.read_bytes()).await;
+    assert!(matches!(read, Err(StreamError::Closed(_))), "{read:?}");
+    drop(remote);
 }
 
 /// QUIC drops the data that were sent on a stream if the stream is reset before the peer has read
 /// them.
-#[tokio::test]
-async fn dropped_stream_resets_remote_end() {
-    for fixture in NodeFixture::all() {
-        let (one, two) = fixture.pair().await;
-        let (_log, mut opened) = accept_streams(&two, "log");
-        for _ in 0..100 {
-            drop(open(&one, "2", "log").await.unwrap());
-        }
-        for _ in 0..100 {
-            let mut remote = with_timeout(opened.recv()).await.unwrap();
-            assert_eq!(
-                with_timeout(remote.read_bytes()).await,
-                Err(StreamError::Reset(0))
-            );
-        }
-        // QUIC allows more streams the more are open.
-        let mut pairs = Vec::new();
-        for _ in 0..500 {
-            let mut local = open(&one, "2", "log").await.unwrap();
-            local.write_all(b"x").await.unwrap();
-            let mut remote = with_timeout(opened.recv()).await.unwrap();
-            assert_eq!(with_timeout(remote.read_u8()).await.unwrap(), b'x');
-            pairs.push((local, remote));
-        }
-        drop(pairs);
-        until(|| AdminHandle::new(&one).stats().messaging.streams == 0).await;
-        until(|| AdminHandle::new(&two).stats().messaging.streams == 0).await;
+async fn dropped_stream_resets_remote_end(fixture: NodeFixture) {
+    let (one, two) = fixture.pair().await;
+    let (_log, mut opened) = accept_streams(&two, "log");
+    for _ in 0..100 {
+        drop(open(&one, "2", "log").await.unwrap());
     }
+    for _ in 0..100 {
+        let mut remote = with_timeout(opened.recv()).await.unwrap();
+        assert_eq!(
+            with_timeout(remote.read_bytes()).await,
+            Err(StreamError::Reset(0))
+        );
+    }
+    // QUIC allows more streams the more are open.
+    let mut pairs = Vec::new();
+    for _ in 0..500 {
+        let mut local = open(&one, "2", "log").await.unwrap();
+        local.write_all(b"x").await.unwrap();
+        let mut remote = with_timeout(opened.recv()).await.unwrap();
+        assert_eq!(with_timeout(remote.read_u8()).await.unwrap(), b'x');
+        pairs.push((local, remote));
+    }
+    drop(pairs);
+    until(|| AdminHandle::new(&one).stats().messaging.streams == 0).await;
+    until(|| AdminHandle::new(&two).stats().messaging.streams == 0).await;
 }
 
 /// 64 MiB go over one stream. On the same connection, another stream is full because its reader
 /// does not read, and a request still succeeds.
-#[tokio::test]
-async fn stalled_stream_does_not_block_others() {
+async fn stalled_stream_does_not_block_others(fixture: NodeFixture) {
     const LEN: usize = 64 << 20;
-    for fixture in NodeFixture::all() {
-        let (one, two) = fixture.pair().await;
-        let _echo = two.messenger().handle("echo", super::echo);
-        let (_stalled, mut stalled) = accept_streams(&two, "stalled");
-        let (_bulk, mut bulk) = accept_streams(&two, "bulk");
-        let mut full = open(&one, "2", "stalled").await.unwrap();
-        let unread = with_timeout(stalled.recv()).await.unwrap();
-        let chunk = Bytes::from(vec![3; 64 << 10]);
-        let filler = tokio::spawn(async move {
-            let mut written = 0_usize;
-            while written < LEN && full.write_bytes(chunk.clone()).await.is_ok() {
-                written += chunk.len();
-            }
-            written
-        });
-        let mut sends = open(&one, "2", "bulk").await.unwrap();
-        let mut reads = with_timeout(bulk.recv()).await.unwrap();
-        let sender = tokio::spawn(async move {
-            for n in 0..LEN / (64 << 10) {
-                let chunk = vec![u8::try_from(n % 251).unwrap(); 64 << 10];
-                sends.write_bytes(chunk.into()).await.unwrap();
-            }
-            sends.finish().unwrap();
-            // Both directions must have an end. Otherwise the stream would be reset.
-            assert_eq!(sends.read_bytes().await.unwrap(), None);
-        });
-        let mut read = Vec::with_capacity(LEN);
-        while let Some(bytes) = with_timeout(reads.read_bytes()).await.unwrap() {
-            read.extend_from_slice(&bytes);
+    let (one, two) = fixture.pair().await;
+    let _echo = two.messenger().handle("echo", super::echo);
+    let (_stalled, mut stalled) = accept_streams(&two, "stalled");
+    let (_bulk, mut bulk) = accept_streams(&two, "bulk");
+    let mut full = open(&one, "2", "stalled").await.unwrap();
+    let unread = with_timeout(stalled.recv()).await.unwrap();
+    let chunk = Bytes::from(vec![3; 64 << 10]);
+    let filler = tokio::spawn(async move {
+        let mut written = 0_usize;
+        while written < LEN && full.write_bytes(chunk.clone()).await.is_ok() {
+            written += chunk.len();
         }
-        assert_eq!(read.len(), LEN);
-        for (n, chunk) in read.chunks(64 << 10).enumerate() {
-            assert!(chunk == [u8::try_from(n % 251).unwrap(); 64 << 10]);
+        written
+    });
+    let mut sends = open(&one, "2", "bulk").await.unwrap();
+    let mut reads = with_timeout(bulk.recv()).await.unwrap();
+    let sender = tokio::spawn(async move {
+        for n in 0..LEN / (64 << 10) {
+            let chunk = vec![u8::try_from(n % 251).unwrap(); 64 << 10];
+            sends.write_bytes(chunk.into()).await.unwrap();
         }
-        reads.finish().unwrap();
-        with_timeout(sender).await.unwrap();
-        let reply = send_request(&one, "2", "echo", "x").await;
-        assert_eq!(reply.unwrap(), "x");
-        assert!(!filler.is_finished(), "it waits for credit");
-        drop(unread);
-        let written = with_timeout(filler).await.unwrap();
-        assert!(written < LEN / 8, "{written} bytes were buffered");
-        assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 1);
+        sends.finish().unwrap();
+        // Both directions must have an end. Otherwise the stream would be reset.
+        assert_eq!(sends.read_bytes().await.unwrap(), None);
+    });
+    let mut read = Vec::with_capacity(LEN);
+    while let Some(bytes) = with_timeout(reads.read_bytes()).await.unwrap() {
+        read.extend_from_slice(&bytes);
     }
+    assert_eq!(read.len(), LEN);
+    for (n, chunk) in read.chunks(64 << 10).enumerate() {
+        assert!(chunk == [u8::try_from(n % 251).unwrap(); 64 << 10]);
+    }
+    reads.finish().unwrap();
+    with_timeout(sender).await.unwrap();
+    let reply = send_request(&one, "2", "echo", "x").await;
+    assert_eq!(reply.unwrap(), "x");
+    assert!(!filler.is_finished(), "it waits for credit");
+    drop(unread);
+    let written = with_timeout(filler).await.unwrap();
+    assert!(written < LEN / 8, "{written} bytes were buffered");
+    assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 1);
 }
 
 /// When the node begins to leave, the last bytes are still in flight.
-#[tokio::test]
-async fn leaving_node_flushes_stream_to_slow_reader() {
+async fn leaving_node_flushes_stream_to_slow_reader(fixture: NodeFixture) {
     const LEN: usize = 600 << 10;
-    for fixture in NodeFixture::all() {
-        let (one, two) = fixture.pair().await;
-        let (_log, mut opened) = accept_streams(&two, "log");
-        let mut local = open(&one, "2", "log").await.unwrap();
-        let mut remote = with_timeout(opened.recv()).await.unwrap();
-        remote.finish().unwrap();
-        local.write_bytes(vec![1; LEN].into()).await.unwrap();
-        local.finish().unwrap();
-        assert_eq!(with_timeout(local.read_bytes()).await, Ok(None));
-        drop(local);
-        let leaves = tokio::spawn(async move { one.leave(Duration::from_secs(30)).await });
-        let mut read = 0;
-        while let Some(bytes) = with_timeout(remote.read_bytes()).await.unwrap() {
-            read += bytes.len();
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-        assert_eq!(read, LEN);
-        drop(remote);
-        with_timeout(leaves).await.unwrap();
+    let (one, two) = fixture.pair().await;
+    let (_log, mut opened) = accept_streams(&two, "log");
+    let mut local = open(&one, "2", "log").await.unwrap();
+    let mut remote = with_timeout(opened.recv()).await.unwrap();
+    remote.finish().unwrap();
+    local.write_bytes(vec![1; LEN].into()).await.unwrap();
+    local.finish().unwrap();
+    assert_eq!(with_timeout(local.read_bytes()).await, Ok(None));
+    drop(local);
+    let leaves = tokio::spawn(async move { one.leave(Duration::from_secs(30)).await });
+    let mut read = 0;
+    while let Some(bytes) = with_timeout(remote.read_bytes()).await.unwrap() {
+        read += bytes.len();
+        tokio::time::sleep(Duration::from_millis(5)).await;
     }
+    assert_eq!(read, LEN);
+    drop(remote);
+    with_timeout(leaves).await.unwrap();
 }
 
-#[tokio::test]
-async fn node_can_open_stream_to_itself() {
-    let fixture = NodeFixture::tls();
+async fn node_can_open_stream_to_itself(fixture: NodeFixture) {
     let (one, _two) = fixture.pair().await;
     let (_log, mut opened) = accept_streams(&one, "log");
     let mut local = open(&one, "1", "log").await.unwrap();

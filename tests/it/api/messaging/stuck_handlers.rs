@@ -13,75 +13,74 @@ use super::echo;
 use super::fixture::{NodeFixture, id, send_request, until, with_timeout};
 use phalanx_node::AdminHandle;
 
+over_all_transports!(
+    stuck_handler_does_not_block_other_subjects,
+    timed_out_requests_leave_handler_queue,
+);
+
 /// These are more requests, and more bytes, than a member accepts from another one.
-#[tokio::test]
-async fn stuck_handler_does_not_block_other_subjects() {
-    for fixture in NodeFixture::all() {
-        let (one, two) = fixture.pair().await;
-        let _echo = two.messenger().handle("echo", echo);
-        let gate = Arc::new(Semaphore::new(0));
-        let entry = Arc::clone(&gate);
-        let _stuck = two.messenger().handle("stuck", move |request: Request| {
-            let entry = Arc::clone(&entry);
-            async move {
-                drop(entry.acquire().await?);
-                Ok::<_, HandlerError>(request.into_payload())
-            }
+async fn stuck_handler_does_not_block_other_subjects(fixture: NodeFixture) {
+    let (one, two) = fixture.pair().await;
+    let _echo = two.messenger().handle("echo", echo);
+    let gate = Arc::new(Semaphore::new(0));
+    let entry = Arc::clone(&gate);
+    let _stuck = two.messenger().handle("stuck", move |request: Request| {
+        let entry = Arc::clone(&entry);
+        async move {
+            drop(entry.acquire().await?);
+            Ok::<_, HandlerError>(request.into_payload())
+        }
+    });
+    let mut requests = JoinSet::new();
+    for _ in 0..2_000 {
+        let messenger = one.messenger();
+        requests.spawn(async move {
+            let to = id("2");
+            let payload = vec![0; 20_000];
+            let reply = messenger.request_with_timeout(Duration::MAX, &to, "stuck", payload);
+            assert_eq!(reply.await.unwrap().len(), 20_000);
         });
-        let mut requests = JoinSet::new();
-        for _ in 0..2_000 {
-            let messenger = one.messenger();
-            requests.spawn(async move {
-                let to = id("2");
-                let payload = vec![0; 20_000];
-                let reply = messenger.request_with_timeout(Duration::MAX, &to, "stuck", payload);
-                assert_eq!(reply.await.unwrap().len(), 20_000);
-            });
-        }
-        // These are the requests that are handled at a time, and some that wait at that node.
-        until(|| AdminHandle::new(&two).stats().messaging.calls > 256).await;
-        for _ in 0..10 {
-            assert_eq!(send_request(&one, "2", "echo", "x").await.unwrap(), "x");
-        }
-        gate.add_permits(1);
-        while let Some(done) = with_timeout(requests.join_next()).await {
-            done.unwrap();
-        }
+    }
+    // These are the requests that are handled at a time, and some that wait at that node.
+    until(|| AdminHandle::new(&two).stats().messaging.calls > 256).await;
+    for _ in 0..10 {
+        assert_eq!(send_request(&one, "2", "echo", "x").await.unwrap(), "x");
+    }
+    gate.add_permits(1);
+    while let Some(done) = with_timeout(requests.join_next()).await {
+        done.unwrap();
     }
 }
 
-#[tokio::test]
-async fn timed_out_requests_leave_handler_queue() {
-    for fixture in NodeFixture::all() {
-        let options = MessagingConfig {
-            handlers_max: NonZeroUsize::MIN,
-            ..MessagingConfig::default()
-        };
-        let (one, two) = fixture.pair_with(options).await;
-        let _never = two.messenger().handle("never", |_| async {
-            std::future::pending::<()>().await;
-            Ok::<_, HandlerError>("")
-        });
+async fn timed_out_requests_leave_handler_queue(fixture: NodeFixture) {
+    let options = MessagingConfig {
+        handlers_max: NonZeroUsize::MIN,
+        ..MessagingConfig::default()
+    };
+    let (one, two) = fixture.pair_with(options).await;
+    let _never = two.messenger().handle("never", |_| async {
+        std::future::pending::<()>().await;
+        Ok::<_, HandlerError>("")
+    });
+    let messenger = one.messenger();
+    let first = tokio::spawn(async move { messenger.request(&id("2"), "never", "").await });
+    until(|| AdminHandle::new(&two).stats().messaging.calls == 1).await;
+    let mut requests = JoinSet::new();
+    for _ in 0..100 {
         let messenger = one.messenger();
-        let first = tokio::spawn(async move { messenger.request(&id("2"), "never", "").await });
-        until(|| AdminHandle::new(&two).stats().messaging.calls == 1).await;
-        let mut requests = JoinSet::new();
-        for _ in 0..100 {
-            let messenger = one.messenger();
-            requests.spawn(async move {
-                let soon = Duration::from_millis(300);
-                let to = id("2");
-                let payload = vec![0; 50_000];
-                let reply = messenger.request_with_timeout(soon, &to, "never", payload);
-                assert!(matches!(reply.await, Err(MessageError::TimedOut { .. })));
-            });
-        }
-        while let Some(done) = with_timeout(requests.join_next()).await {
-            done.unwrap();
-        }
-        // Only the request that is being handled is left.
-        until(|| AdminHandle::new(&two).stats().messaging.calls == 1).await;
-        until(|| AdminHandle::new(&one).stats().messaging.calls == 1).await;
-        first.abort();
+        requests.spawn(async move {
+            let soon = Duration::from_millis(300);
+            let to = id("2");
+            let payload = vec![0; 50_000];
+            let reply = messenger.request_with_timeout(soon, &to, "never", payload);
+            assert!(matches!(reply.await, Err(MessageError::TimedOut { .. })));
+        });
     }
+    while let Some(done) = with_timeout(requests.join_next()).await {
+        done.unwrap();
+    }
+    // Only the request that is being handled is left.
+    until(|| AdminHandle::new(&two).stats().messaging.calls == 1).await;
+    until(|| AdminHandle::new(&one).stats().messaging.calls == 1).await;
+    first.abort();
 }
