@@ -5,7 +5,8 @@ use std::fs;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use phalanx::{MessageError, MessagingConfig, Node, NodeBuilder};
+use phalanx::errors::StreamError;
+use phalanx::{IncomingStream, MessageError, MessagingConfig, Node, NodeBuilder};
 use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_gossip::wire::hash::sha256;
 use phalanx_node::transport::Transport;
@@ -15,6 +16,7 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, 
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use tempfile::TempDir;
+use tokio::sync::mpsc;
 
 pub(super) use crate::support::{TIMEOUT, until, with_timeout};
 
@@ -22,6 +24,8 @@ pub(super) struct NodeFixture {
     root: TempDir,
     /// The transport of messages.
     pub(super) transport: Transport,
+    /// True if all nodes have one certificate. No memory budget limits their connections then.
+    pub(super) shares_certificate: bool,
     ca: Option<CertifiedIssuer<'static, KeyPair>>,
 }
 
@@ -30,6 +34,7 @@ impl NodeFixture {
         Self {
             root: tempfile::tempdir().unwrap(),
             transport: Transport::Tcp,
+            shares_certificate: false,
             ca: None,
         }
     }
@@ -74,12 +79,13 @@ impl NodeFixture {
     pub(super) fn files(&self, name: &str) -> TlsConfig {
         TlsConfig {
             certificate_chain: self.chain(name),
-            private_key: self.root.path().join(format!("{name}.key")),
+            private_key: self.chain(name).with_extension("key"),
             ..TlsConfig::default()
         }
     }
 
     fn chain(&self, name: &str) -> PathBuf {
+        let name = if self.shares_certificate { "all" } else { name };
         self.root.path().join(format!("{name}.pem"))
     }
 
@@ -88,6 +94,9 @@ impl NodeFixture {
         let Some(ca) = &self.ca else {
             return;
         };
+        if self.shares_certificate && self.chain(name).exists() {
+            return;
+        }
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(vec![format!("node-{name}")]).unwrap();
         let certificate = params.signed_by(&key, ca).unwrap();
@@ -155,6 +164,88 @@ impl NodeFixture {
         wait_converged(&[&one, &two, &three]).await;
         [one, two, three]
     }
+}
+
+/// Two connected members. `server` echoes requests, and passes accepted streams to the test.
+pub(super) struct StreamPair {
+    pub(super) client: Node,
+    pub(super) server: Node,
+    accepted: mpsc::UnboundedReceiver<ByteStream>,
+}
+
+impl StreamPair {
+    pub(super) async fn start(fixture: &NodeFixture, options: MessagingConfig) -> Self {
+        let (client, server) = fixture.pair_with(options).await;
+        Self::between(fixture, client, server).await
+    }
+
+    /// Connects two members, and checks that they use the transport of the fixture.
+    pub(super) async fn between(fixture: &NodeFixture, client: Node, server: Node) -> Self {
+        wait_converged(&[&client, &server]).await;
+        let (sender, accepted) = mpsc::unbounded_channel();
+        let accept = move |stream: IncomingStream| {
+            let _ = sender.send(stream.accept());
+            async {}
+        };
+        server.messenger().handle_streams("pair", accept).forever();
+        server.messenger().handle("echo", super::echo).forever();
+        let pair = Self {
+            client,
+            server,
+            accepted,
+        };
+        pair.assert_echo().await;
+        let connections = pair.client.connections();
+        let connection = connections.iter().find(|it| it.has_messages).unwrap();
+        assert_eq!(connection.transport, fixture.transport);
+        pair
+    }
+
+    pub(super) fn server_id(&self) -> MemberId {
+        self.server.local().record().id.clone()
+    }
+
+    pub(super) async fn assert_echo(&self) {
+        let to = self.server_id();
+        let reply = send_request(&self.client, to.as_str(), "echo", "x").await;
+        assert_eq!(reply.unwrap(), "x");
+    }
+
+    /// Returns the client's and the server's end of a new stream.
+    pub(super) async fn stream(&mut self) -> (ByteStream, ByteStream) {
+        let opened = open(&self.client, self.server_id().as_str(), "pair").await;
+        let opened = opened.unwrap();
+        (opened, with_timeout(self.accepted.recv()).await.unwrap())
+    }
+}
+
+/// Writes until the stream fails.
+pub(super) async fn write_forever(mut stream: ByteStream) {
+    let chunk = Bytes::from(vec![7; 64 << 10]);
+    while stream.write_bytes(chunk.clone()).await.is_ok() {}
+}
+
+/// Reads until the end or an error. Returns the number of bytes too.
+pub(super) async fn read_all(mut stream: ByteStream) -> (usize, Result<(), StreamError>) {
+    let mut len = 0;
+    loop {
+        match stream.read_bytes().await {
+            Ok(Some(bytes)) => len += bytes.len(),
+            end => return (len, end.map(drop)),
+        }
+    }
+}
+
+/// Checks that a byte arrives over a stream.
+pub(super) async fn assert_carries(writer: &mut ByteStream, reader: &mut ByteStream) {
+    with_timeout(writer.write_bytes("x".into())).await.unwrap();
+    let read = with_timeout(reader.read_bytes()).await;
+    assert_eq!(read, Ok(Some("x".into())));
+}
+
+/// Returns the number in an environment variable, if it is set.
+pub(super) fn env_number(name: &str) -> Option<u64> {
+    Some(std::env::var(name).ok()?.parse().expect(name))
 }
 
 /// Sends a request to a member.

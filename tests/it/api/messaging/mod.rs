@@ -37,10 +37,15 @@ mod failures;
 mod fixture;
 #[cfg(target_os = "linux")]
 mod flood;
+mod limits;
 #[cfg(feature = "daemon")]
 mod metrics;
+#[cfg(target_os = "linux")]
+mod network;
 mod quic;
+mod randomized;
 mod restarts;
+mod shutdown;
 mod streams;
 mod stuck_handlers;
 

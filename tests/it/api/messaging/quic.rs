@@ -6,19 +6,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use phalanx::{Node, StartError};
+use phalanx::errors::StreamError;
+use phalanx::{ByteStream, Node, StartError};
 use phalanx_gossip::wire::hello::Side;
 use phalanx_messages::SessionOptions;
 use phalanx_node::transport::Transport;
-use phalanx_node::transport::messages::{self, MessageIo};
+use phalanx_node::transport::handshake::SecuredStream;
+use phalanx_node::transport::messages::{self, Inbox, IncomingCall, MessageIo, OfferedStream};
 use phalanx_node::transport::quic::QuicEndpoint;
 use phalanx_node::transport::tcp::SocketOptions;
+use phalanx_trust::{TlsContext, TlsPem};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use super::echo;
 use super::failures::{NullInbox, self_signed_context};
-use super::fixture::{NodeFixture, TIMEOUT, send_request, wait_converged, with_timeout};
+use super::fixture::{
+    NodeFixture, TIMEOUT, assert_carries, send_request, wait_converged, with_timeout,
+};
 use phalanx_node::AdminHandle;
 
 /// Returns the transports of a node's connections for messages.
@@ -171,4 +178,89 @@ async fn quic_port_in_use_fails_to_start() {
     let error = Node::start(config).await.unwrap_err();
     assert!(matches!(error, StartError::BindQuic(_)), "{error}");
     assert!(error.to_string().contains("UDP (QUIC)"), "{error}");
+}
+
+/// Returns the dialer's and the listener's end of a QUIC connection without nodes.
+async fn connect(stream_window: u32) -> (SecuredStream, SecuredStream) {
+    let fixture = NodeFixture::quic();
+    fixture.issue("1");
+    let files = fixture.files("1");
+    let pem = TlsPem {
+        certificate_chain: &std::fs::read(files.certificate_chain).unwrap(),
+        private_key: &std::fs::read(files.private_key).unwrap(),
+        ..TlsPem::default()
+    };
+    let trust = TlsContext::from_pem(&pem, crate::support::now()).unwrap().0;
+    let any: SocketAddr = "127.0.0.1:0".parse().unwrap();
+    let [dialer, listener] = [(); 2].map(|()| {
+        let endpoint = QuicEndpoint::bind(any, &SocketOptions::default(), &trust).unwrap();
+        endpoint.with_stream_window(stream_window)
+    });
+    let dial = async {
+        let addr = SocketAddr::new(any.ip(), listener.port());
+        let mut dialed = dialer.dial(addr, &[], &trust, TIMEOUT).await.unwrap();
+        dialed.stream.write_u8(0).await.unwrap();
+        dialed
+    };
+    let accept = async {
+        let (incoming, _permit) = listener.accept().await.unwrap();
+        let mut accepted = incoming.accept(&trust, TIMEOUT).await.unwrap();
+        accepted.stream.read_u8().await.unwrap();
+        accepted
+    };
+    tokio::join!(dial, accept)
+}
+
+/// The bytes that QUIC takes without a reader are those that it can have in flight.
+#[tokio::test]
+async fn quic_window_follows_stream_window() {
+    let (mut dialed, mut accepted) = connect(4 << 20).await;
+    for end in [&dialed, &accepted] {
+        end.quic.as_ref().unwrap().lift_limit();
+    }
+    for end in [&mut dialed, &mut accepted] {
+        let written = with_timeout(end.stream.write_all(&vec![0; 2 << 20])).await;
+        written.unwrap();
+    }
+}
+
+struct AcceptingInbox(mpsc::UnboundedSender<ByteStream>);
+
+impl Inbox for AcceptingInbox {
+    fn call(&self, _: IncomingCall) {}
+
+    fn stream(&self, stream: OfferedStream) {
+        let _ = self.0.send(stream.accept());
+    }
+}
+
+/// In a node, the connection outlives its streams only for a moment. Here it is kept, so that QUIC
+/// has the time to send whatever the dropped streams cause.
+#[tokio::test]
+async fn dropped_session_finishes_no_stream() {
+    let (dialed, accepted) = connect(1 << 20).await;
+    let _connection = dialed.quic.clone();
+    let (sender, mut streams) = mpsc::unbounded_channel();
+    let inbox = Arc::new(AcceptingInbox(sender));
+    let ends = [(dialed, Side::Dialer), (accepted, Side::Listener)];
+    let [(channel, task), _listener] = ends.map(|(secured, side)| {
+        let opened = MessageIo {
+            io: secured.stream,
+            buffered: Vec::new(),
+            preamble: Vec::new(),
+            side,
+            quic: secured.quic,
+            budget: None,
+        };
+        let runtime = Arc::new(SocketOptions::default());
+        let (channel, task) =
+            messages::open(opened, SessionOptions::default(), inbox.clone(), runtime);
+        (channel, tokio::spawn(task))
+    });
+    let mut local = channel.open_stream("log", TIMEOUT).await.unwrap();
+    let mut remote = streams.recv().await.unwrap();
+    assert_carries(&mut local, &mut remote).await;
+    task.abort();
+    let read = with_timeout(remote.read_bytes()).await;
+    assert!(matches!(read, Err(StreamError::Closed(_))), "{read:?}");
 }

@@ -4,13 +4,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use phalanx::{HandlerError, HandlerGuard, IncomingStream, MessageError, Node};
+use phalanx::{HandlerError, HandlerGuard, IncomingStream, MessageError, MessagingConfig, Node};
 use phalanx_messages::StreamError;
 use phalanx_node::transport::messages::ByteStream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 
-use super::fixture::{NodeFixture, id, open, send_request, until, with_timeout};
+use super::fixture::{
+    NodeFixture, StreamPair, assert_carries, id, open, send_request, until, with_timeout,
+};
 use phalanx_node::AdminHandle;
 
 over_all_transports!(
@@ -20,6 +22,8 @@ over_all_transports!(
     stalled_stream_does_not_block_others,
     leaving_node_flushes_stream_to_slow_reader,
     node_can_open_stream_to_itself,
+    idle_writer_learns_of_stop,
+    stopped_streams_block_no_new_stream,
 );
 
 /// Passes each opened stream to the test.
@@ -222,4 +226,28 @@ async fn node_can_open_stream_to_itself(fixture: NodeFixture) {
         0,
         "no socket is in it"
     );
+}
+
+async fn idle_writer_learns_of_stop(fixture: NodeFixture) {
+    let mut pair = StreamPair::start(&fixture, MessagingConfig::default()).await;
+    let (mut local, remote) = pair.stream().await;
+    drop(remote);
+    // The server forgets the stream when the client has responded to the stop.
+    let read = with_timeout(local.read_bytes()).await;
+    assert_eq!(read, Err(StreamError::Reset(0)));
+    until(|| pair.server.messenger().stats().streams == 0).await;
+    pair.assert_echo().await;
+    assert_eq!(local.finish(), Err(StreamError::Stopped(0)));
+}
+
+/// These are more streams than QUIC allows in reserve. Their writers are kept.
+async fn stopped_streams_block_no_new_stream(fixture: NodeFixture) {
+    let mut pair = StreamPair::start(&fixture, MessagingConfig::default()).await;
+    let mut kept = Vec::new();
+    for _ in 0..400 {
+        let (mut local, mut remote) = pair.stream().await;
+        assert_carries(&mut local, &mut remote).await;
+        kept.push(local);
+    }
+    until(|| pair.server.messenger().stats().streams == 0).await;
 }

@@ -17,6 +17,8 @@ over_all_transports!(
     stuck_handler_does_not_block_other_subjects,
     timed_out_requests_leave_handler_queue,
 );
+#[cfg(feature = "daemon")]
+over_all_transports!(blocking_handler_is_logged_with_subject);
 
 /// These are more requests, and more bytes, than a member accepts from another one.
 async fn stuck_handler_does_not_block_other_subjects(fixture: NodeFixture) {
@@ -83,4 +85,33 @@ async fn timed_out_requests_leave_handler_queue(fixture: NodeFixture) {
     until(|| AdminHandle::new(&two).stats().messaging.calls == 1).await;
     until(|| AdminHandle::new(&one).stats().messaging.calls == 1).await;
     first.abort();
+}
+
+#[cfg(feature = "daemon")]
+async fn blocking_handler_is_logged_with_subject(fixture: NodeFixture) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let subscriber = tracing_subscriber::fmt()
+        .with_ansi(false)
+        .with_writer(file.reopen().unwrap())
+        .finish();
+    // The runtime of this test has only this thread.
+    let _default = tracing::subscriber::set_default(subscriber);
+    let (one, two) = fixture.pair().await;
+    let block = || std::thread::sleep(Duration::from_millis(1_050));
+    let _call = two.messenger().handle("call", move |_| async move {
+        tokio::task::yield_now().await;
+        block();
+    });
+    let _stream = two.messenger().handle_streams("stream", move |_| {
+        block();
+        async {}
+    });
+    send_request(&one, "2", "call", "").await.unwrap();
+    assert!(super::fixture::open(&one, "2", "stream").await.is_err());
+    let log = std::fs::read_to_string(file.path()).unwrap();
+    for subject in ["call", "stream"] {
+        let field = format!("subject=\"{subject}\"");
+        let is_warning = |line: &str| line.contains("blocked its thread") && line.contains(&field);
+        assert!(log.lines().any(is_warning), "{log}");
+    }
 }

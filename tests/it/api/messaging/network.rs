@@ -1,0 +1,254 @@
+//! A message connection that is slow or delivers nothing, while gossip still works.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use phalanx::MessagingConfig;
+use phalanx::errors::StreamError;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{sleep, timeout};
+
+use super::fixture::{
+    NodeFixture, StreamPair, read_all, send_request, until, with_timeout, write_forever,
+};
+
+over_all_transports!(
+    lost_connection_fails_trickling_stream,
+    leave_waits_for_delayed_reply,
+    leave_waits_for_delayed_stream,
+);
+over_all_transports!(
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    request_overtakes_streams_on_slow_link
+);
+
+/// This is longer than a node lingers after it has closed a connection.
+const DELAY: Duration = Duration::from_millis(2_500);
+
+async fn lost_connection_fails_trickling_stream(fixture: NodeFixture) {
+    let options = MessagingConfig {
+        heartbeat_interval: Duration::from_millis(200),
+        heartbeat_timeout: Duration::from_secs(3),
+        ..MessagingConfig::default()
+    };
+    let (mut pair, proxy) = Proxy::start(&fixture, options).await;
+    let (mut local, remote) = pair.stream().await;
+    proxy.set(LinkState::Blocked);
+    let trickle = async {
+        loop {
+            if let Err(error) = local.write_bytes("x".into()).await {
+                return error;
+            }
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    let error = with_timeout(trickle).await;
+    assert!(matches!(error, StreamError::Closed(_)), "{error}");
+    let (_, end) = with_timeout(read_all(remote)).await;
+    assert!(matches!(end, Err(StreamError::Closed(_))), "{end:?}");
+    proxy.set(LinkState::Open);
+    pair.assert_echo().await;
+}
+
+/// The whole reply fits into the buffers of the sockets.
+async fn leave_waits_for_delayed_reply(fixture: NodeFixture) {
+    const LEN: usize = 10_000;
+    let (pair, proxy) = Proxy::start(&fixture, MessagingConfig::default()).await;
+    let gate = Arc::new(Semaphore::new(0));
+    let server = pair.server.messenger();
+    let _gated = server.handle_with("gated", Arc::clone(&gate), async |gate, _| {
+        drop(gate.acquire().await);
+        vec![0; LEN]
+    });
+    let client = pair.client.messenger();
+    let to = pair.server_id();
+    let request = client.request_with_timeout(Duration::MAX, &to, "gated", "");
+    let leave = async {
+        until(|| server.stats().calls == 1).await;
+        // The client begins the shutdown, so that only the reply is missing for its end.
+        let client_leaves = pair.client.leave(Duration::from_secs(60));
+        let server_leaves = async {
+            while send_request(&pair.server, "1", "none", "").await
+                == Err(phalanx::MessageError::NoHandler)
+            {
+                sleep(Duration::from_millis(10)).await;
+            }
+            proxy.set(LinkState::Blocked);
+            gate.close();
+            assert_leave_waits(&pair, &proxy).await;
+        };
+        tokio::join!(client_leaves, server_leaves);
+    };
+    let (reply, ()) = with_timeout(async { tokio::join!(request, leave) }).await;
+    assert_eq!(reply.unwrap().len(), LEN);
+}
+
+async fn leave_waits_for_delayed_stream(fixture: NodeFixture) {
+    const LEN: usize = 1_000;
+    let (mut pair, proxy) = Proxy::start(&fixture, MessagingConfig::default()).await;
+    let (mut local, mut remote) = pair.stream().await;
+    local.finish().unwrap();
+    assert_eq!(with_timeout(remote.read_bytes()).await, Ok(None));
+    let server = pair.server.clone();
+    tokio::spawn(async move { server.leave(Duration::from_secs(60)).await });
+    while send_request(&pair.client, "2", "echo", "").await.is_ok() {
+        sleep(Duration::from_millis(10)).await;
+    }
+    proxy.set(LinkState::Blocked);
+    remote.write_bytes(vec![0; LEN].into()).await.unwrap();
+    remote.finish().unwrap();
+    drop(remote);
+    assert_leave_waits(&pair, &proxy).await;
+    assert_eq!(with_timeout(read_all(local)).await, (LEN, Ok(())));
+}
+
+/// Checks that the server leaves only after the blocked link is open again.
+async fn assert_leave_waits(pair: &StreamPair, proxy: &Proxy) {
+    let early = timeout(DELAY, pair.server.leave(Duration::from_secs(60))).await;
+    assert!(early.is_err(), "the node left with bytes in flight");
+    proxy.set(LinkState::Open);
+    with_timeout(pair.server.stopped()).await;
+}
+
+/// The streams have more credit than the window of a QUIC connection. The test counts bytes, so it
+/// does not depend on the speed of the machine.
+async fn request_overtakes_streams_on_slow_link(mut fixture: NodeFixture) {
+    fixture.shares_certificate = true;
+    let (mut pair, proxy) = Proxy::start(&fixture, MessagingConfig::default()).await;
+    let mut streams = Vec::new();
+    for _ in 0..80 {
+        streams.push(pair.stream().await);
+    }
+    proxy.set(LinkState::Slow);
+    for (local, remote) in streams {
+        tokio::spawn(write_forever(local));
+        tokio::spawn(read_all(remote));
+    }
+    let received = || pair.server.messenger().stats().bytes_in;
+    until(|| received() > 200_000).await;
+    for _ in 0..3 {
+        let before = received();
+        pair.assert_echo().await;
+        let ahead = received() - before;
+        assert!(ahead < 1 << 20, "the request waited for {ahead} bytes");
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum LinkState {
+    Open,
+    /// About one packet passes in a millisecond.
+    Slow,
+    /// Datagrams are dropped, and the bytes of TCP wait.
+    Blocked,
+}
+
+/// The port from which the proxy forwards the message connection, and the state of that connection.
+type Impairment = watch::Receiver<(u16, LinkState)>;
+
+/// Forwards TCP and QUIC to the server, which advertises the address of the proxy.
+struct Proxy(watch::Sender<(u16, LinkState)>);
+
+const PROXY_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 4));
+const SERVER_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 5));
+const PACKET_LEN_MAX: usize = 1_500;
+
+impl Proxy {
+    async fn start(fixture: &NodeFixture, options: MessagingConfig) -> (StreamPair, Self) {
+        let (sender, impairment) = watch::channel((0, LinkState::Open));
+        let client = fixture.start_with("1", None, options).await;
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.set_recv_buffer_size(32 << 10).unwrap();
+        socket.bind((PROXY_IP, 0).into()).unwrap();
+        let listener = socket.listen(16).unwrap();
+        let advertised = listener.local_addr().unwrap();
+        let bound = SocketAddr::new(SERVER_IP, advertised.port());
+        tokio::spawn(forward_tcp(listener, bound, impairment.clone()));
+        fixture.issue("2");
+        let mut config = fixture
+            .builder("2")
+            .bind(bound)
+            .advertise(advertised)
+            .udp(false)
+            .messaging(options)
+            .contact_point(client.addr())
+            .config()
+            .unwrap();
+        config.quic_port = Some(0);
+        let server = phalanx::Node::start(config).await.unwrap();
+        if let Some(port) = server.quic_port() {
+            let socket = UdpSocket::bind((PROXY_IP, port)).await.unwrap();
+            tokio::spawn(forward_udp(socket, (SERVER_IP, port).into(), impairment));
+        }
+        let pair = StreamPair::between(fixture, client, server).await;
+        let connections = pair.server.connections();
+        let connection = connections.iter().find(|it| it.has_messages).unwrap();
+        sender.send_replace((connection.peer.port(), LinkState::Open));
+        (pair, Self(sender))
+    }
+
+    fn set(&self, state: LinkState) {
+        self.0.send_modify(|impairment| impairment.1 = state);
+    }
+}
+
+/// Delays a packet if its connection is slow. Returns `false` if the connection is blocked.
+async fn passes(impairment: &Impairment, port: u16) -> bool {
+    let current = *impairment.borrow();
+    if current == (port, LinkState::Slow) {
+        sleep(Duration::from_micros(100)).await;
+    }
+    current != (port, LinkState::Blocked)
+}
+
+async fn forward_tcp(listener: TcpListener, to: SocketAddr, impairment: Impairment) {
+    while let Ok((inbound, _)) = listener.accept().await {
+        let Ok(outbound) = TcpStream::connect(to).await else {
+            continue;
+        };
+        let port = outbound.local_addr().unwrap().port();
+        let [(from_client, to_client), (from_server, to_server)] =
+            [inbound, outbound].map(|stream| {
+                stream.set_nodelay(true).unwrap();
+                stream.into_split()
+            });
+        tokio::spawn(copy(from_client, to_server, impairment.clone(), port));
+        tokio::spawn(copy(from_server, to_client, impairment.clone(), port));
+    }
+}
+
+async fn copy(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, impairment: Impairment, port: u16) {
+    let mut buffer = [0; PACKET_LEN_MAX];
+    loop {
+        let len = from.read(&mut buffer).await.unwrap_or(0);
+        while !passes(&impairment, port).await {
+            sleep(Duration::from_millis(10)).await;
+        }
+        if len == 0 || to.write_all(&buffer[..len]).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Forwards the datagrams of one client.
+async fn forward_udp(inbound: UdpSocket, to: SocketAddr, impairment: Impairment) {
+    let outbound = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let port = outbound.local_addr().unwrap().port();
+    let client = inbound.peek_sender().await.unwrap();
+    let forward = async |from: &UdpSocket, via: &UdpSocket, to: SocketAddr| {
+        let mut buffer = [0; PACKET_LEN_MAX];
+        while let Ok((len, _)) = from.recv_from(&mut buffer).await {
+            if passes(&impairment, port).await {
+                let _ = via.send_to(&buffer[..len], to).await;
+            }
+        }
+    };
+    tokio::join!(
+        forward(&inbound, &outbound, to),
+        forward(&outbound, &inbound, client)
+    );
+}

@@ -1,0 +1,409 @@
+//! Random calls and streams between three nodes, one of which may stop meanwhile.
+//!
+//! A seed determines the options and the operations, but not how threads interleave them.
+//! `PHALANX_MESSAGING_SEEDS` sets the number of seeds, and `PHALANX_MESSAGING_SEED` the first one.
+
+use std::num::{NonZeroU32, NonZeroUsize};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use phalanx::messages::{StreamReader, StreamWriter};
+use phalanx::{
+    ByteStream, DeliveryStatus, HandlerError, IncomingStream, MemberId, MessageError,
+    MessagingConfig, Messenger, Node, Request,
+};
+use rand::{RngExt, SeedableRng};
+use rand_pcg::Pcg64;
+use tokio::io::AsyncWriteExt;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::fixture::{NodeFixture, TIMEOUT, env_number, until, wait_converged, with_timeout};
+
+over_all_transports!(
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    random_operations_keep_delivery_guarantees
+);
+
+const OPERATIONS: usize = 80;
+const NODES: usize = 3;
+/// The node that may stop.
+const VICTIM: usize = 2;
+
+async fn random_operations_keep_delivery_guarantees(mut fixture: NodeFixture) {
+    let first = env_number("PHALANX_MESSAGING_SEED").unwrap_or(0);
+    let count = env_number("PHALANX_MESSAGING_SEEDS").unwrap_or(8);
+    for seed in first..first + count {
+        println!("PHALANX_MESSAGING_SEED={seed}");
+        fixture.shares_certificate = seed / 4 % 2 == 1;
+        run(&fixture, seed).await;
+        // Nodes that have stopped leave no task behind.
+        let metrics = tokio::runtime::Handle::current().metrics();
+        until(|| metrics.num_alive_tasks() == 0).await;
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stop {
+    Never,
+    Leave,
+    ExpiredLeave,
+    Abort,
+}
+
+async fn run(fixture: &NodeFixture, seed: u64) {
+    let mut rng = Pcg64::seed_from_u64(seed);
+    let stop = [Stop::Never, Stop::Leave, Stop::ExpiredLeave, Stop::Abort][seed as usize % 4];
+    let mut nodes: Vec<Node> = Vec::new();
+    for index in 0..NODES {
+        let name = index.to_string();
+        let node = fixture.start_with(&name, nodes.first(), options(&mut rng));
+        nodes.push(node.await);
+    }
+    wait_converged(&nodes.iter().collect::<Vec<_>>()).await;
+
+    let operations: Vec<_> = (0..OPERATIONS)
+        .map(|number| Arc::new(Operation::new(&mut rng, number)))
+        .collect();
+    let stop_at = rng.random_range(OPERATIONS / 4..OPERATIONS);
+    let mut tasks = JoinSet::new();
+    for operation in &operations {
+        let to = &nodes[operation.to];
+        operation.register(&to.messenger());
+        let messenger = nodes[operation.from].messenger();
+        tasks.spawn(Arc::clone(operation).run(messenger, to.local().record().id.clone()));
+        if operation.number == stop_at {
+            tasks.spawn(stop_node(nodes[VICTIM].clone(), stop));
+        }
+        if rng.random_ratio(1, 3) {
+            sleep(Duration::from_millis(rng.random_range(0..10))).await;
+        }
+    }
+    with_timeout(tasks.join_all()).await;
+
+    let survivors = if stop == Stop::Never { NODES } else { VICTIM };
+    for node in &nodes[..survivors] {
+        until(|| {
+            let stats = node.messenger().stats();
+            stats.calls + stats.streams + stats.waiting == 0
+        })
+        .await;
+    }
+    for operation in &operations {
+        operation.wait_for_handler(stop).await;
+    }
+    let mut aborts = JoinSet::new();
+    for node in nodes {
+        aborts.spawn(async move { node.abort().await });
+    }
+    aborts.join_all().await;
+    for operation in &operations {
+        // The only other references are in handlers.
+        until(|| Arc::strong_count(operation) == 1).await;
+        operation.check(stop);
+    }
+}
+
+fn options(rng: &mut Pcg64) -> MessagingConfig {
+    let stream_window = [3_000, 70_000, 1 << 20][rng.random_range(0..3)];
+    MessagingConfig {
+        stream_window: NonZeroU32::new(stream_window).unwrap(),
+        streams_max: NonZeroU32::new(rng.random_range(1..12)).unwrap(),
+        handlers_max: NonZeroUsize::new(rng.random_range(1..4)).unwrap(),
+        // Idle connections close and reopen during some runs.
+        idle_timeout: [Duration::from_millis(20), TIMEOUT][rng.random_range(0..2)],
+        request_timeout: TIMEOUT / 2,
+        ..MessagingConfig::default()
+    }
+}
+
+async fn stop_node(node: Node, stop: Stop) {
+    match stop {
+        Stop::Never => {}
+        Stop::Leave => drop(node.leave(2 * TIMEOUT).await),
+        Stop::ExpiredLeave => drop(node.leave(Duration::from_millis(2)).await),
+        Stop::Abort => drop(node.abort().await),
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Request,
+    Send,
+    Stream,
+}
+
+/// The way in which a caller gives up.
+#[derive(Clone, Copy, Debug)]
+enum Cancel {
+    Timeout(Duration),
+    Drop(Duration),
+}
+
+/// A call or a stream, and what was observed of it. Each has its own subject.
+#[derive(Debug)]
+struct Operation {
+    number: usize,
+    kind: Kind,
+    from: usize,
+    to: usize,
+    cancel: Option<Cancel>,
+    handler_delay: Duration,
+    /// The bytes to the handler, and those from it.
+    directions: [Direction; 2],
+    started: AtomicUsize,
+    is_handled: AtomicBool,
+    has_wrong_payload: AtomicBool,
+    /// The result of the call or of opening the stream. It is `None` if the future was dropped.
+    result: Mutex<Option<Result<(), MessageError>>>,
+}
+
+impl Operation {
+    fn new(rng: &mut Pcg64, number: usize) -> Self {
+        let soon = Duration::from_micros(rng.random_range(0..4_000));
+        Self {
+            number,
+            kind: [Kind::Request, Kind::Send, Kind::Stream, Kind::Stream][rng.random_range(0..4)],
+            from: rng.random_range(0..NODES),
+            to: rng.random_range(0..NODES),
+            cancel: match rng.random_range(0..8) {
+                0 => Some(Cancel::Timeout(soon)),
+                1 => Some(Cancel::Drop(soon)),
+                _ => None,
+            },
+            handler_delay: Duration::from_millis(rng.random_range(0..8_u64).saturating_sub(4)),
+            directions: [Direction::new(rng), Direction::new(rng)],
+            started: AtomicUsize::new(0),
+            is_handled: AtomicBool::new(false),
+            has_wrong_payload: AtomicBool::new(false),
+            result: Mutex::new(None),
+        }
+    }
+
+    fn register(self: &Arc<Self>, messenger: &Messenger) {
+        let subject = self.number.to_string();
+        let state = Arc::clone(self);
+        let guard = match self.kind {
+            Kind::Stream => messenger.handle_streams_with(&subject, state, Self::handle_stream),
+            _ => messenger.handle_with(&subject, state, Self::handle_call),
+        };
+        guard.forever();
+    }
+
+    async fn begin_handler(&self) {
+        self.started.fetch_add(1, Ordering::SeqCst);
+        if !self.handler_delay.is_zero() {
+            sleep(self.handler_delay).await;
+        }
+    }
+
+    async fn handle_call(self: Arc<Self>, request: Request) -> Result<Bytes, HandlerError> {
+        let is_wrong = *request.payload() != self.directions[0].bytes();
+        self.has_wrong_payload.fetch_or(is_wrong, Ordering::SeqCst);
+        self.begin_handler().await;
+        self.is_handled.store(true, Ordering::SeqCst);
+        Ok(self.directions[1].bytes())
+    }
+
+    async fn handle_stream(self: Arc<Self>, stream: IncomingStream) {
+        self.begin_handler().await;
+        let [inbound, outbound] = &self.directions;
+        exchange(stream.accept(), outbound, inbound).await;
+        self.is_handled.store(true, Ordering::SeqCst);
+    }
+
+    async fn run(self: Arc<Self>, messenger: Messenger, to: MemberId) {
+        let (limit, drop_after) = match self.cancel {
+            Some(Cancel::Timeout(after)) => (after, TIMEOUT),
+            Some(Cancel::Drop(after)) => (TIMEOUT / 2, after),
+            None => (TIMEOUT / 2, TIMEOUT),
+        };
+        let subject = self.number.to_string();
+        let [outbound, inbound] = &self.directions;
+        let begin = async {
+            match self.kind {
+                Kind::Request => {
+                    let reply = messenger.request_with_timeout(limit, &to, &subject, outbound.bytes());
+                    assert!(reply.await? == inbound.bytes(), "{self:?}");
+                    Ok(None)
+                }
+                Kind::Send => {
+                    let sent = messenger.send_with_timeout(limit, &to, &subject, outbound.bytes());
+                    sent.await.map(|()| None)
+                }
+                Kind::Stream => {
+                    let opened = messenger.open_stream_with_timeout(limit, &to, &subject);
+                    opened.await.map(Some)
+                }
+            }
+        };
+        let Ok(result) = timeout(drop_after, begin).await else {
+            return;
+        };
+        *self.result.lock().unwrap() = Some(result.as_ref().map(drop).map_err(Clone::clone));
+        if let Ok(Some(stream)) = result {
+            exchange(stream, outbound, inbound).await;
+        }
+    }
+
+    fn result(&self) -> Option<Result<(), MessageError>> {
+        self.result.lock().unwrap().clone()
+    }
+
+    /// Waits for the handler of a successful operation, unless its node has stopped.
+    async fn wait_for_handler(&self, stop: Stop) {
+        if self.result() == Some(Ok(())) && (stop == Stop::Never || self.to != VICTIM) {
+            until(|| self.is_handled.load(Ordering::SeqCst)).await;
+        }
+    }
+
+    fn check(&self, stop: Stop) {
+        let started = self.started.load(Ordering::SeqCst);
+        assert!(started <= 1, "handled twice: {self:?}");
+        assert!(!self.has_wrong_payload.load(Ordering::SeqCst), "{self:?}");
+        let is_affected = stop != Stop::Never && (self.from == VICTIM || self.to == VICTIM);
+        let result = self.result();
+        if let Some(Err(error)) = &result {
+            let is_not_sent = error.delivery() == DeliveryStatus::NotSent;
+            assert!(!is_not_sent || started == 0, "the handler ran: {self:?}");
+        }
+        let is_ok = result == Some(Ok(()));
+        assert!(is_ok || is_affected || self.cancel.is_some(), "{self:?}");
+        // A graceful leave completes everything that has begun.
+        let must_complete = is_ok && (!is_affected || stop == Stop::Leave);
+        if self.kind == Kind::Stream {
+            for direction in &self.directions {
+                assert!(direction.is_sound(), "wrong bytes or end: {self:?}");
+                assert!(!must_complete || direction.is_complete(), "{self:?}");
+            }
+        } else if must_complete {
+            assert!(self.is_handled.load(Ordering::SeqCst), "lost: {self:?}");
+        }
+    }
+}
+
+async fn exchange(stream: ByteStream, outbound: &Direction, inbound: &Direction) {
+    let (reader, writer) = stream.into_split();
+    tokio::join!(outbound.write(writer), inbound.read(reader));
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum WriterEnd {
+    Finish,
+    Reset,
+    Drop,
+}
+
+/// The bytes in one direction, the behaviour of their writer and reader, and what these observed.
+#[derive(Debug)]
+struct Direction {
+    len: usize,
+    /// The position of the first byte in [`pattern`].
+    offset: usize,
+    chunk_len: usize,
+    writer_end: WriterEnd,
+    /// The number of bytes after which the reader is dropped.
+    read_len_max: Option<usize>,
+    is_reader_slow: bool,
+    is_finished: AtomicBool,
+    read_len: AtomicUsize,
+    has_wrong_bytes: AtomicBool,
+    has_clean_end: AtomicBool,
+}
+
+const LEN_MAX: usize = 300_000;
+
+/// Returns random bytes, in which a missing or repeated piece shows.
+fn pattern() -> &'static [u8] {
+    static PATTERN: std::sync::LazyLock<Vec<u8>> = std::sync::LazyLock::new(|| {
+        let mut bytes = vec![0; 2 * LEN_MAX];
+        Pcg64::seed_from_u64(0).fill(&mut bytes[..]);
+        bytes
+    });
+    &PATTERN
+}
+
+impl Direction {
+    fn new(rng: &mut Pcg64) -> Self {
+        let len_max = [2, 100, 5_000, 70_000, LEN_MAX][rng.random_range(0..5)];
+        let len = rng.random_range(0..len_max);
+        Self {
+            len,
+            offset: rng.random_range(0..LEN_MAX),
+            chunk_len: rng.random_range(len / 20..=len) + 1,
+            writer_end: match rng.random_range(0..8) {
+                0 => WriterEnd::Reset,
+                1 => WriterEnd::Drop,
+                _ => WriterEnd::Finish,
+            },
+            read_len_max: rng.random_ratio(1, 6).then(|| rng.random_range(0..=len)),
+            is_reader_slow: rng.random_ratio(1, 4),
+            is_finished: AtomicBool::new(false),
+            read_len: AtomicUsize::new(0),
+            has_wrong_bytes: AtomicBool::new(false),
+            has_clean_end: AtomicBool::new(false),
+        }
+    }
+
+    fn bytes(&self) -> Bytes {
+        Bytes::from_static(&pattern()[self.offset..][..self.len])
+    }
+
+    async fn write(&self, mut writer: StreamWriter) {
+        let bytes = self.bytes();
+        for (index, chunk) in bytes.chunks(self.chunk_len).enumerate() {
+            let is_written = if index % 2 == 0 {
+                writer.write_bytes(bytes.slice_ref(chunk)).await.is_ok()
+            } else {
+                writer.write_all(chunk).await.is_ok()
+            };
+            if !is_written {
+                return;
+            }
+            tokio::task::yield_now().await;
+        }
+        match self.writer_end {
+            WriterEnd::Finish => self
+                .is_finished
+                .store(writer.finish().is_ok(), Ordering::SeqCst),
+            WriterEnd::Reset => writer.reset(1),
+            WriterEnd::Drop => {}
+        }
+    }
+
+    async fn read(&self, mut reader: StreamReader) {
+        let expected = self.bytes();
+        let mut len = 0;
+        while self.read_len_max.is_none_or(|max| len < max) {
+            let bytes = match reader.read_bytes().await {
+                Ok(Some(bytes)) => bytes,
+                end => return self.has_clean_end.store(end.is_ok(), Ordering::SeqCst),
+            };
+            if expected.get(len..len + bytes.len()) != Some(&bytes[..]) {
+                return self.has_wrong_bytes.store(true, Ordering::SeqCst);
+            }
+            len += bytes.len();
+            self.read_len.store(len, Ordering::SeqCst);
+            if self.is_reader_slow {
+                sleep(Duration::from_millis(1)).await;
+            }
+        }
+    }
+
+    /// Returns whether the reader got the right bytes, and a clean end only after all of them.
+    fn is_sound(&self) -> bool {
+        let is_whole = self.is_finished.load(Ordering::SeqCst)
+            && self.read_len.load(Ordering::SeqCst) == self.len;
+        !self.has_wrong_bytes.load(Ordering::SeqCst)
+            && (is_whole || !self.has_clean_end.load(Ordering::SeqCst))
+    }
+
+    /// Returns whether the reader got a clean end, unless one of the two ends gave up.
+    fn is_complete(&self) -> bool {
+        self.writer_end != WriterEnd::Finish
+            || self.read_len_max.is_some()
+            || self.has_clean_end.load(Ordering::SeqCst)
+    }
+}

@@ -1,0 +1,209 @@
+//! Calls and streams of a node that leaves, is aborted, or loses its runtime.
+
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use phalanx::errors::StreamError;
+use phalanx::{DeliveryStatus, IncomingStream, MessagingConfig};
+use tokio::sync::{Semaphore, mpsc};
+
+use super::fixture::{
+    NodeFixture, StreamPair, assert_carries, env_number, id, read_all, send_request, until,
+    with_timeout,
+};
+
+over_all_transports!(
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    truncated_stream_never_ends_cleanly
+);
+over_all_transports!(
+    leave_waits_for_running_request,
+    expired_leave_fails_running_request,
+    leave_skips_dropped_stream,
+    leave_skips_cancelled_stream_open,
+    leave_skips_queued_one_way_messages,
+);
+
+/// No heartbeat wakes a connection, so a test with these options fails if an event is missed.
+fn without_heartbeats() -> MessagingConfig {
+    MessagingConfig {
+        heartbeat_interval: HOUR,
+        heartbeat_timeout: 2 * HOUR,
+        ..MessagingConfig::default()
+    }
+}
+
+const HOUR: Duration = Duration::from_secs(3_600);
+
+/// In each round, a node with open streams stops in one of three ways. `PHALANX_STREAM_ROUNDS` sets
+/// the number of rounds.
+async fn truncated_stream_never_ends_cleanly(fixture: NodeFixture) {
+    const CONCURRENCY: usize = 12;
+    let fixture = Arc::new(fixture);
+    let mut rounds = tokio::task::JoinSet::new();
+    for round in 0..env_number("PHALANX_STREAM_ROUNDS").unwrap_or(12) {
+        if rounds.len() == CONCURRENCY {
+            rounds.join_next().await.unwrap().unwrap();
+        }
+        let fixture = Arc::clone(&fixture);
+        rounds.spawn(async move { stop_writer(&fixture, round).await });
+    }
+    rounds.join_all().await;
+}
+
+async fn stop_writer(fixture: &NodeFixture, round: u64) {
+    const UNFINISHED: usize = 8;
+    const LEN: usize = 20_000;
+    let options = MessagingConfig::default();
+    let name = format!("reader-{round}");
+    let server = fixture.start_with(&name, None, options).await;
+    let name = format!("writer-{round}");
+    fixture.issue(&name);
+    let builder = fixture.builder(&name).contact_point(server.addr());
+    let runtime = OwnRuntime::new();
+    let client = runtime.handle().spawn(builder.start()).await;
+    let mut pair = StreamPair::between(fixture, client.unwrap().unwrap(), server).await;
+
+    let mut writers = Vec::new();
+    let mut readers = Vec::new();
+    for _ in 0..UNFINISHED {
+        let (mut local, mut remote) = pair.stream().await;
+        assert_carries(&mut local, &mut remote).await;
+        writers.push(local);
+        readers.push(tokio::spawn(read_all(remote)));
+    }
+    // The bytes and the end of this stream race with the stop.
+    let (mut local, remote) = pair.stream().await;
+    let finished = tokio::spawn(read_all(remote));
+    local.write_bytes(vec![0; LEN].into()).await.unwrap();
+    local.finish().unwrap();
+    match round % 3 {
+        0 => drop(pair.client.abort().await),
+        1 => drop(pair.client.leave(Duration::from_millis(1)).await),
+        _ => drop(runtime),
+    }
+
+    for reader in readers {
+        let (_, end) = with_timeout(reader).await.unwrap();
+        let is_closed = matches!(end, Err(StreamError::Closed(_)));
+        assert!(is_closed, "round {round}: {end:?}");
+    }
+    let (len, end) = with_timeout(finished).await.unwrap();
+    assert!(end.is_err() || len == LEN, "round {round}: {len} bytes");
+    pair.server.abort().await;
+}
+
+/// A runtime that an asynchronous test can drop. Its tasks are then dropped in any order.
+struct OwnRuntime(Option<tokio::runtime::Runtime>);
+
+impl OwnRuntime {
+    fn new() -> Self {
+        let mut builder = tokio::runtime::Builder::new_multi_thread();
+        let runtime = builder.worker_threads(2).enable_all().build();
+        Self(Some(runtime.unwrap()))
+    }
+
+    fn handle(&self) -> &tokio::runtime::Handle {
+        self.0.as_ref().unwrap().handle()
+    }
+}
+
+impl Drop for OwnRuntime {
+    fn drop(&mut self) {
+        self.0.take().unwrap().shutdown_background();
+    }
+}
+
+async fn leave_waits_for_running_request(fixture: NodeFixture) {
+    let pair = StreamPair::start(&fixture, without_heartbeats()).await;
+    let gate = Arc::new(Semaphore::new(0));
+    let server = pair.server.messenger();
+    let _gated = server.handle_with("gated", Arc::clone(&gate), async |gate, _| {
+        drop(gate.acquire().await);
+        vec![0; 300_000]
+    });
+    let leave = async {
+        until(|| server.stats().calls == 1).await;
+        let release = async {
+            // The node refuses new requests once it has begun to leave.
+            while send_request(&pair.client, "2", "echo", "").await.is_ok() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+            gate.close();
+        };
+        tokio::join!(pair.server.leave(HOUR), release);
+    };
+    let request = send_request(&pair.client, "2", "gated", "");
+    let (reply, ()) = tokio::join!(request, with_timeout(leave));
+    assert_eq!(reply.unwrap().len(), 300_000);
+}
+
+async fn expired_leave_fails_running_request(fixture: NodeFixture) {
+    let pair = StreamPair::start(&fixture, without_heartbeats()).await;
+    let server = pair.server.messenger();
+    let _never = server.handle("never", |_| std::future::pending::<()>());
+    let leave = async {
+        until(|| server.stats().calls == 1).await;
+        pair.server.leave(Duration::from_millis(50)).await;
+    };
+    let request = send_request(&pair.client, "2", "never", "");
+    let (reply, ()) = tokio::join!(request, with_timeout(leave));
+    assert_eq!(reply.unwrap_err().delivery(), DeliveryStatus::Unknown);
+}
+
+/// The other end keeps its handle, like a server that waits for the next event to send.
+async fn leave_skips_dropped_stream(fixture: NodeFixture) {
+    let mut pair = StreamPair::start(&fixture, without_heartbeats()).await;
+    let (local, _remote) = pair.stream().await;
+    let drop_during_leave = async {
+        while send_request(&pair.server, "1", "none", "").await
+            == Err(phalanx::MessageError::NoHandler)
+        {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        drop(local);
+    };
+    with_timeout(async { tokio::join!(pair.client.leave(HOUR), drop_during_leave) }).await;
+}
+
+async fn leave_skips_cancelled_stream_open(fixture: NodeFixture) {
+    let pair = StreamPair::start(&fixture, without_heartbeats()).await;
+    let (sender, mut offered) = mpsc::unbounded_channel();
+    let keep = move |stream: IncomingStream| {
+        let _ = sender.send(stream);
+        async {}
+    };
+    let _keep = pair.server.messenger().handle_streams("keep", keep);
+    let _unanswered = tokio::select! {
+        _ = super::fixture::open(&pair.client, "2", "keep") => panic!("the handler responded"),
+        stream = offered.recv() => stream,
+    };
+    with_timeout(pair.client.leave(HOUR)).await;
+}
+
+/// An accepted message does not need its sender any more.
+async fn leave_skips_queued_one_way_messages(fixture: NodeFixture) {
+    let options = MessagingConfig {
+        handlers_max: NonZeroUsize::MIN,
+        ..without_heartbeats()
+    };
+    let pair = StreamPair::start(&fixture, options).await;
+    let handled = Arc::new(Semaphore::new(0));
+    let gate = Arc::new(Semaphore::new(0));
+    let state = (Arc::clone(&gate), Arc::clone(&handled));
+    let server = pair.server.messenger();
+    let _gated = server.handle_with("gated", state, async |(gate, handled), _| {
+        drop(gate.acquire().await);
+        handled.add_permits(1);
+    });
+    let client = pair.client.messenger();
+    for _ in 0..3 {
+        let payload = Bytes::from_static(b"x");
+        client.send(&id("2"), "gated", payload).await.unwrap();
+    }
+    with_timeout(pair.client.leave(HOUR)).await;
+    gate.close();
+    until(|| handled.available_permits() == 3).await;
+}
