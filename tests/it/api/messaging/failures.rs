@@ -261,8 +261,7 @@ async fn unauthenticated_peer_cannot_send_requests(fixture: NodeFixture) {
         budget: None,
     };
     let options = SessionOptions::default();
-    let (channel, task) =
-        messages::open(opened, options, Arc::new(NullInbox), Arc::new(sockets));
+    let (channel, task) = messages::open(opened, options, Arc::new(NullInbox), Arc::new(sockets));
     let task = tokio::spawn(task);
     let reply = channel.request("secret", Bytes::from_static(b"x"), timeout);
     with_timeout(reply).await.unwrap_err();

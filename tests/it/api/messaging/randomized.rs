@@ -225,7 +225,8 @@ impl Operation {
         let begin = async {
             match self.kind {
                 Kind::Request => {
-                    let reply = messenger.request_with_timeout(limit, &to, &subject, outbound.bytes());
+                    let reply =
+                        messenger.request_with_timeout(limit, &to, &subject, outbound.bytes());
                     assert!(reply.await? == inbound.bytes(), "{self:?}");
                     Ok(None)
                 }
