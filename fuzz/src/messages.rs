@@ -1,5 +1,7 @@
 //! Connections that carry messages.
 
+use std::collections::BTreeMap;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use phalanx_gossip::wire::hello::Side;
 use phalanx_messages::wire::{
@@ -14,6 +16,7 @@ use phalanx_time::Timestamp;
 /// Feeds a peer's bytes to a session, and handles the calls and streams that result.
 pub fn connection(bytes: &[u8]) {
     check_frames(bytes);
+    native_connection(bytes);
     let options = options();
     let now = Timestamp::default();
     let mut session = MessageSession::new(now, Side::Listener, options);
@@ -27,6 +30,42 @@ pub fn connection(bytes: &[u8]) {
         }
         session.poll_transmit(now, &mut out, 1 << 20);
         assert!(session.calls() <= options.calls_max as usize);
+        assert!(session.streams() <= options.streams_max as usize);
+    }
+    session.handle_closed(now);
+    while session.poll_event().is_some() {}
+    assert!(!session.has_output());
+}
+
+/// Feeds the same frames to a session with native streams, as QUIC does.
+fn native_connection(bytes: &[u8]) {
+    let options = SessionOptions {
+        native_streams: true,
+        ..options()
+    };
+    let now = Timestamp::default();
+    let mut session = MessageSession::new(now, Side::Listener, options);
+    let mut out = SendBuffer::default();
+    let mut native = BTreeMap::new();
+    for (header, frame) in frames(bytes) {
+        let is_native = matches!(
+            frame,
+            SessionFrame::Data(_)
+                | SessionFrame::Fin
+                | SessionFrame::Reset(_)
+                | SessionFrame::Stop(_)
+        );
+        match native.get(&header.id) {
+            Some(id) if is_native => session.handle_native_frame(now, *id, frame),
+            _ => session.handle_bytes(now, &mut encode(header.id, &frame)[..].into()),
+        }
+        while let Some(event) = session.poll_event() {
+            handle_event(&mut session, now, event);
+        }
+        while let Some((id, _)) = session.poll_native_frame() {
+            native.insert(id.number(), id);
+        }
+        session.poll_transmit(now, &mut out, 1 << 20);
         assert!(session.streams() <= options.streams_max as usize);
     }
     session.handle_closed(now);
@@ -67,16 +106,20 @@ fn handle_event(session: &mut MessageSession, now: Timestamp, event: SessionEven
     }
 }
 
-/// Reads the frames without a connection.
-fn check_frames(mut bytes: &[u8]) {
-    while let Ok(Some(header)) = SessionFrameHeader::decode(bytes) {
-        let Some(payload) = bytes.get(HEADER_LEN..HEADER_LEN + header.len) else {
-            return;
-        };
+/// Returns the frames up to the first one that is not valid.
+fn frames(mut bytes: &[u8]) -> impl Iterator<Item = (SessionFrameHeader, SessionFrame)> {
+    std::iter::from_fn(move || {
+        let header = SessionFrameHeader::decode(bytes).ok()??;
+        let payload = bytes.get(HEADER_LEN..HEADER_LEN + header.len)?;
         bytes = &bytes[HEADER_LEN + header.len..];
-        let Ok(frame) = SessionFrame::decode(header.kind, Bytes::copy_from_slice(payload)) else {
-            return;
-        };
+        let frame = SessionFrame::decode(header.kind, Bytes::copy_from_slice(payload)).ok()?;
+        Some((header, frame))
+    })
+}
+
+/// Reads the frames without a connection.
+fn check_frames(bytes: &[u8]) {
+    for (header, frame) in frames(bytes) {
         let encoded = encode(header.id, &frame);
         let again = SessionFrameHeader::decode(&encoded)
             .expect("a header")

@@ -1,6 +1,6 @@
 //! Random operations and random bytes. A failure prints the seed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use rand_pcg::Pcg64;
 use rand_pcg::rand_core::{Rng, SeedableRng};
@@ -93,11 +93,58 @@ struct StreamModel {
     has_ended: bool,
 }
 
+/// One end of a transport with native streams. Its frames are independent of the session's bytes.
+#[derive(Default)]
+struct NativeTransport {
+    /// The streams of this end, and whether each still receives.
+    is_receiving: BTreeMap<StreamId, bool>,
+    in_flight: VecDeque<(StreamId, SessionFrame)>,
+}
+
+impl NativeTransport {
+    /// Takes the frames of the session. Returns their number.
+    fn transmit(&mut self, now: Timestamp, session: &mut MessageSession) -> usize {
+        let mut count = 0;
+        while let Some((id, frame)) = session.poll_native_frame() {
+            count += 1;
+            match &frame {
+                SessionFrame::Opened => {
+                    self.is_receiving.insert(id, true);
+                    continue;
+                }
+                SessionFrame::Data(bytes) => {
+                    let flushed = SessionFrame::Window(bytes.len().try_into().unwrap());
+                    session.handle_native_frame(now, id, flushed);
+                }
+                SessionFrame::Stop(_) => self.receive(now, session, id, SessionFrame::Fin),
+                _ => {}
+            }
+            self.in_flight.push_back((id, frame));
+        }
+        count
+    }
+
+    fn receive(
+        &mut self,
+        now: Timestamp,
+        session: &mut MessageSession,
+        id: StreamId,
+        frame: SessionFrame,
+    ) {
+        let is_receiving = self.is_receiving.get_mut(&id).unwrap();
+        if *is_receiving || matches!(frame, SessionFrame::Stop(_)) {
+            *is_receiving &= !matches!(frame, SessionFrame::Fin | SessionFrame::Reset(_));
+            session.handle_native_frame(now, id, frame);
+        }
+    }
+}
+
 struct RandomSessionRun {
     rng: TestRng,
     now: Timestamp,
     ends: [TestEndpoint; 2],
     models: [EndpointModel; 2],
+    transports: [NativeTransport; 2],
     calls: u64,
     /// All bytes that were delivered.
     transcript: Vec<u8>,
@@ -110,11 +157,18 @@ struct RandomSessionRun {
 
 impl RandomSessionRun {
     fn new(seed: u64) -> Self {
+        Self::with_streams(seed, false)
+    }
+
+    fn with_streams(seed: u64, native_streams: bool) -> Self {
         let mut rng = TestRng::new(seed);
-        let mut ends = [
-            TestEndpoint::new(Side::Dialer, options(&mut rng)),
-            TestEndpoint::new(Side::Listener, options(&mut rng)),
-        ];
+        let mut ends = [Side::Dialer, Side::Listener].map(|side| {
+            let options = SessionOptions {
+                native_streams,
+                ..options(&mut rng)
+            };
+            TestEndpoint::new(side, options)
+        });
         let has_shutdown = rng.below(3) == 0;
         if has_shutdown {
             // Each frame is sent alone, so that the test can interrupt between any two.
@@ -127,6 +181,7 @@ impl RandomSessionRun {
             now: START,
             ends,
             models: Default::default(),
+            transports: Default::default(),
             calls: 0,
             transcript: Vec::new(),
             seed,
@@ -311,7 +366,23 @@ impl RandomSessionRun {
             self.ends[1 - from].receive(self.now, &bytes);
         }
         self.transcript.extend_from_slice(&bytes);
-        bytes.len()
+        bytes.len() + self.deliver_native(from, max / 4)
+    }
+
+    /// Delivers at most `max` frames of native streams. Returns the number of frames that moved.
+    fn deliver_native(&mut self, from: usize, max: usize) -> usize {
+        let to = 1 - from;
+        let taken = self.transports[from].transmit(self.now, &mut self.ends[from].session);
+        let mut delivered = 0;
+        while delivered < max
+            && let Some((id, _)) = self.transports[from].in_flight.front()
+            && self.transports[to].is_receiving.contains_key(id)
+            && let Some((id, frame)) = self.transports[from].in_flight.pop_front()
+        {
+            self.transports[to].receive(self.now, &mut self.ends[to].session, id, frame);
+            delivered += 1;
+        }
+        taken + delivered
     }
 
     /// Handles the events of an end, and checks its limits.
@@ -450,6 +521,18 @@ impl RandomSessionRun {
 fn random_calls_complete_once_and_streams_arrive_intact() {
     for seed in 0..150 {
         let mut run = RandomSessionRun::new(seed);
+        for _ in 0..400 {
+            run.step();
+        }
+        run.run_to_quiescence();
+        run.check();
+    }
+}
+
+#[test]
+fn random_native_streams_arrive_intact() {
+    for seed in 0..100 {
+        let mut run = RandomSessionRun::with_streams(seed, true);
         for _ in 0..400 {
             run.step();
         }

@@ -250,3 +250,37 @@ fn received_stream_data_is_readable_after_close() {
     }
     assert_eq!(pair.listener.session.streams(), 0);
 }
+
+/// The sender's pings wait behind its data, so it depends on the keepalives of the receiver.
+#[test]
+fn slow_transfer_outlasts_heartbeat_timeout() {
+    let mut pair = SessionPair::new(SessionOptions::default());
+    let id = opened(&mut pair);
+    let outcome = pair.dialer.session.write(id, vec![0; 100_000].into());
+    assert_eq!(outcome, Ok(WriteOutcome::Written));
+    for _ in 0..60 {
+        pair.now += Duration::from_secs(1);
+        pair.dialer.session.handle_timeout(pair.now);
+        let sent = pair.dialer.transmit(pair.now, 100);
+        pair.listener.receive(pair.now, &sent);
+        let returned = pair.listener.transmit(pair.now, usize::MAX);
+        pair.dialer.receive(pair.now, &returned);
+    }
+    assert_eq!(pair.dialer.session.close_reason(), None);
+}
+
+#[test]
+fn flushed_native_bytes_are_no_heartbeat() {
+    let options = SessionOptions {
+        native_streams: true,
+        ..SessionOptions::default()
+    };
+    let mut pair = SessionPair::new(options);
+    let id = opened(&mut pair);
+    write(&mut pair.dialer, id, b"x");
+    let session = &mut pair.dialer.session;
+    let lost_at = START + options.heartbeat_timeout;
+    session.handle_native_frame(lost_at, id, SessionFrame::Window(1));
+    session.handle_timeout(lost_at);
+    assert_eq!(session.close_reason().unwrap().cause, CloseCause::Lost);
+}
