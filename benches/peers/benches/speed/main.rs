@@ -11,6 +11,7 @@ mod bulk;
 mod grpc;
 mod mixed;
 mod requests;
+mod slow_streams;
 
 use peers::fixture::BenchFixture;
 use peers::{BenchArgs, BoxError};
@@ -23,6 +24,7 @@ async fn main() -> Result<(), BoxError> {
     ratios.extend(bulk::measure(&args, &fixture).await?);
     ratios.extend(requests::measure(&args, &fixture).await?);
     ratios.extend(mixed::measure(&args, &fixture).await?);
+    ratios.extend(slow_streams::measure(&args, &fixture).await?);
     println!("\nours divided by the peer's, {} rounds:", args.rounds());
     for ratio in &ratios {
         println!("{ratio}");

@@ -1,0 +1,93 @@
+//! Small requests, while many streams with slow readers use the same connection.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use peers::fixture::{BenchFixture, TransportMode, id};
+use peers::ratio::{MeasurementUnit, RatioBenchmark, RatioGoal, percentile};
+use peers::{BenchArgs, BoxError};
+use phalanx::{ByteStream, IncomingStream};
+use tokio::io::AsyncReadExt;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use crate::requests::RequestPair;
+
+const STREAMS: usize = 32;
+/// The number of requests in a round.
+const COUNT: usize = 4_000;
+const LEN: usize = 128;
+/// Each reader takes this many bytes in each [`READ_INTERVAL`], which is 64 KiB a second.
+const READ_LEN: usize = 1024;
+const READ_INTERVAL: Duration = Duration::from_micros(1_000_000 / 64);
+/// Each reader takes this many bytes at full speed first, so that its window has grown.
+const WARM_UP_LEN: usize = 2 << 20;
+
+pub(crate) async fn measure(
+    args: &BenchArgs,
+    fixture: &BenchFixture,
+) -> Result<Vec<RatioBenchmark>, BoxError> {
+    let mut ratios = Vec::new();
+    for mode in [
+        TransportMode::Plain,
+        TransportMode::Tls,
+        TransportMode::Quic,
+    ] {
+        let name = format!("slow-streams-{}", mode.name());
+        if !args.wants(&name) {
+            continue;
+        }
+        let idle = RequestPair::start(fixture, mode).await?;
+        let loaded = RequestPair::start(fixture, mode).await?;
+        let mut streams = start_streams(&loaded, args.amount(WARM_UP_LEN)).await?;
+        let median = async |pair: &RequestPair| {
+            let times = pair.sequential_latencies(args.amount(COUNT), LEN).await?;
+            Ok::<_, BoxError>(percentile(times.into_iter(), 50))
+        };
+        let ratio = RatioBenchmark::new(
+            name,
+            "without streams",
+            MeasurementUnit::Seconds,
+            RatioGoal::AtMost(4.0),
+        );
+        let round = async || Ok((median(&loaded).await?, median(&idle).await?));
+        ratios.push(ratio.measure(args, round).await?);
+        if streams.try_join_next().is_some() {
+            return Err("a slow stream has ended".into());
+        }
+    }
+    Ok(ratios)
+}
+
+/// Opens the streams, whose writers are always ahead of their readers. They end when the set is
+/// dropped.
+async fn start_streams(pair: &RequestPair, warm_up_len: usize) -> Result<JoinSet<()>, BoxError> {
+    let (sender, mut accepted) = mpsc::unbounded_channel();
+    let accept = move |stream: IncomingStream| {
+        let _ = sender.send(stream.accept());
+        async {}
+    };
+    let _accept = pair.nodes[1].messenger().handle_streams("slow", accept);
+    let messenger = pair.nodes[0].messenger();
+    let mut tasks = JoinSet::new();
+    for _ in 0..STREAMS {
+        tasks.spawn(write(messenger.open_stream(&id(2), "slow").await?));
+        let mut stream = accepted.recv().await.ok_or("the handler is gone")?;
+        stream.read_exact(&mut vec![0; warm_up_len]).await?;
+        tasks.spawn(read_slowly(stream));
+    }
+    Ok(tasks)
+}
+
+async fn write(mut stream: ByteStream) {
+    let chunk = Bytes::from(vec![7; 64 << 10]);
+    while stream.write_bytes(chunk.clone()).await.is_ok() {}
+}
+
+async fn read_slowly(mut stream: ByteStream) {
+    let mut buffer = [0; READ_LEN];
+    while stream.read_exact(&mut buffer).await.is_ok() {
+        sleep(READ_INTERVAL).await;
+    }
+}
