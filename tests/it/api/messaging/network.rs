@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use phalanx::MessagingConfig;
 use phalanx::errors::StreamError;
+use phalanx::options::Transport;
+use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
@@ -117,10 +119,20 @@ async fn assert_leave_waits(pair: &StreamPair, proxy: &Proxy) {
 /// The streams have more credit than the window of a QUIC connection. The test counts bytes, so it
 /// does not depend on the speed of the machine.
 async fn request_overtakes_streams_on_slow_link(mut fixture: NodeFixture) {
+    const STREAMS: u64 = 80;
+    // Over TCP, a request also waits for one segment of each stream.
+    let ahead_max = match fixture.transport {
+        Transport::Quic => 1 << 20,
+        _ => (1 << 20) + STREAMS * (64 << 10),
+    };
     fixture.shares_certificate = true;
-    let (mut pair, proxy) = Proxy::start(&fixture, MessagingConfig::default()).await;
+    let options = MessagingConfig {
+        request_timeout: Duration::MAX,
+        ..MessagingConfig::default()
+    };
+    let (mut pair, proxy) = Proxy::start(&fixture, options).await;
     let mut streams = Vec::new();
-    for _ in 0..80 {
+    for _ in 0..STREAMS {
         streams.push(pair.stream().await);
     }
     proxy.set(LinkState::Slow);
@@ -134,7 +146,7 @@ async fn request_overtakes_streams_on_slow_link(mut fixture: NodeFixture) {
         let before = received();
         pair.assert_echo().await;
         let ahead = received() - before;
-        assert!(ahead < 1 << 20, "the request waited for {ahead} bytes");
+        assert!(ahead < ahead_max, "the request waited for {ahead} bytes");
     }
 }
 
@@ -182,6 +194,10 @@ impl Proxy {
         let server = phalanx::Node::start(config).await.unwrap();
         if let Some(port) = server.quic_port() {
             let socket = UdpSocket::bind((PROXY_IP, port)).await.unwrap();
+            // This is the queue of the slow link.
+            SockRef::from(&socket)
+                .set_recv_buffer_size(100_000)
+                .unwrap();
             tokio::spawn(forward_udp(socket, (SERVER_IP, port).into(), impairment));
         }
         let pair = StreamPair::between(fixture, client, server).await;

@@ -234,12 +234,21 @@ impl Inbox for AcceptingInbox {
     }
 }
 
-/// In a node, the connection outlives its streams only for a moment. Here it is kept, so that QUIC
-/// has the time to send whatever the dropped streams cause.
+/// In a node, the end of a dropped stream races with the ends of the first stream and of the
+/// connection. Here the test keeps both open, so the dropped stream always comes first.
 #[tokio::test]
 async fn dropped_session_finishes_no_stream() {
-    let (dialed, accepted) = connect(1 << 20).await;
-    let _connection = dialed.quic.clone();
+    let (mut dialed, accepted) = connect(1 << 20).await;
+    let (near, far) = tokio::io::duplex(1024);
+    let first_stream = std::mem::replace(&mut dialed.stream, Box::new(near));
+    tokio::spawn(async move {
+        let (mut from_session, mut to_session) = tokio::io::split(far);
+        let (mut from_peer, mut to_peer) = tokio::io::split(first_stream);
+        let _ = tokio::join!(
+            tokio::io::copy(&mut from_session, &mut to_peer),
+            tokio::io::copy(&mut from_peer, &mut to_session),
+        );
+    });
     let (sender, mut streams) = mpsc::unbounded_channel();
     let inbox = Arc::new(AcceptingInbox(sender));
     let ends = [(dialed, Side::Dialer), (accepted, Side::Listener)];
