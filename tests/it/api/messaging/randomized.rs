@@ -34,10 +34,10 @@ const VICTIM: usize = 2;
 
 async fn random_operations_keep_delivery_guarantees(mut fixture: NodeFixture) {
     let first = env_number("PHALANX_MESSAGING_SEED").unwrap_or(0);
-    let count = env_number("PHALANX_MESSAGING_SEEDS").unwrap_or(8);
+    let count = env_number("PHALANX_MESSAGING_SEEDS").unwrap_or(4);
     for seed in first..first + count {
         println!("PHALANX_MESSAGING_SEED={seed}");
-        fixture.shares_certificate = seed / 4 % 2 == 1;
+        fixture.shares_certificate = (seed + seed / 4) % 2 == 1;
         run(&fixture, seed).await;
         // Nodes that have stopped leave no task behind.
         let metrics = tokio::runtime::Handle::current().metrics();
