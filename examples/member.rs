@@ -4,6 +4,7 @@ use std::error::Error;
 use std::time::Duration;
 
 use phalanx::{Node, TlsConfig};
+#[cfg(unix)]
 use tokio::signal::unix::{SignalKind, signal};
 
 #[tokio::main]
@@ -25,7 +26,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .await?;
 
     // Containers, systemd and Kubernetes end a program with SIGTERM.
+    #[cfg(unix)]
     let mut terminate = signal(SignalKind::terminate())?;
+    #[cfg(windows)]
+    let mut terminate = tokio::signal::windows::ctrl_close()?;
     let mut view = node.watch();
     loop {
         let live = view.borrow_and_update().clone();

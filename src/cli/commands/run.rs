@@ -17,7 +17,9 @@ use tracing::field::display;
 
 use crate::cli::daemon::log::{LogFormat, Logger};
 use crate::cli::daemon::signals::{Signal, SignalListener};
-use crate::cli::daemon::{start_failure, systemd};
+use crate::cli::daemon::start_failure;
+#[cfg(unix)]
+use crate::cli::daemon::systemd;
 use crate::cli::term::exit::CommandError;
 use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::{error_lines, warnings};
@@ -168,6 +170,7 @@ async fn serve(
     args: &RunArgs,
 ) -> Result<ExitStatus, CommandError> {
     let mut signals = SignalListener::new()?;
+    #[cfg(unix)]
     tokio::spawn(systemd::watch(node.clone()));
     let mut stdin_ended = std::pin::pin!(stdin_ended(args.leave_with_stdin));
     loop {
@@ -186,6 +189,7 @@ async fn serve(
             }
         }
     }
+    #[cfg(unix)]
     systemd::stopping().await;
     tokio::select! {
         reason = node.leave(LEAVE_TIMEOUT) => exit_status(&reason),

@@ -4,4 +4,5 @@ pub(super) mod log;
 pub(super) mod nonblocking;
 pub(super) mod signals;
 pub(super) mod start_failure;
+#[cfg(unix)]
 pub(super) mod systemd;

@@ -173,8 +173,10 @@ pub(crate) fn listen(addr: SocketAddr, options: &SocketOptions) -> io::Result<Tc
     let socket = Socket::new(Domain::for_address(addr), Type::STREAM, Some(Protocol::TCP))?;
     set_dual_stack(&socket, addr)?;
     options.apply(&socket)?;
-    // Without this option, a restarted node could not bind its port for a minute. The option does
-    // not let two listeners share a port.
+    // Without this option, a restarted node could not bind its port for a minute. On Unix, the
+    // option does not let two listeners share a port. On Windows it does, and a restart works
+    // without it.
+    #[cfg(not(windows))]
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
     socket.bind(&addr.into())?;

@@ -54,6 +54,7 @@ impl GossipSocket {
         loop {
             match poll_fn(|context| self.socket.poll_receive(context, buffer)).await {
                 Ok((len, from)) => return (from, len),
+                Err(error) if is_port_unreachable(&error) => self.count(&error),
                 Err(error) => {
                     self.count(&error);
                     tokio::time::sleep(RECEIVE_RETRY_DELAY).await;
@@ -64,12 +65,15 @@ impl GossipSocket {
 
     /// Returns the next datagram if it has already arrived.
     pub fn try_receive(&self, buffer: &mut [u8]) -> Option<(SocketAddr, usize)> {
-        match self.socket.try_receive(buffer) {
-            Ok((len, from)) => Some((from, len)),
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => None,
-            Err(error) => {
-                self.count(&error);
-                None
+        loop {
+            match self.socket.try_receive(buffer) {
+                Ok((len, from)) => return Some((from, len)),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return None,
+                Err(error) if is_port_unreachable(&error) => self.count(&error),
+                Err(error) => {
+                    self.count(&error);
+                    return None;
+                }
             }
         }
     }
@@ -100,6 +104,12 @@ impl GossipSocket {
         self.errors.fetch_add(1, Ordering::Relaxed);
         tracing::debug!(%error, "a datagram is lost");
     }
+}
+
+/// Returns whether Windows reports that an earlier datagram went to a closed port. It does so once
+/// for each such datagram, so the error does not last, and other datagrams may wait behind it.
+fn is_port_unreachable(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::ConnectionReset
 }
 
 /// A datagram socket of the system.
@@ -158,5 +168,60 @@ impl AsyncUdpSocket for SystemUdpSocket {
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
         self.socket.local_addr()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::Instant;
+
+    use super::*;
+
+    const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
+
+    /// Fails three times with this error before each datagram.
+    #[derive(Debug)]
+    struct FailingSocket(io::ErrorKind, AtomicU64);
+
+    impl AsyncUdpSocket for FailingSocket {
+        fn poll_receive(
+            &self,
+            _: &mut Context<'_>,
+            buffer: &mut [u8],
+        ) -> Poll<io::Result<(usize, SocketAddr)>> {
+            Poll::Ready(self.try_receive(buffer))
+        }
+
+        fn try_receive(&self, _: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+            match self.1.fetch_add(1, Ordering::Relaxed) % 4 {
+                3 => Ok((0, PEER)),
+                _ => Err(self.0.into()),
+            }
+        }
+
+        fn send(&self, _: SocketAddr, _: &[u8]) -> io::Result<()> {
+            Ok(())
+        }
+
+        fn local_addr(&self) -> io::Result<SocketAddr> {
+            Ok(PEER)
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn closed_peer_port_does_not_delay_receive() {
+        for (kind, is_delayed) in [
+            (io::ErrorKind::ConnectionReset, false),
+            (io::ErrorKind::OutOfMemory, true),
+        ] {
+            let socket = GossipSocket {
+                socket: Box::new(FailingSocket(kind, AtomicU64::new(0))),
+                errors: Arc::default(),
+            };
+            let start = Instant::now();
+            assert_eq!(socket.receive(&mut []).await, (PEER, 0));
+            assert_eq!(!start.elapsed().is_zero(), is_delayed, "{kind}");
+            assert_eq!(socket.try_receive(&mut []).is_none(), is_delayed, "{kind}");
+        }
     }
 }
