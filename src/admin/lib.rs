@@ -31,8 +31,11 @@ mod api;
 mod auth;
 mod context;
 mod dashboard;
+// The file is a symbolic link, which Git does not create on Windows by default.
+#[cfg(unix)]
 #[cfg(test)]
 mod doc_tables;
+#[cfg(unix)]
 #[cfg(test)]
 mod docs_tests;
 mod event_log;

@@ -53,6 +53,7 @@ pub(super) fn text(context: &AdminState) -> String {
     phalanx_node::metrics::text(context.node.metrics().chain(own))
 }
 
+#[cfg(unix)]
 #[cfg(test)]
 mod tests {
     use std::fmt::Write;

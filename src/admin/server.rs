@@ -210,6 +210,8 @@ async fn serve_http(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static
     let _ = http.serve_connection(TokioIo::new(stream), service).await;
 }
 
+// The test needs 127.0.0.2 and many open files.
+#[cfg(target_os = "linux")]
 #[cfg(test)]
 mod tests {
     use phalanx_config::{AdminConfig, ReloadableConfig};

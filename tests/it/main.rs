@@ -3,12 +3,22 @@
 //! generous timeout.
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+#![cfg_attr(
+    not(target_os = "linux"),
+    allow(
+        dead_code,
+        unused_imports,
+        reason = "some helpers serve only tests that need Linux"
+    )
+)]
 
 mod api;
 mod architecture;
-#[cfg(feature = "daemon")]
+// The commands of the book are run with the GNU tools.
+#[cfg(all(target_os = "linux", feature = "daemon"))]
 mod book;
-#[cfg(feature = "daemon")]
+// These tests send signals to processes.
+#[cfg(all(unix, feature = "daemon"))]
 mod cli;
 mod performance;
 mod support;

@@ -22,6 +22,7 @@ mod mac;
 mod pair_key;
 mod replay;
 mod secrets;
+#[cfg(unix)]
 #[cfg(test)]
 mod test_vectors;
 

@@ -334,8 +334,9 @@ fn csr_is_signed_for_every_usable_key() {
         let output = command.current_dir(directory.directory.path()).output();
         output.is_ok_and(|output| output.status.success())
     };
-    if !openssl("version") {
-        println!("skipped: openssl is not installed");
+    // Only OpenSSL 3 has providers.
+    if !openssl("list -providers") {
+        println!("skipped: OpenSSL 3 is not installed");
         return;
     }
     let pss = "-sha256 -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen";

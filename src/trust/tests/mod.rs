@@ -526,8 +526,10 @@ fn openssl_verifies(
         .arg("-untrusted")
         .arg(intermediate)
         .arg(leaf);
-    let Ok(output) = command.output() else {
-        eprintln!("openssl is not installed: its verdicts are not compared");
+    // The LibreSSL of macOS has other verdicts.
+    let output = cfg!(target_os = "linux").then(|| command.output());
+    let Some(Ok(output)) = output else {
+        eprintln!("this is not Linux with openssl: its verdicts are not compared");
         return None;
     };
     Some(output.status.success())

@@ -50,6 +50,7 @@ async fn first<T>(events: &mut EventStream, wanted: impl Fn(Event) -> Option<T>)
     found.expect("it happens soon")
 }
 
+#[cfg(unix)]
 #[tokio::test(flavor = "multi_thread")]
 async fn member_example_leaves_on_signal() {
     let directory = TempDir::new().unwrap();

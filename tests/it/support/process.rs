@@ -8,8 +8,15 @@ use std::time::Duration;
 
 use super::wait_until;
 
-/// Returns whether a program is installed.
+/// Returns whether a program is installed. `openssl` counts only if it is OpenSSL 3 or later,
+/// because the LibreSSL of macOS lacks options that the tests use.
 pub(crate) fn is_installed(program: &str) -> bool {
+    if program == "openssl" {
+        let output = Command::new(program).arg("version").output();
+        return output.is_ok_and(|output| {
+            output.stdout.starts_with(b"OpenSSL ") && !output.stdout.starts_with(b"OpenSSL 1.")
+        });
+    }
     Command::new(program)
         .arg("--version")
         .stdin(Stdio::null())

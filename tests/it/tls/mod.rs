@@ -1,6 +1,7 @@
 //! Tests of certificate verification and TLS handshakes.
 
-#[cfg(feature = "daemon")]
+// A script makes these certificates with OpenSSL 3 and the GNU tools.
+#[cfg(all(target_os = "linux", feature = "daemon"))]
 mod certificates;
 #[cfg(feature = "daemon")]
 mod handshake_sizes;

@@ -95,8 +95,8 @@ impl OpensslRecipe {
     }
 
     fn new() -> Option<Self> {
-        if !is_installed("openssl") {
-            println!("skipped: openssl is not installed");
+        if !cfg!(unix) || !is_installed("openssl") {
+            println!("skipped: the recipes need OpenSSL 3 and a Unix shell");
             return None;
         }
         Some(Self {

@@ -2,6 +2,8 @@
 //! leaders are killed. No acknowledged write may be lost, and the clients' history must be
 //! linearizable.
 
+// The tests send signals to processes.
+#![cfg(unix)]
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod client;

@@ -92,6 +92,8 @@ async fn tcp_only_proxy() -> (SocketAddr, impl FnOnce(SocketAddr) -> JoinHandle<
 }
 
 /// UDP is blocked. The member advertises QUIC, but no datagram reaches it.
+// Only Linux has loopback addresses besides 127.0.0.1 by default.
+#[cfg(target_os = "linux")]
 #[tokio::test]
 async fn blocked_udp_falls_back_to_tcp() {
     let fixture = NodeFixture::quic();

@@ -10,5 +10,7 @@ mod metadata;
 mod simulate;
 mod simulate_report;
 mod suggested_commands;
+// It needs `script` of util-linux.
+#[cfg(target_os = "linux")]
 mod terminal;
 mod usability;

@@ -153,6 +153,8 @@ fn connection_flood_does_not_evict_death_event() {
     }
 }
 
+// It needs `/proc` and `prlimit`.
+#[cfg(target_os = "linux")]
 #[test]
 fn file_descriptor_exhaustion_is_logged_once() {
     let fixture = BrokerFixture::new(1);

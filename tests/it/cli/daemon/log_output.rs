@@ -84,6 +84,8 @@ fn run_with_broken_output(
     reader.map_or_else(String::new, |reader| reader.join().unwrap())
 }
 
+// It needs `/dev/full`.
+#[cfg(target_os = "linux")]
 #[test]
 fn daemon_keeps_running_when_log_output_is_unwritable() {
     for log in BROKEN_OUTPUTS {
@@ -108,6 +110,8 @@ fn daemon_keeps_running_when_log_output_is_unwritable() {
     }
 }
 
+// It needs `/dev/full`.
+#[cfg(target_os = "linux")]
 #[test]
 fn local_cluster_survives_unwritable_output() {
     for log in BROKEN_OUTPUTS {

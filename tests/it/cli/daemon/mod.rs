@@ -5,7 +5,9 @@ mod correlation_id;
 mod flapping;
 pub(super) mod log_flood;
 mod log_output;
+#[cfg(target_os = "linux")]
 mod network_namespaces;
 mod restarts;
 mod start_failures;
+#[cfg(target_os = "linux")]
 mod systemd;

@@ -184,6 +184,8 @@ fn missing_ca_is_reported_at_both_ends() {
 
 /// The certificate has a host name, but the node advertises an IP address. Other nodes expect the
 /// advertised name in the certificate.
+// Only Linux has loopback addresses besides 127.0.0.1 by default.
+#[cfg(target_os = "linux")]
 #[test]
 fn certificate_without_advertised_name_warns() {
     let fixture = BrokerFixture::new(1);
