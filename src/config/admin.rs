@@ -3,13 +3,16 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+use serde::Deserialize;
+
 use phalanx_node::TokenSource;
 use phalanx_trust::TlsConfig;
 
 /// The management port.
 ///
 /// Build it with `..AdminConfig::default()`, because later versions add fields.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct AdminConfig {
     /// The host name or IP address on which it listens, without brackets.
     pub address: String,
@@ -71,7 +74,8 @@ impl Default for AdminConfig {
 }
 
 /// A separate port that serves only metrics.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct MetricsPort {
     /// The host name or IP address on which it listens, without brackets.
     pub address: String,
@@ -80,7 +84,8 @@ pub struct MetricsPort {
 }
 
 /// The certificate of the management port. No file has been opened yet.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct AdminTlsConfig {
     /// The paths of the certificate and its key.
     pub trust: TlsConfig,
@@ -90,7 +95,8 @@ pub struct AdminTlsConfig {
 }
 
 /// The certificates of clients of the management port. No file has been opened yet.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct ClientCertConfig {
     /// The PEM file with their CAs.
     pub authorities: PathBuf,

@@ -8,6 +8,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use serde::{Serialize, Serializer};
+
 use crate::member::{ClusterOrigin, Generation, Incarnation, MemberId, MemberRecord};
 use crate::wire::correlation_id::CorrelationId;
 use crate::wire::refusal::RefusalCode;
@@ -170,7 +172,8 @@ events! {
 }
 
 /// The importance of an event.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Severity {
     /// The node cannot go on.
@@ -185,7 +188,7 @@ pub enum Severity {
 }
 
 /// An event as texts and fields.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct EventDetails<'a> {
     /// The importance of the event.
@@ -213,6 +216,7 @@ pub struct EventDetails<'a> {
     /// The reason why a contact point could not connect back.
     pub cause: Option<RefusalCode>,
     /// The time until this node tries to join again.
+    #[serde(with = "humantime_serde")]
     pub after: Option<Duration>,
     /// True if this node refused the connection.
     pub by_us: Option<bool>,
@@ -430,6 +434,24 @@ texts(
             )
             .with_member(id),
         }
+    }
+}
+
+impl Serialize for Event {
+    /// Writes [`Event::name`] as `kind`, and the fields of [`Event::details`]. Fields that do not
+    /// apply are null.
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        #[derive(Serialize)]
+        struct Fields<'a> {
+            kind: &'static str,
+            #[serde(flatten)]
+            details: EventDetails<'a>,
+        }
+        let fields = Fields {
+            kind: self.name(),
+            details: self.details(),
+        };
+        fields.serialize(serializer)
     }
 }
 

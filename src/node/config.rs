@@ -7,6 +7,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde::{Deserialize, Deserializer};
+
 use super::error::{ConfigField, ConfigFieldError, StartError};
 use super::messenger::{MESSAGE_LEN_MAX, MessagingConfig};
 use crate::runtime::traits::NodeRuntime;
@@ -44,7 +46,8 @@ pub const DEFAULT_TRUST_OVERLAP: Duration = Duration::from_secs(7 * 86_400);
 /// All settings of a node.
 ///
 /// Build it with `..NodeConfig::new(id)`, because later versions add fields.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Deserialize)]
+#[serde(default = "NodeConfig::without_id", deny_unknown_fields)]
 pub struct NodeConfig {
     /// The node's id, which is unique in the cluster. With `None`, the id is the role and random
     /// letters, which are new at each start. Therefore all nodes of one template can join.
@@ -97,13 +100,17 @@ pub struct NodeConfig {
     /// The parameters of failure detection, gossip and syncs.
     pub membership: SwimConfig,
     /// The certificates for TLS on all connections. `None` means plaintext on all connections.
+    #[serde(deserialize_with = "not_null")]
     pub security: Option<NodeSecurity>,
     /// The interval at which certificate files are checked for changes. Not zero.
+    #[serde(with = "humantime_serde")]
     pub reload_interval: Duration,
     /// The maximum time for which the node also trusts certificates that are no longer in its
     /// files. With zero, it trusts only the certificates in its files.
+    #[serde(with = "humantime_serde")]
     pub trust_overlap: Duration,
     /// The timeout for connecting, for the TLS handshake and for authentication. Not zero.
+    #[serde(with = "humantime_serde")]
     pub handshake_timeout: Duration,
     /// The address at which a contact point connects back to a joining node. `None` means any
     /// address with TLS. Without TLS, it means only the host from which the node connects, because
@@ -113,12 +120,14 @@ pub struct NodeConfig {
     /// happens only on request ([`super::AdminHandle::rotate_keys`]). It should be many times
     /// [`SwimConfig::sync_interval`], because keys are distributed in syncs. This has no effect
     /// without TLS.
+    #[serde(with = "humantime_serde")]
     pub key_rotation: Option<Duration>,
     /// The treatment of members whose certificates have expired. Their connections are closed in
     /// any case. This has no effect without TLS.
     pub expired_member: CertExpiryPolicy,
     /// The time after which the certificates of members are verified again. `None` means only when
     /// new certificates are loaded. This has no effect without TLS.
+    #[serde(with = "humantime_serde")]
     pub trust_age_max: Option<Duration>,
     /// The first metadata of the node. See [`super::Node::set_metadata`].
     pub metadata: Metadata,
@@ -127,10 +136,12 @@ pub struct NodeConfig {
     /// A secret that every node of the cluster knows. A joining node needs it in addition to its
     /// certificate. Both ends prove that they know it, and never send it. Without TLS, it excludes
     /// unauthenticated peers who cannot read the traffic. Others can try to guess a weak token.
+    #[serde(deserialize_with = "not_null")]
     pub token: Option<TokenSource>,
     /// A replacement for the operating system, for example a simulation. `None` means the operating
     /// system.
     #[doc(hidden)]
+    #[serde(skip)]
     pub runtime: Option<Arc<dyn NodeRuntime>>,
 }
 
@@ -144,6 +155,21 @@ pub enum NodeSecurity {
     /// [`TlsConfig::inline`].
     #[doc(hidden)]
     Loaded(TlsContext),
+}
+
+impl<'de> Deserialize<'de> for NodeSecurity {
+    /// Reads a [`TlsConfig`].
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Box::deserialize(deserializer).map(Self::Files)
+    }
+}
+
+/// Reads a setting that may be absent, but not null. A template renders a missing value as null,
+/// and that must not switch a protection off.
+fn not_null<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    deserializer: D,
+) -> Result<Option<T>, D::Error> {
+    T::deserialize(deserializer).map(Some)
 }
 
 impl NodeConfig {
@@ -183,6 +209,15 @@ impl NodeConfig {
             messaging: MessagingConfig::default(),
             token: None,
             runtime: None,
+        }
+    }
+
+    /// Returns the defaults of [`NodeConfig::new`], without an id.
+    pub(crate) fn without_id() -> Self {
+        let placeholder = MemberId::new("unnamed").expect("it is printable");
+        Self {
+            id: None,
+            ..Self::new(placeholder)
         }
     }
 

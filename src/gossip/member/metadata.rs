@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
 /// The most entries.
 pub const METADATA_ENTRIES_MAX: usize = 256;
 /// The longest key, in bytes.
@@ -97,6 +99,31 @@ impl Metadata {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
+    }
+}
+
+impl Serialize for Metadata {
+    /// Writes a map. A value is a string if it is UTF-8, and a sequence of bytes otherwise.
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        #[derive(Serialize)]
+        #[serde(untagged)]
+        enum Value<'a> {
+            Text(&'a str),
+            Bytes(&'a [u8]),
+        }
+        let value = |bytes| str::from_utf8(bytes).map_or(Value::Bytes(bytes), Value::Text);
+        serializer.collect_map(self.iter().map(|(key, bytes)| (key, value(bytes))))
+    }
+}
+
+impl<'de> Deserialize<'de> for Metadata {
+    /// Reads a map of strings, with the limits of [`Metadata::insert`].
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut metadata = Self::default();
+        for (key, value) in BTreeMap::<String, String>::deserialize(deserializer)? {
+            metadata.insert(&key, value).map_err(de::Error::custom)?;
+        }
+        Ok(metadata)
     }
 }
 

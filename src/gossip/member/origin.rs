@@ -3,6 +3,7 @@
 use std::fmt;
 
 use bincode::{BorrowDecode, Encode};
+use serde::{Serialize, Serializer};
 
 use phalanx_time::{Timestamp, UtcDateTime};
 
@@ -37,6 +38,12 @@ impl ClusterOrigin {
     pub fn describe(&self) -> String {
         let formed = UtcDateTime(self.formed_at()).to_string().replace('T', " ");
         format!("formed {formed} ({self})")
+    }
+}
+
+impl Serialize for ClusterOrigin {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
     }
 }
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{Generation, Incarnation, MemberId, MemberState, MemberVersion};
 
 /// The data that a member publishes about itself. Only the member itself creates its records.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Serialize)]
 pub struct MemberRecord {
     /// The id of the member.
     pub id: MemberId,
@@ -27,10 +27,13 @@ pub struct MemberRecord {
     /// The kind of node.
     pub role: Role,
     /// The protocol versions that it supports.
+    #[serde(skip)]
     pub protocols: ProtocolRange,
     /// The version and hash of its metadata.
+    #[serde(skip)]
     pub metadata: MetadataVersion,
     /// The hash of its signed identity, or `None` without TLS.
+    #[serde(skip)]
     pub identity: Option<IdentityDigest>,
 }
 
@@ -47,7 +50,8 @@ impl MemberRecord {
 }
 
 /// The lifecycle phase that a member announces for itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Serialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Lifecycle {
     /// It is a regular member.
     Active,

@@ -3,6 +3,8 @@
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
+use serde::Deserialize;
+
 use super::state::suspicion::CONFIRMATIONS_MAX;
 use crate::member::MEMBER_ID_LEN_MAX;
 use crate::wire::datagram;
@@ -14,7 +16,8 @@ pub const DATAGRAM_LEN_MIN: usize = 576;
 /// The tuning parameters of failure detection and gossip. [`SwimConfig::lan`] has Zeebe's defaults.
 ///
 /// Build it with `..SwimConfig::lan()`, because later versions add fields.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(default = "SwimConfig::lan", deny_unknown_fields)]
 pub struct SwimConfig {
     /// The highest local health score. The times of probes are multiplied by at most this number
     /// plus one. 0 turns local health off.
@@ -36,6 +39,7 @@ pub struct SwimConfig {
     pub datagram_len_max: usize,
     /// The longest duration of a suspicion. If no other member confirms the suspicion, this node
     /// waits this long before it declares the suspect dead.
+    #[serde(with = "humantime_serde")]
     pub failure_timeout: Duration,
     /// Send an update at once if no other one waited, so that it reaches all members after a few
     /// network delays. If this is off, as in the published protocols, each member keeps the update
@@ -44,6 +48,7 @@ pub struct SwimConfig {
     /// The number of random members to which a gossip tick sends updates.
     pub gossip_fanout: NonZeroUsize,
     /// The time between gossip ticks while updates wait to be sent.
+    #[serde(with = "humantime_serde")]
     pub gossip_interval: Duration,
     /// While at least this many updates wait to be sent, an update that arrives from others counts
     /// as sent once more, so that less known ones are sent sooner. While fewer updates wait, each
@@ -53,6 +58,7 @@ pub struct SwimConfig {
     /// Send a suspect one additional datagram with the accusation at once.
     pub notify_suspect: bool,
     /// The time between probes, before it is multiplied by the local health score plus one.
+    #[serde(with = "humantime_serde")]
     pub probe_interval: Duration,
     /// The shortest probe interval, as a multiple of the probe timeout. With 3 or more, the probe
     /// of a relay fits into the rest of the interval. With less, relays respond too late, as some
@@ -61,6 +67,7 @@ pub struct SwimConfig {
     /// The time without an ack after which a probe sends ping-reqs and a fallback probe over TCP,
     /// before it is multiplied by the local health score plus one. The probe has not failed at this
     /// time. Acks count until the interval ends, so longer round trips work.
+    #[serde(with = "humantime_serde")]
     pub probe_timeout: Duration,
     /// The number of independent confirmations that shorten a suspicion to its shortest duration.
     /// In a cluster of n members, at most n − 3 count. It is at most [`CONFIRMATIONS_MAX`]. With 0,
@@ -68,16 +75,20 @@ pub struct SwimConfig {
     pub suspicion_confirmations: u32,
     /// The shortest duration of a suspicion. In a cluster of more than ten members, it is 3 · log10
     /// n · `probe_interval` if that is longer, but never more than `failure_timeout`.
+    #[serde(with = "humantime_serde")]
     pub suspicion_floor: Duration,
     /// The number of members that ping the target before an accusation. One is this node, the
     /// others are relays.
     pub suspect_probes: NonZeroUsize,
     /// The time between syncs with a random member.
+    #[serde(with = "humantime_serde")]
     pub sync_interval: Duration,
     /// True if datagrams carry a tag, which takes [`datagram::TAG_LEN`] bytes of each one.
+    #[serde(skip)]
     pub tagged: bool,
     /// The time for which the tombstone of a member stays, so that an old record does not bring the
     /// member back.
+    #[serde(with = "humantime_serde")]
     pub tombstone_ttl: Duration,
 }
 

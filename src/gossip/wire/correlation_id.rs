@@ -17,6 +17,8 @@
 
 use std::fmt;
 
+use serde::{Serialize, Serializer};
+
 use super::frame::{FRAME_HEADER_LEN, Frame, FrameHeader};
 use super::hash::sha256;
 use super::hello::Hello;
@@ -69,6 +71,12 @@ impl CorrelationId {
             Frame::Hello { hello, .. } => Some(Self::from_hello(&Hello::decode(&hello).ok()?)),
             _ => None,
         }
+    }
+}
+
+impl Serialize for CorrelationId {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
     }
 }
 

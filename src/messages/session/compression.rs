@@ -3,6 +3,7 @@
 //! message arrived.
 
 use bytes::Bytes;
+use serde::Deserialize;
 
 use crate::wire::PayloadEncoding;
 #[cfg(feature = "compression")]
@@ -12,7 +13,8 @@ use crate::wire::{COMPRESSION_GZIP, COMPRESSION_SNAPPY};
 pub const COMPRESSED_LEN_MIN: usize = 1024;
 
 /// The compression of messages.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Compression {
     /// No compression.

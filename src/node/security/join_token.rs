@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
+use serde::Deserialize;
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -40,7 +41,8 @@ const WEAK_WORDS: [&str; 12] = [
 ];
 
 /// The source of the join token.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(from = "TokenTable")]
 #[non_exhaustive]
 pub enum TokenSource {
     /// The token is the first line of this file. A second line has another token, which is accepted
@@ -158,6 +160,28 @@ fn weakness(token: &[u8]) -> Option<&'static str> {
         Some("it has fewer than 8 different characters")
     } else {
         None
+    }
+}
+
+/// The serialized form of [`TokenSource`]. It is untagged, because the error of a tagged enum would
+/// repeat a secret that is given in its place.
+#[derive(Deserialize)]
+#[serde(
+    untagged,
+    deny_unknown_fields,
+    expecting = "expected a table with either `file` or `inline`"
+)]
+enum TokenTable {
+    File { file: PathBuf },
+    Inline { inline: Secret },
+}
+
+impl From<TokenTable> for TokenSource {
+    fn from(table: TokenTable) -> Self {
+        match table {
+            TokenTable::File { file } => Self::File(file),
+            TokenTable::Inline { inline } => Self::Inline(inline),
+        }
     }
 }
 

@@ -33,12 +33,8 @@ pub struct NodeBuilder {
 
 impl NodeBuilder {
     pub(crate) fn new() -> Self {
-        let placeholder = MemberId::new("unnamed").expect("it is printable");
         Self {
-            config: NodeConfig {
-                id: None,
-                ..NodeConfig::new(placeholder)
-            },
+            config: NodeConfig::without_id(),
             error: None,
         }
     }

@@ -7,6 +7,7 @@ use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
+use serde::Deserialize;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
@@ -33,7 +34,8 @@ const PORT_TRIES_MAX: usize = 64;
 /// The options of every socket.
 ///
 /// Build it with `..SocketOptions::default()`, because later versions add fields.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct SocketOptions {
     /// `SO_SNDBUF` in bytes, or `None` for the default of the system. Linux doubles the value, and
     /// limits it to `net.core.wmem_max`.

@@ -3,6 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use serde::Deserialize;
+
 use crate::crypto::{GossipKeyPair, JoinToken};
 use phalanx_gossip::member::{Generation, MemberId};
 use phalanx_gossip::wire::hello::SignedIdentity;
@@ -29,7 +31,8 @@ pub struct AdmissionOptions {
 }
 
 /// The policy for the address at which a contact point dials back a joiner.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum DialBackPolicy {
     /// The advertised address.

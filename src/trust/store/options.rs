@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use serde::Deserialize;
+
 use super::system_roots::SystemRoots;
 use super::warning::TlsWarning;
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
@@ -13,7 +15,8 @@ use crate::x509::certificate;
 /// The paths of a node's certificates and key, and rules for other certificates.
 ///
 /// Build it with `..TlsConfig::default()`, because later versions add fields.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct TlsConfig {
     /// A PEM file with the node's own certificate, followed by its chain. All of them are trusted
     /// certificates. Relative paths begin at the working directory.
@@ -50,7 +53,8 @@ pub struct TlsConfig {
 /// Certificate chain and private key as texts for variables. Each is PEM, or PEM in base64.
 ///
 /// Build it with `..InlinePem::default()`, because later versions add fields.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct InlinePem {
     /// See [`TlsConfig::certificate_chain`].
     pub certificate_chain: Option<String>,
@@ -61,7 +65,8 @@ pub struct InlinePem {
 /// A PKCS#12 file with exactly one private key. All its certificates are trusted certificates.
 ///
 /// Build it with `..KeyStore::default()`, because later versions add fields.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct KeyStore {
     /// The path of the file.
     pub file: PathBuf,
@@ -70,7 +75,8 @@ pub struct KeyStore {
 }
 
 /// The password of a private key.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(from = "PassphraseTable")]
 #[non_exhaustive]
 pub enum Passphrase {
     /// The password is the first line of this file.
@@ -81,7 +87,8 @@ pub enum Passphrase {
 
 /// The policy if others than the owner can change the file of a private key, or others than the
 /// owner and group can read it. This has no effect on systems without such permissions.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
+#[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum KeyPermissionPolicy {
     /// Ignore it.
@@ -96,7 +103,8 @@ pub enum KeyPermissionPolicy {
 /// The policy for client certificates (mutual TLS) in the TLS handshake. The signed identity
 /// authenticates a client in any case. With mutual TLS, unauthenticated peers are refused one step
 /// earlier.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
+#[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum ClientAuth {
     /// A listener does not ask for a certificate.
@@ -217,6 +225,28 @@ impl TlsConfig {
             KeyPermissionPolicy::Ignore => Ok(None),
             KeyPermissionPolicy::Refuse => Err(key.error(CertLoadErrorKind::ExposedKey { mode })),
             KeyPermissionPolicy::Warn => Ok(Some(TlsWarning::ExposedKey { file, mode })),
+        }
+    }
+}
+
+/// The serialized form of [`Passphrase`]. It is untagged, because the error of a tagged enum would
+/// repeat a secret that is given in its place.
+#[derive(Deserialize)]
+#[serde(
+    untagged,
+    deny_unknown_fields,
+    expecting = "expected a table with either `file` or `literal`"
+)]
+enum PassphraseTable {
+    File { file: PathBuf },
+    Literal { literal: Secret },
+}
+
+impl From<PassphraseTable> for Passphrase {
+    fn from(table: PassphraseTable) -> Self {
+        match table {
+            PassphraseTable::File { file } => Self::File(file),
+            PassphraseTable::Literal { literal } => Self::Literal(literal),
         }
     }
 }

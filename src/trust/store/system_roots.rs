@@ -6,6 +6,8 @@
 
 use std::path::PathBuf;
 
+use serde::Deserialize;
+
 use super::warning::TlsWarning;
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
 use crate::load::input::CertInput;
@@ -15,7 +17,8 @@ use crate::x509::certificate::ParsedCertificate;
 use crate::x509::signature;
 
 /// The setting for the CAs of the system.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum SystemRoots {
     /// The node trusts them only if its files have no self-signed certificate, and either a CA of

@@ -6,3 +6,5 @@ mod cluster;
 #[cfg(feature = "testing")]
 mod embedded;
 mod messaging;
+#[cfg(feature = "testing")]
+mod serialization;

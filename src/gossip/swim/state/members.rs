@@ -13,6 +13,7 @@ use std::sync::Arc;
 use foldhash::HashMap;
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
+use serde::{Serialize, Serializer};
 
 use super::index::{MEMBERS_MAX, MemberIndex};
 use super::intern::{RecordStore, StoredRecord};
@@ -21,7 +22,7 @@ use crate::member::{MemberId, MemberRecord, MemberState, MemberVersion};
 use crate::swim::SwimConfig;
 use crate::swim::spread::queue::UpdateQueue;
 use crate::wire::update::{AccusationKind, AccusationRef, RecordRef, encode_accusation};
-use phalanx_time::Timestamp;
+use phalanx_time::{Timestamp, UtcDateTime};
 
 /// The number of tombstones that the table can have in addition to two for each live member.
 pub const TOMBSTONES_EXTRA_MAX: usize = 1_024;
@@ -36,6 +37,30 @@ pub struct Member {
     is_validated: bool,
     is_udp_unreachable: bool,
     is_flapping: bool,
+}
+
+impl Serialize for Member {
+    /// Writes `id`, `generation`, `incarnation`, `lifecycle`, `addr`, `udp` and `role` of the
+    /// record, and `state`, `since` (RFC 3339), `flapping` and `udp_unreachable`.
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        #[derive(Serialize)]
+        struct Fields<'a> {
+            #[serde(flatten)]
+            record: &'a MemberRecord,
+            state: MemberState,
+            since: String,
+            flapping: bool,
+            udp_unreachable: bool,
+        }
+        let fields = Fields {
+            record: self.record(),
+            state: self.state,
+            since: UtcDateTime(self.since).to_string(),
+            flapping: self.is_flapping,
+            udp_unreachable: self.is_udp_unreachable,
+        };
+        fields.serialize(serializer)
+    }
 }
 
 impl Member {

@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rand::RngExt;
+use serde::Serialize;
 
 use super::fetcher::{ContentFetcher, FetchPolicy};
 use crate::admission::LinkId;
@@ -49,7 +50,7 @@ const TREE_FANOUT: usize = 4;
 const SENDER_ATTEMPTS_MAX: u32 = 5;
 
 /// The metadata of a member.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct MemberMetadata {
     /// The version, from 1 in each generation. The owner raises it at every change.

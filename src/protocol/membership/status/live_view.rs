@@ -6,6 +6,8 @@ use std::net::SocketAddr;
 use std::slice;
 use std::sync::Arc;
 
+use serde::Serialize;
+
 use crate::membership::Membership;
 use phalanx_gossip::member::{Generation, Lifecycle, MemberId, Metadata};
 use phalanx_gossip::swim::Member;
@@ -57,18 +59,22 @@ use phalanx_gossip::wire::hash::short_hash;
 /// `0x5dc1008d6feda772` at member `1`, `0xcce01b30551c214d` at member `2`, and `0x0c11767b944c8b29`
 /// at member `3`. So `2` owns it, and `1` would be the next owner.
 #[doc(alias = "hash ring")]
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(transparent)]
 pub struct LiveView {
     members: Vec<LiveMember>,
 }
 
-/// One member of a [`LiveView`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// One member of a [`LiveView`]. It is serialized with `id`, `generation`, `addr`, `flapping` and
+/// `metadata`, and a view as a sequence of its members.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct LiveMember {
     id: MemberId,
+    #[serde(skip)]
     id_hash: u64,
     generation: Generation,
     addr: SocketAddr,
+    #[serde(rename = "flapping")]
     is_flapping: bool,
     metadata: Arc<Metadata>,
 }
