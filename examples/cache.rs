@@ -32,8 +32,7 @@ impl Cache {
     pub(crate) async fn join(node: Node) -> Result<Arc<Self>, BoxError> {
         node.joined().await?;
         let version = node.set_metadata("cache", "here").await?;
-        let propagated = node.wait_metadata_propagated(version, TIMEOUT).await;
-        propagated.map_err(|silent| format!("{silent:?} do not answer"))?;
+        node.wait_metadata_propagated(version, TIMEOUT).await?;
         let messenger = node.messenger();
         let entries = Mutex::default();
         let cache = Arc::new(Self { node, entries });

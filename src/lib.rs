@@ -144,7 +144,9 @@ pub mod errors {
     #[doc(inline)]
     pub use phalanx_node::transport::tcp::BindError;
     #[doc(inline)]
-    pub use phalanx_node::{ConfigField, ConfigFieldError, ReloadError, TokenLoadError};
+    pub use phalanx_node::{
+        ConfigField, ConfigFieldError, PropagationError, ReloadError, TokenLoadError,
+    };
     #[doc(inline)]
     pub use phalanx_protocol::crypto::TokenError;
     #[cfg(feature = "testing")]

@@ -55,7 +55,7 @@ mod tests;
 
 pub use api::admin::{AdminHandle, NodeStats};
 pub use api::events::{EventStream, StreamItem};
-pub use api::live_view::{DrainResult, LiveViewReceiver};
+pub use api::live_view::{DrainResult, LiveViewReceiver, PropagationError};
 pub use api::node::Node;
 pub use config::{
     DEFAULT_CLUSTER, DEFAULT_HANDSHAKE_TIMEOUT, DEFAULT_KEY_ROTATION, DEFAULT_PORT,

@@ -110,9 +110,15 @@ impl NodeBuilder {
         self
     }
 
-    /// Adds several contact points, for example from `contacts.split(',')`.
+    /// Adds several contact points, for example from `contacts.split(',')`. Spaces around them and
+    /// empty ones are ignored, so an empty text means no contact point.
     pub fn contact_points(self, contacts: impl IntoIterator<Item: ToString>) -> Self {
-        contacts.into_iter().fold(self, Self::contact_point)
+        contacts
+            .into_iter()
+            .fold(self, |builder, contact| match contact.to_string().trim() {
+                "" => builder,
+                contact => builder.contact_point(contact),
+            })
     }
 
     /// Sets the ids of the members that decide where the majority is, at most seven. Give all nodes
@@ -285,6 +291,15 @@ mod tests {
             .map(ToString::to_string)
             .collect();
         assert_eq!(contacts, ["a:1", "b:2", "c:3"]);
+    }
+
+    #[test]
+    fn contact_points_ignore_empty_elements() {
+        for (text, count) in [("", 0), (" ", 0), ("a:1,", 1), ("a:1, b:2", 2)] {
+            let builder = NodeBuilder::new().member_id("1");
+            let config = builder.contact_points(text.split(',')).config().unwrap();
+            assert_eq!(config.contact_points.len(), count, "{text:?}");
+        }
     }
 
     #[test]

@@ -40,6 +40,21 @@ pub struct DrainResult {
     pub unconfirmed: Vec<MemberId>,
 }
 
+/// The error of [`Node::wait_metadata_propagated`].
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "these members did not confirm the metadata in time: {}",
+    unconfirmed.iter().map(MemberId::as_str).collect::<Vec<_>>().join(", ")
+)]
+#[non_exhaustive]
+pub struct PropagationError {
+    /// The live members that did not confirm it, or the node itself, as in
+    /// [`DrainResult::unconfirmed`].
+    pub unconfirmed: Vec<MemberId>,
+}
+
+phalanx_time::debug_as_text! { PropagationError; }
+
 impl Node {
     /// Returns the members that can be given work now, including this node. This is cheap, because
     /// the view is computed only once for each change. After the node has stopped, the view is
@@ -130,20 +145,19 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// The live members that have not confirmed it within `timeout`, or the node itself, as in
-    /// [`DrainResult::unconfirmed`].
+    /// [`PropagationError`] if a live member has not confirmed it within `timeout`.
     pub async fn wait_metadata_propagated(
         &self,
         version: u64,
         timeout: Duration,
-    ) -> Result<(), Vec<MemberId>> {
+    ) -> Result<(), PropagationError> {
         let DrainResult { unconfirmed, .. } = self
             .wait_propagated(PropagationBarrier::Metadata(version), timeout)
             .await;
         if unconfirmed.is_empty() {
             Ok(())
         } else {
-            Err(unconfirmed)
+            Err(PropagationError { unconfirmed })
         }
     }
 

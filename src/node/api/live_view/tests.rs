@@ -235,7 +235,7 @@ async fn all_members_have_metadata_once_propagation_wait_returns() {
     let never = nodes[1]
         .wait_metadata_propagated(99, Duration::from_millis(50))
         .await;
-    assert_eq!(never.unwrap_err().len(), 3);
+    assert_eq!(never.unwrap_err().unconfirmed.len(), 3);
 }
 
 /// The first process had other metadata with the same version.
@@ -350,7 +350,10 @@ async fn waiting_for_metadata_propagation_fails_outside_cluster() {
     let own = [node.local().id().clone()];
     let short = Duration::from_millis(20);
     assert_eq!(
-        node.wait_metadata_propagated(0, short).await.unwrap_err(),
+        node.wait_metadata_propagated(0, short)
+            .await
+            .unwrap_err()
+            .unconfirmed,
         own
     );
     assert_eq!(node.drain(short).await.unconfirmed, own);
@@ -358,7 +361,8 @@ async fn waiting_for_metadata_propagation_fails_outside_cluster() {
     assert_eq!(
         node.wait_metadata_propagated(0, TEST_TIMEOUT)
             .await
-            .unwrap_err(),
+            .unwrap_err()
+            .unconfirmed,
         own
     );
     assert_eq!(node.drain(TEST_TIMEOUT).await.unconfirmed, own);
