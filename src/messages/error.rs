@@ -59,7 +59,7 @@ pub enum MessageError {
     NodeStopped {
         /// States whether a handler may have received it.
         delivery: DeliveryStatus,
-        /// The refusal of this node, with the remedy. Empty if this node has left.
+        /// The reason, with the remedy if there is one. It may be empty while the node leaves.
         reason: String,
     },
     /// No live member has this id.

@@ -387,12 +387,17 @@ impl ConnectionPool {
         self.leave_if_shut_down();
     }
 
-    /// Refuses new requests, and closes all connections with this code. Callers get the first
-    /// reason that is not empty.
-    pub fn stop(&mut self, code: RefusalCode, reason: String) {
+    /// Sets the reason that callers get when the pool refuses them, unless it has one.
+    pub fn set_stop_reason(&mut self, reason: String) {
         if self.stop_reason.is_empty() {
             self.stop_reason = reason;
         }
+    }
+
+    /// Refuses new requests, and closes all connections with this code. Callers get the first
+    /// reason that is not empty.
+    pub fn stop(&mut self, code: RefusalCode, reason: String) {
+        self.set_stop_reason(reason);
         self.refuse_all();
         self.leave_deadline = None;
         let open = self.members.values().flat_map(|member| &member.open);

@@ -329,6 +329,7 @@ impl Driver {
             DriverInput::Command(Some(command)) => self.handle_command(command),
             DriverInput::Command(None) => {
                 self.has_handles = false;
+                self.shared.messaging.report_node_dropped();
                 self.leave(DROP_LEAVE_TIMEOUT);
             }
             DriverInput::Datagram { from, len } => self.handle_datagram(from, len),

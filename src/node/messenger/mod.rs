@@ -501,13 +501,21 @@ impl MessagingState {
         self.pool.feed(|pool, now| pool.leave(now + timeout));
     }
 
+    /// Tells later callers that the node stops because the program has dropped it.
+    pub(super) fn report_node_dropped(&self) {
+        let reason = "its last `Node` was dropped, and a `Messenger` does not keep it running";
+        self.pool
+            .feed(|pool, _| pool.set_stop_reason(reason.to_owned()));
+    }
+
     /// Closes all connections and drops all handlers, because the node has stopped.
     pub(super) fn stop(&self, stop_reason: &StopReason) {
         self.leaving.send_replace(true);
-        let (code, reason) = match stop_reason {
-            StopReason::Refused { code, .. } => (*code, stop_reason.to_string()),
-            _ => (RefusalCode::Leaving, String::new()),
+        let code = match stop_reason {
+            StopReason::Refused { code, .. } => *code,
+            _ => RefusalCode::Leaving,
         };
+        let reason = stop_reason.to_string();
         self.pool.feed(|pool, _| pool.stop(code, reason));
         self.registry.stop();
     }

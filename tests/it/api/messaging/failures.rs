@@ -201,6 +201,18 @@ async fn handler_is_cancelled_when_caller_gives_up(fixture: NodeFixture) {
     assert_eq!(AdminHandle::new(&one).stats().messaging.calls, 0);
 }
 
+#[tokio::test]
+async fn messenger_of_dropped_node_names_cause() {
+    let builder = phalanx::Node::builder().member_id("1").bind("127.0.0.1:0");
+    let node = builder.start().await.unwrap();
+    let messenger = node.messenger();
+    let mut events = node.events();
+    drop(node);
+    while with_timeout(events.next()).await.is_some() {}
+    let error = messenger.request(&id("1"), "x", "").await.unwrap_err();
+    assert!(error.to_string().contains("`Node` was dropped"), "{error}");
+}
+
 async fn aborted_node_fails_pending_requests(fixture: NodeFixture) {
     let (one, two) = fixture.pair().await;
     let counters = HandlerCounters::default();
