@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
-use tracing::field::display;
 
 use crate::cli::daemon::log::{LogFormat, Logger};
 use crate::cli::daemon::signals::{Signal, SignalListener};
@@ -43,8 +42,11 @@ pub(crate) struct RunArgs {
     /// The configuration file (default: only defaults and environment variables).
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// The format of the log on standard error. PHALANX_LOG or RUST_LOG sets the level (default:
-    /// info).
+    /// The level of the log: error, warn, info, debug or trace, or a list such as
+    /// info,phalanx_node=debug (default: PHALANX_LOG, RUST_LOG or info).
+    #[arg(long, value_name = "LEVEL")]
+    log_level: Option<String>,
+    /// The format of the log on standard error.
     #[arg(long, default_value = "human")]
     log_format: LogFormat,
     /// Leave when standard input ends. `phalanx local` uses this, because its nodes must not
@@ -76,7 +78,7 @@ fn run_with(log: &Logger, role: Role, args: &RunArgs) -> Result<ExitStatus, Comm
                 return Ok(ExitStatus::Usage);
             }
         };
-    log.start()
+    log.start(args.log_level.as_deref())
         .map_err(|text| CommandError::new(ExitStatus::Usage, text))?;
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
@@ -132,21 +134,20 @@ async fn start(
         None => "plaintext, because TLS is off",
     };
     let gossip = gossip_protection(config.udp, config.security.is_some());
-    let management = admin.as_ref().and_then(AdminServer::addr).map(display);
-    let metrics = admin
-        .as_ref()
-        .and_then(AdminServer::metrics_addr)
-        .map(display);
     tracing::info!(
+        version = %env!("CARGO_PKG_VERSION"),
         member = %node.local().record().id,
         cluster = %config.cluster,
-        advertised = %node.addr(),
-        tcp,
-        gossip,
-        management,
-        metrics,
         "{role} started"
     );
+    tracing::info!("TCP: {tcp}");
+    tracing::info!("gossip: {gossip}");
+    if let Some(addr) = admin.as_ref().and_then(AdminServer::addr) {
+        tracing::info!(%addr, "the management port is open");
+    }
+    if let Some(addr) = admin.as_ref().and_then(AdminServer::metrics_addr) {
+        tracing::info!(%addr, "the metrics port is open");
+    }
     if let Some(admin) = admin {
         tokio::spawn(admin.serve(node.clone(), events, configuration));
     }
@@ -178,7 +179,7 @@ async fn serve(
             reason = node.stopped() => return exit_status(&reason),
             received = signals.next() => match received {
                 Signal::Shutdown(signal) => {
-                    tracing::info!(signal, "leaving the cluster; a second signal stops the process at once");
+                    tracing::info!(signal, "leaving the cluster; a second signal exits at once");
                     break;
                 }
                 Signal::Reload => reload(&node, configuration).await,

@@ -1,11 +1,18 @@
 //! The log of a node, which goes to standard error.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
+use std::error::Error;
+use std::fmt::Debug;
 use std::{env, io, panic};
 
 use clap::ValueEnum;
 use serde_json::json;
+use tracing::field::{Field, Visit};
+use tracing_subscriber::field::{RecordFields, VisitOutput};
 use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::fmt::FormatFields;
+use tracing_subscriber::fmt::format::{DefaultVisitor, Writer};
+use tracing_subscriber::fmt::time::FormatTime;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{fmt, registry};
@@ -48,17 +55,19 @@ impl Logger {
         log
     }
 
-    /// Starts the log with the filter in the first of [`FILTER_VARS`] that is set. If the filter is
-    /// wrong, this returns an explanation, and nothing is logged.
-    pub(crate) fn start(&self) -> Result<(), String> {
+    /// Starts the log with the filter of `--log-level`, or else in the first of [`FILTER_VARS`] that
+    /// is set. If the filter is wrong, this returns an explanation, and nothing is logged.
+    pub(crate) fn start(&self, flag: Option<&str>) -> Result<(), String> {
         let stream = self.stream.clone();
-        let filtered = registry().with(filter()?);
+        let filtered = registry().with(filter(flag)?);
         let log = fmt::layer().with_writer(move || stream.clone());
         match self.format {
             LogFormat::Human => {
                 let has_colour = has_colour(&io::stderr());
                 let log = log.with_target(false).with_ansi(has_colour);
-                filtered.with(log).init();
+                filtered
+                    .with(log.with_timer(Milliseconds).fmt_fields(HumanFields))
+                    .init();
             }
             LogFormat::Json => filtered.with(log.json().flatten_event(true)).init(),
         }
@@ -93,12 +102,61 @@ impl Logger {
     }
 }
 
+/// Writes the time of a line in UTC, with milliseconds.
+struct Milliseconds;
+
+impl FormatTime for Milliseconds {
+    fn format_time(&self, writer: &mut Writer<'_>) -> std::fmt::Result {
+        let now = wall_clock();
+        let seconds = UtcDateTime(now).to_string();
+        let millis = now.as_millis() % 1_000;
+        write!(writer, "{}.{millis:03}Z", seconds.trim_end_matches('Z'))
+    }
+}
+
+/// The fields that the human format has only if the level is debug, so that a line fits a terminal.
+/// A process has only one node, and the others matter only for the protocol.
+const DEBUG_FIELDS: [&str; 3] = ["generation", "incarnation", "node"];
+
+/// Writes the fields of a line in the human format.
+struct HumanFields;
+
+impl<'a> FormatFields<'a> for HumanFields {
+    fn format_fields<R: RecordFields>(&self, writer: Writer<'a>, fields: R) -> std::fmt::Result {
+        let mut visitor = HumanVisitor(DefaultVisitor::new(writer, true));
+        fields.record(&mut visitor);
+        visitor.0.finish()
+    }
+}
+
+struct HumanVisitor<'a>(DefaultVisitor<'a>);
+
+impl Visit for HumanVisitor<'_> {
+    fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
+        if LevelFilter::current() >= LevelFilter::DEBUG || !DEBUG_FIELDS.contains(&field.name()) {
+            self.0.record_debug(field, value);
+        }
+    }
+
+    fn record_str(&mut self, field: &Field, value: &str) {
+        self.0.record_str(field, value);
+    }
+
+    fn record_error(&mut self, field: &Field, value: &(dyn Error + 'static)) {
+        self.0.record_error(field, value);
+    }
+}
+
 /// Reads which events are logged: a level, or `target=level`, with commas between.
-fn filter() -> Result<Targets, String> {
+fn filter(flag: Option<&str>) -> Result<Targets, String> {
     let set = |variable| env::var(variable).ok().filter(|filter| !filter.is_empty());
-    let found = FILTER_VARS
-        .into_iter()
-        .find_map(|variable| Some((variable, set(variable)?)));
+    let found = flag
+        .map(|filter| ("--log-level", filter.to_owned()))
+        .or_else(|| {
+            FILTER_VARS
+                .into_iter()
+                .find_map(|variable| Some((variable, set(variable)?)))
+        });
     let Some((variable, filter)) = found else {
         return Ok(Targets::new().with_default(LevelFilter::INFO));
     };

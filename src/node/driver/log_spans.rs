@@ -6,6 +6,9 @@
 //! The last three are set as soon as they are known. If a join happens on the connection, its span
 //! `join` is within the span of the connection. Its role is `joiner` or `contact`. The dial-back of
 //! that join is again within it. Therefore the first connection leads to all lines about a join.
+//!
+//! The spans have the level debug. The driver also logs unrelated lines while it handles a
+//! connection, and an operator would take the peer of the span for the subject of such a line.
 
 use std::net::SocketAddr;
 
@@ -31,7 +34,7 @@ impl ConnectionSpans {
     pub(super) fn new(link: LinkId, peer: SocketAddr, join: Option<&Span>) -> Self {
         let is_dialed = link.is_dialed();
         let role = if is_dialed { "dialer" } else { "listener" };
-        let connection = tracing::info_span!(
+        let connection = tracing::debug_span!(
             parent: join.and_then(Span::id),
             "connection",
             %link,
@@ -57,7 +60,7 @@ impl ConnectionSpans {
             self.connection.record("purpose", purpose.as_str());
             if purpose == LinkPurpose::Join {
                 let role = if self.is_dialed { "joiner" } else { "contact" };
-                self.join = Some(tracing::info_span!(parent: &self.connection, "join", role));
+                self.join = Some(tracing::debug_span!(parent: &self.connection, "join", role));
             }
         }
         if let (None, Some(id)) = (recorded.correlation, info.correlation) {

@@ -175,7 +175,7 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundResources) -> (Node,
     let token = token.zip(options.token.clone());
     let (messaging, node_tasks) =
         MessagingState::new(id.clone(), leaf, config.messaging, clock.clone());
-    tracing::info!(member = %id, %bound, %advertised, tls = tls.is_some(), udp = udp.is_some(), quic = options.local.quic, "listening");
+    tracing::info!(node = %id, %bound, %advertised, tls = tls.is_some(), udp = udp.is_some(), quic = options.local.quic, "listening");
     let core = Membership::new(clock.now(), options, seed);
     let (reloads, requests) = mpsc::channel(REQUESTS_MAX);
     let mut shared = NodeState::new(
@@ -275,9 +275,7 @@ async fn load_tls(
         tracing::warn!("{warning}");
     }
     if !files.identity.binds_ids() {
-        tracing::info!(
-            "any trusted certificate can take any free member id. To bind certificates to ids, set peerIdentity with {{memberId}}"
-        );
+        tracing::info!("any trusted certificate can take any free member id; see peerIdentity");
     }
     Ok((Some(clock.with_runtime(&tls)), Some(contents)))
 }

@@ -247,9 +247,14 @@ impl NodeLog {
         let error = details
             .code
             .and_then(|_| self.refusal(details.correlation).detail);
+        // Other events only happen to be reported while the driver handles a connection.
+        let parent = details
+            .correlation
+            .and_then(|_| tracing::Span::current().id());
         macro_rules! line {
             ($level:ident) => {
                 tracing::$level!(
+                    parent: parent,
                     peer = details.peer.map(display),
                     member = details.member.map(display),
                     addr = details.addr.map(display),

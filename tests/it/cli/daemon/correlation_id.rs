@@ -161,6 +161,8 @@ fn refusal_has_same_correlation_id_at_both_ends() {
                 variables.retain(|(known, _)| *known != name);
                 variables.push((name, value.replace("UNUSED_PORT", &unused_port)));
             }
+            let with_spans = "info,phalanx_node::driver::log_spans=debug";
+            variables.push(("PHALANX_LOG", with_spans.to_owned()));
             fixture.start_with_args(id, &variables, &["--log-format", "json"])
         };
         let member = start(0, security, None);

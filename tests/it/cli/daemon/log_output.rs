@@ -134,11 +134,32 @@ fn plaintext_node_logs_unauthenticated_gossip() {
     let broker = fixture.start(0, &BrokerSecurity::Plain);
     let line = wait_until("the start is logged", TIMEOUT, || {
         let log = broker.process.stderr();
-        let line = log.lines().find(|line| line.contains("broker started"));
+        let line = log.lines().find(|line| line.contains("gossip: "));
         line.map(str::to_owned).ok_or(log)
     });
     assert!(
         line.contains("unauthenticated") && !line.contains("signed"),
         "{line}"
     );
+}
+
+#[test]
+fn info_lines_are_short_and_have_no_spans() {
+    let fixture = BrokerFixture::new(2);
+    for mut broker in fixture.start_cluster(&fixture.certificates()) {
+        broker.signal("TERM");
+        broker.wait();
+        let log = broker.process.stderr();
+        let version = concat!("version=", env!("CARGO_PKG_VERSION"));
+        assert!(
+            log.contains(version) && log.contains("member joined"),
+            "{log}"
+        );
+        assert!(!log.contains("connection{"), "{log}");
+        // The lines of refusals have the error, whose length has no limit.
+        let is_routine = |line: &&str| line.contains(" INFO ") && !line.contains("code=");
+        for line in log.lines().filter(is_routine) {
+            assert!(line.len() <= 110, "{line}");
+        }
+    }
 }
