@@ -242,7 +242,7 @@ impl Event {
                 ..texts(
                     Warning,
                     "another cluster has the address of a member; this node no longer connects to it",
-                    format!("another cluster has {addr}, the address of {member}"),
+                    format!("another cluster has {addr}, the address of member {member}"),
                 )
                 .with_member(member)
             },
@@ -254,7 +254,7 @@ impl Event {
             Self::CertificateExpired(record) => texts(
                 Warning,
                 "a member's certificate has expired; it gets no connection and no gossip key until it has a new one",
-                format!("{} has an expired certificate; it gets no connection", record.id),
+                format!("member {} has an expired certificate; it gets no connection", record.id),
             )
             .with_record(record),
             Self::ClustersMerged {
@@ -303,34 +303,34 @@ impl Event {
             },
             Self::MemberDied { record, by } => EventDetails {
                 by: Some(by),
-                ..texts(Warning, "member died", format!("{} is dead, says {by}", record.id))
+                ..texts(Warning, "member died", format!("member {} is dead, says member {by}", record.id))
                     .with_record(record)
             },
             Self::MemberFlapping(record) => texts(
                 Warning,
                 "member flapping, because it dies and returns repeatedly; check its network",
-                format!("{} is flapping: it dies and returns repeatedly", record.id),
+                format!("member {} is flapping: it dies and returns repeatedly", record.id),
             )
             .with_record(record),
             Self::MemberForgotten(id) => {
-                texts(Info, "member forgotten", format!("{id} is forgotten")).with_member(id)
+                texts(Info, "member forgotten", format!("member {id} is forgotten")).with_member(id)
             }
             Self::MemberJoined(record) => {
-                texts(Info, "member joined", format!("{} joined", record.id)).with_record(record)
+                texts(Info, "member joined", format!("member {} joined", record.id)).with_record(record)
             }
             Self::MemberLeft(record) => {
-                texts(Info, "member left", format!("{} left", record.id)).with_record(record)
+                texts(Info, "member left", format!("member {} left", record.id)).with_record(record)
             }
             Self::MemberRefuted(record) => texts(
                 Info,
                 "member refuted the suspicion",
-                format!("{} refuted the suspicion", record.id),
+                format!("member {} refuted the suspicion", record.id),
             )
             .with_record(record),
             Self::MemberStable(record) => texts(
                 Info,
                 "member stable again",
-                format!("{} is stable again", record.id),
+                format!("member {} is stable again", record.id),
             )
             .with_record(record),
             Self::MemberSuspected { record, by } => EventDetails {
@@ -338,14 +338,14 @@ impl Event {
                 ..texts(
                     Warning,
                     "member suspected",
-                    format!("{} is suspected by {by}", record.id),
+                    format!("member {} is suspected by member {by}", record.id),
                 )
                 .with_record(record)
             },
             Self::MemberUpdated(record) => texts(
                 Info,
                 "member updated",
-                format!("{} changed its record", record.id),
+                format!("member {} changed its record", record.id),
             )
             .with_record(record),
             Self::MetadataChanged { id, version } => EventDetails {
@@ -353,7 +353,7 @@ impl Event {
                 ..texts(
                     Debug,
                     "a member's metadata has changed",
-                    format!("{id} changed its metadata to version {version}"),
+                    format!("member {id} changed its metadata to version {version}"),
                 )
                 .with_member(id)
             },
@@ -366,7 +366,7 @@ impl Event {
                 correlation,
             } => {
                 let remote = match id {
-                    Some(id) => format!("{id} at {peer}"),
+                    Some(id) => format!("member {id} at {peer}"),
                     None => peer.to_string(),
                 };
                 let base = match (by_us, code.is_permanent()) {
@@ -424,13 +424,13 @@ texts(
             Self::UdpReachable(id) => texts(
                 Info,
                 "a member answers over UDP again",
-                format!("{id} answers over UDP again"),
+                format!("member {id} answers over UDP again"),
             )
             .with_member(id),
             Self::UdpUnreachable(id) => texts(
                 Warning,
                 "a member answers over TCP but not over UDP; check for a firewall",
-                format!("{id} answers over TCP but not over UDP"),
+                format!("member {id} answers over TCP but not over UDP"),
             )
             .with_member(id),
         }

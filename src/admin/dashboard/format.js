@@ -45,17 +45,19 @@ function clock(at) {
 }
 
 const moment = (at) => el("time", { datetime: at, title: at }, clock(at));
-const age = (at) => el("time", { datetime: at, title: at, "data-age": "" }, ago(at));
+const age = (at) => el("time", { datetime: at, title: at, "data-age": "" }, `${elapsed(at)} ago`);
+const lasting = (since) => el("time", { datetime: since, title: since, "data-lasting": "" }, `for ${elapsed(since)}`);
 
-function ago(at) {
+function elapsed(at) {
   const secs = Math.max(0, Math.round((Date.now() - new Date(at)) / 1000));
-  if (secs < 60) return `${secs < 10 ? secs : 10 * Math.floor(secs / 10)} s ago`;
-  if (secs < 5400) return `${Math.round(secs / 60)} min ago`;
-  return secs < 172_800 ? `${Math.round(secs / 3600)} h ago` : `${Math.round(secs / 86_400)} days ago`;
+  if (secs < 60) return `${secs < 10 ? secs : 10 * Math.floor(secs / 10)} s`;
+  if (secs < 5400) return `${Math.round(secs / 60)} min`;
+  return secs < 172_800 ? `${Math.round(secs / 3600)} h` : `${Math.round(secs / 86_400)} days`;
 }
 
 function renewAges() {
-  for (const element of document.querySelectorAll("time[data-age]")) element.textContent = ago(element.dateTime);
+  for (const element of document.querySelectorAll("time[data-age]")) element.textContent = `${elapsed(element.dateTime)} ago`;
+  for (const element of document.querySelectorAll("time[data-lasting]")) element.textContent = `for ${elapsed(element.dateTime)}`;
 }
 
 function roundTrip(micros) {

@@ -52,7 +52,7 @@ function cells(member, link, days) {
   const trip = probes?.round_trip_micros == null ? [] : [el("b", {}, roundTrip(probes.round_trip_micros)), spark(history.get(member.id)?.trips ?? [])];
   const found = [
     cell("Member", null, el("b", {}, member.id), " ", el("small", {}, member.self ? `${member.role}, this node` : member.role)),
-    cell("State", null, el("span", { class: "state" }, sign(member.state), el("b", {}, member.state), el("small", {}, age(member.since), member.flapping ? ", flapping" : null))),
+    cell("State", null, el("span", { class: "state" }, sign(member.state), el("b", {}, member.state), el("small", {}, lasting(member.since), member.flapping ? ", flapping" : null))),
     cell("Round trip", null, ...trip),
     cell("Probes lost", lost > 0.2 ? "bad" : lost > 0.02 ? "poor" : null, ...(probes?.probes ? [el("b", {}, percent(probes.lost, probes.probes)), " ", el("small", {}, `${probes.lost} of ${probes.probes}`)] : [])),
     cell("Connection", null, ...(connections.length ? [el("small", { title: tls?.cipher_suite }, tls ? `TLS 1.3, ${tls.key_exchange}` : "plaintext")] : [])),
@@ -99,7 +99,7 @@ function drawRefusals({ refusals, untrusted }) {
       el("p", {}, `${capital(remedy)}.`),
       el("p", {}, el("small", {}, `${code}, last one with `, el("span", { class: "address" }, last_peer), ", ", age(last_at), last_correlation ? `. Search both logs for ${last_correlation}` : "")))),
     ...untrusted.map(({ id, address, code }) => el("article", { "data-code": code },
-      el("h3", {}, `Other nodes see ${id}, but this node does not trust it.`),
+      el("h3", {}, `Other nodes see member ${id}, but this node does not trust it.`),
       el("p", {}, el("small", {}, `${code}, at `, el("span", { class: "address" }, address))))),
     ...(newest.length + untrusted.length ? [] : [el("p", { class: "none" }, "There were no refusals since the start of this node.")]),
   ]);

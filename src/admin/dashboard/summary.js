@@ -20,17 +20,18 @@ function problems(view) {
   if (topology.quorum?.status === "minority") found.push(["act", "The other nodes may go on without this one.", "Check its network. The nodes join again by themselves."]);
   if (!ready) found.push(["act", "This node has not joined its cluster.", "The refusals below have the reason. On the machine of the node, phalanx doctor tests each step."]);
   for (const { id, state, since, flapping, udp_unreachable } of topology.members) {
-    if (state === "dead") found.push(["act", `${id} has been dead since ${clock(since)}.`, `To remove it: phalanx forget ${id}`]);
-    if (flapping) found.push(["watch", `${id} is flapping.`, "It dies and returns repeatedly. Check its network."]);
-    if (udp_unreachable) found.push(["watch", `${id} answers over TCP but not over UDP.`, "Check for a firewall between the two nodes."]);
+    if (state === "dead") found.push(["act", `Member ${id} has been dead since ${clock(since)}.`, `To remove it: phalanx forget ${id}`]);
+    if (flapping) found.push(["watch", `Member ${id} is flapping.`, "It dies and returns repeatedly. Check its network."]);
+    if (udp_unreachable) found.push(["watch", `Member ${id} answers over TCP but not over UDP.`, "Check for a firewall between the two nodes."]);
   }
-  const brokers = topology.members.filter(({ role, state }) => role === "broker" && (state === "alive" || state === "suspect")).length;
-  if (brokers < topology.cluster_size) found.push(["act", `${brokers} of ${topology.cluster_size} brokers are alive.`, "Start the others, or check their contact points. If the cluster has fewer brokers now, lower clusterSize."]);
-  for (const { member, by } of topology.suspicions) found.push(["watch", `${member} is suspected by ${list(by)}.`, "It did not answer a probe. If it does not refute this in time, it is declared dead."]);
-  for (const { id, address, code } of untrusted) found.push(["watch", `Other nodes see ${id} at ${address}, but this node does not trust it: ${code}.`, ""]);
+  // Dead brokers have their own lines.
+  const missing = topology.cluster_size - topology.members.filter(({ role, state }) => role === "broker" && state !== "left").length;
+  if (missing > 0) found.push(["act", `${missing} of ${topology.cluster_size} brokers ${missing === 1 ? "is" : "are"} missing.`, "Start them, or check their contact points. If the cluster has fewer brokers now, lower clusterSize."]);
+  for (const { member, by } of topology.suspicions) found.push(["watch", `Member ${member} is suspected by ${by.length > 1 ? "members" : "member"} ${list(by)}.`, "It did not answer a probe. If it does not refute this in time, it is declared dead."]);
+  for (const { id, address, code } of untrusted) found.push(["watch", `Other nodes see member ${id} at ${address}, but this node does not trust it: ${code}.`, ""]);
   for (const { member, days_left } of allCertificates(view)) {
     const level = urgency(days_left);
-    if (level !== "calm") found.push([level, `The certificate of ${member} ends in ${plural(days_left, "day")}.`, "Replace its file. The node loads the new one by itself."]);
+    if (level !== "calm") found.push([level, `The certificate of member ${member} ends in ${plural(days_left, "day")}.`, "Replace its file. The node loads the new one by itself."]);
   }
   for (const { code, meaning, last_at, last_peer } of refusals) {
     if (!ORDINARY.includes(code) && Date.now() - new Date(last_at) < RECENT) found.push(["watch", `A connection with ${last_peer} was refused at ${clock(last_at)}: ${meaning}.`, code]);

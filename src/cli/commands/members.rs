@@ -110,7 +110,7 @@ impl MemberCondition {
         (state != self.state).then(|| {
             let wanted = word(self.state);
             let seen = word(state);
-            format!("{} is {seen}, not {wanted}", self.id)
+            format!("member {} is {seen}, not {wanted}", self.id)
         })
     }
 }

@@ -23,7 +23,7 @@ fn human(topology: &TopologyView) -> String {
     let mut text = columns(["from", "to", "connections", "round trip", "lost"], rows);
     for suspicion in &topology.suspicions {
         let by = suspicion.by.join(", ");
-        text += &format!("\n{} is suspected by {by}", suspicion.member);
+        text += &format!("\nmember {} is suspected by {by}", suspicion.member);
     }
     text
 }

@@ -35,7 +35,7 @@ fn browser_dashboard_shows_joins_refusals_and_deaths() {
     page.emulate("light", Viewport::DESKTOP);
     visit(&page, &fixture);
     page.wait_for("#verdict", "This node is alone in its cluster");
-    page.wait_for("#attention", "1 of 3 brokers are alive.");
+    page.wait_for("#attention", "2 of 3 brokers are missing.");
     brokers.extend([start(1), start(2)]);
     page.wait_for("#verdict", "All 3 members are alive");
     page.wait_for("#attention", "There are no problems.");
@@ -117,8 +117,10 @@ fn assert_death_is_shown(page: &BrowserPage, brokers: &mut [BrokerProcess]) {
     brokers[2].wait();
     wait_for_view(&[&brokers[0]], &all_but(0..3, 2, "dead"));
     page.wait_for("#verdict", "2 of 3 members are alive");
-    page.wait_for("#attention", "2 has been dead since ");
-    page.wait_for("#attention", "2 of 3 brokers are alive.");
+    page.wait_for("#attention", "Member 2 has been dead since ");
+    let attention = page.text("#attention");
+    assert!(!attention.contains("brokers"), "{attention}");
+    page.wait_for("#members tbody tr:first-child time", "for ");
     page.wait_for("#members tbody tr:first-child", "dead");
     page.wait_for(
         "#timeline li[data-kind='MemberSuspected']",

@@ -149,7 +149,7 @@ fn event_stream_resumes_from_last_event_id() {
         if data["kind"] == "MemberLeft" {
             assert_eq!(
                 (&data["member"], &data["text"]),
-                (&"1".into(), &"1 left".into())
+                (&"1".into(), &"member 1 left".into())
             );
             break id;
         }

@@ -226,5 +226,5 @@ fn members_command_waits_for_expected_states() {
     assert_eq!(code, Some(0));
     let (code, out, err) = run(&mut members(&["--until", "1=alive", "--within", "1"]));
     assert_eq!((code, out.contains("left")), (Some(1), true), "{out}");
-    assert_eq!(err, "error: after 1 s, 1 is left, not alive\n");
+    assert_eq!(err, "error: after 1 s, member 1 is left, not alive\n");
 }

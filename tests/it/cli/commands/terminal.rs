@@ -51,7 +51,10 @@ fn terminal_output_has_color_and_progress() {
         );
     }
     let text = run_in_terminal("members --until 1=alive --within 1", &plain);
-    assert!(text.contains("waiting: 1 is dead, not alive …"), "{text:?}");
+    assert!(
+        text.contains("waiting: member 1 is dead, not alive …"),
+        "{text:?}"
+    );
     let text = run_in_terminal("doctor --admin $PHALANX_ADMIN", &plain);
     assert!(text.contains("asking all members, for at most"), "{text:?}");
 }
