@@ -19,13 +19,16 @@ pub(super) fn data(transcript: &Transcript, meta: &ReportMeta<'_>) -> Value {
         .last()
         .map_or(meta.duration, |entry| transcript.elapsed(entry.at()));
     let failed_at = meta.failure.map_or(meta.duration, |failure| failure.at);
-    let end = micros(last.max(failed_at).max(meta.duration)).max(1);
+    let end = micros(last.max(failed_at).max(meta.duration))
+        .max(1)
+        .next_multiple_of(1_000_000);
     let series = ChartSeries::new(transcript, end);
     let (lines, total_lines) = lines(transcript, meta);
     let (messages, total_messages) = messages(transcript);
     json!({
         "title": meta.title,
         "about": meta.description,
+        "expectations": meta.expectations,
         "replay": meta.replay_command,
         // The seed is text, because a number in JavaScript cannot have 64 bits.
         "seed": transcript.seed().to_string(),

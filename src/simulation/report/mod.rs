@@ -30,6 +30,8 @@ pub struct ReportMeta<'a> {
     pub description: &'a str,
     /// The command that runs it again.
     pub replay_command: &'a str,
+    /// The expectations of the run besides the invariants, one line each.
+    pub expectations: Vec<String>,
     /// The failed invariant or expectation, or `None` if the run succeeded.
     pub failure: Option<&'a ScenarioFailure>,
     /// The planned length of the run.

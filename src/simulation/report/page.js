@@ -52,6 +52,7 @@ function header() {
       `${data.failure.rule}, after ${seconds(data.failure.at)}${where}: ${data.failure.message}`;
     byId("broken").hidden = false;
     byId("failure").hidden = false;
+    byId("transcript").open = true;
   }
   const facts = byId("facts");
   const fact = (term, text, tag = null) => {
@@ -59,11 +60,13 @@ function header() {
     const value = make(facts, "dd", {}, tag ? null : text);
     if (tag) make(value, tag, {}, text);
   };
+  fact("Expected", [...data.expectations, "at all times: the invariants of the protocol"].join("\n"));
   fact("Seed", data.seed);
   if (data.replay) fact("Replay", data.replay, "code");
   fact("Trace hash", data.trace_hash, "code");
   fact("Nodes", `${data.nodes.length}`);
-  fact("Length", seconds(data.length));
+  const recovery = data.end - data.length >= 1e6 ? `, and ${seconds(data.end - data.length)} more to check that the cluster recovers and stays stable` : "";
+  fact("Length", seconds(data.length) + recovery);
 }
 
 function legend() {
@@ -152,7 +155,7 @@ function drawLane(svg, geometry, node) {
   if (geometry.lane >= 8 || node % 50 === 0) {
     const name = make(svg, "text", { class: view.node === node ? "name chosen" : "name", x: 4,
       y: top + Math.min(14, height + 4), "font-size": geometry.lane < 20 ? 8 : 12, tabindex: 0, role: "button" }, nameOf(node));
-    const choose = () => { view.node = view.node === node ? null : node; draw(); };
+    const choose = () => { view.node = view.node === node ? null : node; byId("transcript").open = true; draw(); };
     name.addEventListener("click", choose);
     name.addEventListener("keydown", (event) => { if (event.key === "Enter") choose(); });
   }

@@ -174,6 +174,63 @@ impl Scenario {
         prune(&mut written);
         serde_saphyr::to_string(&written).expect("every value of JSON is one of YAML")
     }
+
+    /// Returns a line for each expectation: its time in words, and its condition as in the file.
+    #[must_use]
+    pub fn describe_expectations(&self) -> Vec<String> {
+        let mut expect = json!(self.expect);
+        prune(&mut expect);
+        let mut lines = Vec::new();
+        for kind in ["always", "eventually", "finally"] {
+            for entry in expect[kind].as_array().into_iter().flatten() {
+                let mut condition = entry.as_object().cloned().unwrap_or_default();
+                let mut take = |key: &str, default: &str| {
+                    condition
+                        .remove(key)
+                        .map_or_else(|| default.to_owned(), |it| flow_style(&it))
+                };
+                let time = match kind {
+                    "always" => format!(
+                        "from {} to {}",
+                        take("from", "the start"),
+                        take("until", "the end")
+                    ),
+                    "eventually" => format!(
+                        "within {} of {}",
+                        take("within", ""),
+                        take("of", "the start")
+                    ),
+                    _ => format!("from {} after the last fault", take("after", "")),
+                };
+                let condition = match condition.get("views").and_then(Json::as_str) {
+                    Some("truth") => "each node sees exactly the running nodes".to_owned(),
+                    Some("components") => {
+                        "each node sees exactly the nodes that it can reach".to_owned()
+                    }
+                    _ => flow_style(&Json::Object(condition)),
+                };
+                lines.push(format!("{time}: {condition}"));
+            }
+        }
+        lines
+    }
+}
+
+/// Writes a value in one line, like the flow style of YAML.
+fn flow_style(value: &Json) -> String {
+    match value {
+        Json::String(text) => text.clone(),
+        Json::Array(items) => {
+            let items: Vec<_> = items.iter().map(flow_style).collect();
+            format!("[{}]", items.join(", "))
+        }
+        Json::Object(entries) => {
+            let entry = |(key, value)| format!("{key}: {}", flow_style(value));
+            let entries: Vec<_> = entries.iter().map(entry).collect();
+            format!("{{{}}}", entries.join(", "))
+        }
+        other => other.to_string(),
+    }
 }
 
 /// Removes keys with empty values.

@@ -33,7 +33,17 @@ fn browser_renders_readme_simulation_report() {
         .status();
     assert!(ran.unwrap().success());
     let page = dir.path().join("pages/halves-1.html");
-    assert!(browser.dump(&page, "").contains(r#"class="pass">PASS<"#));
+    let drawn = browser.dump(&page, "");
+    for expected in [
+        r#"class="pass">PASS<"#,
+        "<dd>from 20s after the last fault: each node sees exactly the running nodes",
+        "<dd>80 s, and 10 s more",
+        "0 s – 90 s",
+        "halves.yaml --seeds 1</code>",
+        r#"<details id="transcript">"#,
+    ] {
+        assert!(drawn.contains(expected), "{expected} is missing");
+    }
     // The screenshot ends below the lane of the last node.
-    save_screenshot("simulation", &browser.screenshot(&page, 580));
+    save_screenshot("simulation", &browser.screenshot(&page, 660));
 }

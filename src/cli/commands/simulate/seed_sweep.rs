@@ -132,6 +132,7 @@ fn write_page(
         title: &case.scenario.name,
         description: &case.scenario.about,
         replay_command: &replay_command(&case.file, case.seed),
+        expectations: case.scenario.describe_expectations(),
         failure: outcome.failure.as_ref(),
         duration: case.scenario.duration.0,
         fault_spans: case.fault_spans(),
@@ -145,5 +146,5 @@ fn write_page(
 
 /// Returns the command that runs one seed of a scenario.
 pub(super) fn replay_command(file: &Path, seed: u64) -> String {
-    format!("phalanx simulate {} --seeds {seed} --large", file.display())
+    format!("phalanx simulate {} --seeds {seed}", file.display())
 }

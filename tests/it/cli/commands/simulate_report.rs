@@ -125,6 +125,8 @@ fn failed_run_report_shows_violated_expectation() {
         r#"class="fail">FAIL<"#,
         "expect.eventually[0], after 10 s",
         "--seeds 7",
+        "<dd>within 10s of the start: {seen: {",
+        r#"<details id="transcript" open="">"#,
         r#"role="button">n3<"#,
         r#"id="broken-line""#,
         r#"<li class="violation">"#,
