@@ -37,7 +37,7 @@ mod value;
 
 pub use admin::{AdminConfig, AdminTlsConfig, ClientCertConfig, MetricsPort};
 pub use diagnostic::{ConfigError, Diagnostic};
-pub use load::{LoadedConfig, environment, load, load_file_only, load_mappings};
+pub use load::{LoadedConfig, environment, load, load_mappings};
 pub use phalanx_gossip::member::{ContactPoint, ContactPointError, HostError};
 pub use reload::{ConfigReloadError, ConfigReloadOutcome, ReloadableConfig};
 pub use schema::Setting;

@@ -85,18 +85,6 @@ pub fn load(
     resolve(section, &from_file, &variables, diagnostics)
 }
 
-/// Like [`load`], but from the file only. The environment of this process has only the values for
-/// placeholders.
-///
-/// # Errors
-///
-/// As [`load`].
-pub fn load_file_only(section: Role, file: &Path) -> Result<LoadedConfig, ConfigError> {
-    let mut diagnostics = Diagnostics::default();
-    let from_file = read_file(section, file, &environment().collect(), &mut diagnostics)?;
-    resolve(section, &from_file, &EnvVars::new(), diagnostics)
-}
-
 /// Like [`load`], but from mappings that are anywhere in `file`. Later ones override earlier ones.
 pub fn load_mappings(
     section: Role,

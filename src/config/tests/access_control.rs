@@ -303,7 +303,7 @@ async fn reload_rejects_emptied_security_setting() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("c.yaml");
     fs::write(&file, format!("{RULES}: [a]")).unwrap();
-    let loaded = load_file_only(Role::Broker, &file).unwrap();
+    let loaded = load(Role::Broker, Some(&file), std::iter::empty()).unwrap();
     let configuration = ReloadableConfig::new(Role::Broker, Some(&file), loaded.settings);
     let builder = Node::builder().member_id("0").bind("127.0.0.1:0");
     let (node, _events) = Node::start_with_events(builder.config().unwrap())
@@ -324,7 +324,9 @@ async fn reload_rejects_emptied_security_setting() {
         "management.server.token:".to_owned(),
     ] {
         fs::write(&file, yaml).unwrap();
-        let new = load_file_only(Role::Broker, &file).unwrap().settings;
+        let new = load(Role::Broker, Some(&file), std::iter::empty())
+            .unwrap()
+            .settings;
         assert!(configuration.settings().validate_reload(&new).is_empty());
     }
     node.abort().await;

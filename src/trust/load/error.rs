@@ -93,6 +93,14 @@ pub enum CertLoadErrorKind {
         /// The line, counted from 1.
         line: usize,
     },
+    /// A revocation file has a certificate revocation list.
+    #[error(
+        "line {line} begins a CRL, and nodes read no CRLs. List the keys instead: `phalanx certs revoke node.pem` prints the line for a certificate"
+    )]
+    Crl {
+        /// The line, counted from 1.
+        line: usize,
+    },
     /// An identity rule cannot be used.
     #[error("`{rule}` cannot be used: {cause}")]
     BadRule {
@@ -308,7 +316,7 @@ impl CertLoadErrorKind {
             Self::BadCertificate { .. } => "bad-certificate",
             Self::BadKeyStore { .. } => "bad-key-store",
             Self::BadPem(_) => "bad-pem",
-            Self::BadRevocation { .. } => "bad-revocation",
+            Self::BadRevocation { .. } | Self::Crl { .. } => "bad-revocation",
             Self::BadRule { .. } => "bad-rule",
             Self::BadText => "bad-text",
             Self::EncryptedKey => "encrypted-key",

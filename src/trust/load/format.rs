@@ -12,6 +12,7 @@ pub(crate) fn describe_format(bytes: &[u8]) -> String {
     let labels: Vec<&str> = blocks.iter().map(|block| block.label).collect();
     let format = match bytes {
         _ if bytes.trim_ascii().is_empty() => "it is empty",
+        _ if labels.contains(&"X509 CRL") => "it is a CRL in PEM, and nodes read no CRLs",
         _ if !labels.is_empty() => {
             return format!(
                 "it is PEM with {}, so two paths may be swapped",

@@ -47,6 +47,9 @@ impl RevokedKeys {
             } else if block.label == "PUBLIC KEY" {
                 let key = block.decode().map_err(|problem| input.error(problem))?;
                 keys.insert(Fingerprint::of(&key));
+            } else if block.label == "X509 CRL" {
+                let line = block.line();
+                return Err(input.error(CertLoadErrorKind::Crl { line }));
             } else {
                 let line = block.line();
                 return Err(input.error(CertLoadErrorKind::BadRevocation { line }));

@@ -42,7 +42,7 @@ pub(super) struct InspectArgs {
     /// The revokedCertificatesPath of that node.
     #[arg(long, value_name = "FILE", requires = "chain")]
     revoked: Option<PathBuf>,
-    /// Ask a node with this configuration whether it accepts FILE.
+    /// Ask a node with this configuration and this environment whether it accepts FILE.
     #[arg(long, value_name = "FILE", conflicts_with = "chain")]
     config: Option<PathBuf>,
     /// The section of the configuration.
@@ -85,7 +85,7 @@ pub(super) fn run(args: &InspectArgs) -> ExitStatus {
     let printed = match args.format {
         OutputFormat::Human => print(&human(&certificates, &verdict)),
         OutputFormat::Json => print_json(&json!({
-            "certificates": certificates.into_iter().map(|facts| facts.into_iter().collect()).collect::<Vec<Value>>(),
+            "certificates": certificates.into_iter().map(|facts| facts.into_iter().map(|(key, _, value)| (key, value)).collect()).collect::<Vec<Value>>(),
             "verdict": verdict,
         })),
     };
@@ -143,7 +143,11 @@ impl InspectArgs {
     ) -> Result<Option<TlsConfig>, CertsError> {
         let mut options = match (&self.config, &self.chain) {
             (Some(file), _) => {
-                let loaded = phalanx_config::load_file_only(self.section.into(), file)?;
+                let loaded = phalanx_config::load(
+                    self.section.into(),
+                    Some(file),
+                    phalanx_config::environment(),
+                )?;
                 let plaintext = || {
                     let file = file.display();
                     CertsError::Usage(format!(
@@ -227,8 +231,11 @@ impl InspectVerdict {
     }
 }
 
-/// Returns the fields of a certificate with their labels.
-fn describe(info: &CertificateInfo, now: Timestamp) -> Vec<(String, Value)> {
+/// A field of a certificate: its key in JSON, its label for people, and its value.
+type CertificateField = (&'static str, &'static str, Value);
+
+/// Returns the fields of a certificate.
+fn describe(info: &CertificateInfo, now: Timestamp) -> Vec<CertificateField> {
     // The names may have any characters, because the issuer chose them.
     let names: Vec<_> = info
         .hosts
@@ -237,32 +244,37 @@ fn describe(info: &CertificateInfo, now: Timestamp) -> Vec<(String, Value)> {
         .map(|name| name.escape_debug().to_string())
         .collect();
     let days = info.not_after.saturating_since(now).as_secs() / 86_400;
-    let info = [
-        ("subject", json!(info.subject)),
-        ("issuer", json!(info.issuer)),
-        ("authority", json!(info.is_ca)),
-        ("names", json!(names)),
+    vec![
+        ("subject", "subject", json!(info.subject)),
+        ("issuer", "issuer", json!(info.issuer)),
+        ("authority", "authority", json!(info.is_ca)),
+        ("names", "names", json!(names)),
         (
+            "not_before",
             "valid from",
             json!(UtcDateTime(info.not_before).to_string()),
         ),
         (
+            "not_after",
             "valid until",
             json!(UtcDateTime(info.not_after).to_string()),
         ),
-        ("days left", json!(days)),
-        ("key", json!(info.key)),
-        ("usages", json!(info.usages)),
-        ("signature", json!(info.signature)),
-        ("serial", json!(info.serial)),
-        ("SHA-256", json!(info.sha256.to_string())),
-        ("key's SHA-256", json!(info.key_sha256.to_string())),
-    ];
-    info.map(|(name, value)| (name.to_owned(), value)).into()
+        ("days_left", "days left", json!(days)),
+        ("key", "key", json!(info.key)),
+        ("usages", "usages", json!(info.usages)),
+        ("signature", "signature", json!(info.signature)),
+        ("serial", "serial", json!(info.serial)),
+        ("sha256", "SHA-256", json!(info.sha256.to_string())),
+        (
+            "key_sha256",
+            "key's SHA-256",
+            json!(info.key_sha256.to_string()),
+        ),
+    ]
 }
 
 /// Formats the fields of each certificate, and the verdict.
-fn human(certificates: &[Vec<(String, Value)>], verdict: &InspectVerdict) -> String {
+fn human(certificates: &[Vec<CertificateField>], verdict: &InspectVerdict) -> String {
     let mut text = String::new();
     let show = |value: &Value| match value {
         Value::String(text) => text.clone(),
@@ -270,7 +282,7 @@ fn human(certificates: &[Vec<(String, Value)>], verdict: &InspectVerdict) -> Str
     };
     for (index, facts) in certificates.iter().enumerate() {
         text += &format!("certificate {}\n", index + 1);
-        for (name, value) in facts {
+        for (_, name, value) in facts {
             let value = match value {
                 Value::Array(items) if items.is_empty() => "none".to_owned(),
                 Value::Array(items) => items.iter().map(show).collect::<Vec<_>>().join(", "),

@@ -121,7 +121,10 @@ impl NodeCertArgs {
         if self.request.is_some() {
             text += "\nThe private key is on the machine that made the request. Move it to the path in the settings.";
         }
-        text += "\nCopy to each node its own files only. Keep the key of the CA off the nodes.";
+        text += &format!(
+            "\nCopy to each node only the files below it. Keep {} off the nodes.",
+            ca_key.display()
+        );
         if self.contact.is_empty() && !matches!(self.settings, SettingsFormat::None) {
             eprintln!(
                 "warning: the settings have no contact point, so each node forms its own cluster. Use --contact, or set \
@@ -152,17 +155,28 @@ impl NodeCertArgs {
             None => self.subject.key()?,
         };
         let issued = ca.issue(&request, key, now)?;
+        let mut written = vec!["pem"];
         files.add(file("pem"), issued.chain_pem);
         if let Some(pem) = issued.key_pem {
+            written.push("key");
             files.add_secret(file("key"), pem);
         }
         let key = self.subject.key.clone().unwrap_or_else(|| file("key"));
         let settings = self.settings_of(id, &file("pem"), &key);
-        match self.settings {
-            SettingsFormat::Env => files.add(file("env"), as_variables(&settings)),
-            SettingsFormat::None => {}
-            SettingsFormat::Yaml => files.add(file("yaml"), as_yaml(&settings)),
+        let settings = match self.settings {
+            SettingsFormat::Env => Some(("env", as_variables(&settings))),
+            SettingsFormat::None => None,
+            SettingsFormat::Yaml => Some(("yaml", as_yaml(&settings))),
+        };
+        if let Some((extension, text)) = settings {
+            written.push(extension);
+            files.add(file(extension), text);
         }
+        let written: Vec<_> = written
+            .into_iter()
+            .map(|extension| file(extension).display().to_string())
+            .collect();
+        let written = written.join(" ");
         let hosts = match &request.hosts[..] {
             [] => String::new(),
             hosts => format!(", for {}", hosts.join(", ")),
@@ -175,7 +189,7 @@ impl NodeCertArgs {
         let name = &request.common_name;
         let until = UtcDateTime(issued.not_after);
         Ok(format!(
-            "{id}: CN={name}{hosts}, valid until {until}{note}\n"
+            "{id}: CN={name}{hosts}, valid until {until}{note}\n  {written}\n"
         ))
     }
 
