@@ -9,6 +9,37 @@
 #
 # `phalanx config show --config FILE` prints each setting and where its value comes from.
 
+# Nearly every broker needs these six settings.
+
+zeebe.broker.cluster:
+  # Number and member id of this broker, unique in the cluster. Takes 0 to 2147483647.
+  # ZEEBE_BROKER_CLUSTER_NODEID
+  nodeId: 0
+
+  # Contact points: nodes at which this one joins.
+  # ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS
+  initialContactPoints: []
+
+zeebe.broker.network:
+  # Host at which others reach this node. The default is found automatically.
+  # ZEEBE_BROKER_NETWORK_ADVERTISEDHOST
+  advertisedHost:
+
+zeebe.broker.network.security:
+  # TLS 1.3 on every TCP connection. All nodes of a cluster need the same value.
+  # ZEEBE_BROKER_NETWORK_SECURITY_ENABLED
+  enabled: false
+
+  # PEM file with this node's certificate, then its chain. The node trusts all of them.
+  # ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH
+  certificateChainPath:
+
+  # PEM file with the private key of the first certificate.
+  # ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH
+  privateKeyPath:
+
+# All other settings follow. Most clusters keep their defaults.
+
 zeebe:
   # Settings of `phalanx broker`.
   broker:
@@ -17,10 +48,6 @@ zeebe:
       # Address on which the node listens for TCP and UDP; [::] for IPv6.
       # ZEEBE_BROKER_NETWORK_HOST
       host: 0.0.0.0
-
-      # Host at which others reach this node. The default is found automatically.
-      # ZEEBE_BROKER_NETWORK_ADVERTISEDHOST
-      advertisedHost:
 
       # Adds ten times this number to the port, and to advertisedPort if it is set. Takes 0 to 6553.
       # ZEEBE_BROKER_NETWORK_PORTOFFSET
@@ -80,18 +107,6 @@ zeebe:
       # TLS between the nodes. Either all nodes of a cluster have it, or none has. Paths may be relative to the working
       # directory.
       security:
-        # TLS 1.3 on every TCP connection. All nodes of a cluster need the same value.
-        # ZEEBE_BROKER_NETWORK_SECURITY_ENABLED
-        enabled: false
-
-        # PEM file with this node's certificate, then its chain. The node trusts all of them.
-        # ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH
-        certificateChainPath:
-
-        # PEM file with the private key of the first certificate.
-        # ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH
-        privateKeyPath:
-
         # PEM file with more trusted certificates.
         # ZEEBE_BROKER_NETWORK_SECURITY_TRUSTEDCERTIFICATESPATH
         trustedCertificatesPath:
@@ -199,10 +214,6 @@ zeebe:
 
     # The cluster, and how to join it.
     cluster:
-      # Number and member id of this broker, unique in the cluster. Takes 0 to 2147483647.
-      # ZEEBE_BROKER_CLUSTER_NODEID
-      nodeId: 0
-
       # Zone of this broker, if each zone numbers its brokers from 0. The member id is then zone_nodeId.
       # ZEEBE_BROKER_CLUSTER_ZONE
       zone:
@@ -215,10 +226,6 @@ zeebe:
       # Number of brokers of the cluster. If it is set, the first 7 are the voters of the quorum. Takes 1 to 2147483647.
       # ZEEBE_BROKER_CLUSTER_CLUSTERSIZE
       clusterSize: 1
-
-      # Contact points: nodes at which this one joins.
-      # ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS
-      initialContactPoints: []
 
       # Name of the cluster. Nodes with another name are refused. Takes 1 to 128 bytes.
       # ZEEBE_BROKER_CLUSTER_CLUSTERNAME

@@ -216,6 +216,21 @@ impl AdminServer {
         })
     }
 
+    /// Like [`AdminServer::bind`], but with free ports, which it closes again. So it works while a
+    /// server with these settings runs.
+    ///
+    /// # Errors
+    ///
+    /// As [`AdminServer::bind`].
+    pub async fn check(config: &AdminConfig) -> Result<(), AdminError> {
+        let mut config = config.clone();
+        config.port = config.port.map(|_| 0);
+        if let Some(metrics) = &mut config.metrics {
+            metrics.port = 0;
+        }
+        Self::bind(&config).await.map(drop)
+    }
+
     /// Returns the address of the management port, or `None` if there is only a metrics port.
     #[must_use]
     pub fn addr(&self) -> Option<SocketAddr> {

@@ -86,6 +86,9 @@ fn describe(command: &mut clap::Command, common: &BTreeMap<String, usize>, text:
     let name = command.get_bin_name().unwrap();
     let about = command.get_about().unwrap();
     write!(text, "\n## {name}\n\n{about}.").unwrap();
+    for alias in command.get_visible_aliases() {
+        write!(text, " Alias: `{alias}`.").unwrap();
+    }
     if let Some(before) = command.get_before_help() {
         write!(text, " {before}").unwrap();
     }
@@ -128,6 +131,9 @@ fn line(argument: &Arg) -> String {
     if argument.is_required_set() && !argument.is_positional() {
         notes.push("required".to_owned());
     }
+    let aliases = argument.get_visible_aliases().unwrap_or_default();
+    notes.extend(aliases.iter().map(|alias| format!("also `--{alias}`")));
+    notes.extend(argument.get_short().map(|short| format!("also `-{short}`")));
     let defaults = argument.get_default_values().iter();
     notes.extend(
         defaults

@@ -9,11 +9,12 @@ mod daemon;
 mod doc_tables;
 #[cfg(test)]
 mod docs_tests;
+mod settings;
 mod term;
 
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 
 use term::exit::ExitStatus;
 
@@ -37,46 +38,56 @@ struct Cli {
     command: CliCommand,
 }
 
+// The help has this order, so the everyday commands come first.
 #[derive(Debug, Subcommand)]
 enum CliCommand {
-    /// Run a broker. Its settings are in `zeebe.broker`.
-    #[command(before_help = commands::run::ZEEBE_NOTICE)]
-    Broker(commands::run::RunArgs),
-    /// Make, check and revoke certificates.
-    Certs(commands::certs::CertsArgs),
-    /// Print a script that completes commands in a shell.
-    Completions(commands::completions::CompletionsArgs),
-    /// Show or check the configuration without starting a node.
-    Config(commands::config::ConfigArgs),
-    /// Find out why a node cannot join. With --admin: test the connections between running members.
-    Doctor(commands::doctor::DoctorArgs),
-    /// Show the events of a cluster. With --follow: stream new ones.
-    Events(commands::events::EventsArgs),
-    /// Remove a dead member from all nodes. They stop looking for it, and a new node can take its
-    /// id.
-    Forget(commands::forget::ForgetArgs),
-    /// Run a gateway. It is a member like a broker, but its settings are in `zeebe.gateway`.
-    Gateway(commands::run::RunArgs),
-    /// Show or rotate the gossip keys of a running cluster.
-    Keys(commands::keys::KeysArgs),
-    /// Make a running node leave its cluster and end.
-    Leave(client::ClientArgs),
     /// Run a cluster on this machine, and show how its nodes see each other.
     Local(commands::local::LocalArgs),
-    /// Print the manual page. With --dir: write one for each command.
-    Man(commands::man::ManArgs),
+    /// Run a broker. Its settings are in `zeebe.broker`.
+    #[command(before_help = commands::run::ZEEBE_NOTICE)]
+    #[command(visible_alias = "agent")]
+    Broker(commands::run::RunArgs),
+    /// Run a gateway. It is a member like a broker, but its settings are in `zeebe.gateway`.
+    Gateway(commands::run::RunArgs),
+    /// Show the health of a running node and its cluster. Exit with 1 if something is wrong.
+    #[command(visible_alias = "health")]
+    Status(client::ClientArgs),
     /// Show the members that a running node sees.
     Members(commands::members::MembersArgs),
+    /// Watch the members and events of a running node. Press q to quit.
+    Top(commands::top::TopArgs),
+    /// Show the events of a cluster. With --follow: stream new ones.
+    Events(commands::events::EventsArgs),
+    /// Find out why a node cannot join. With --admin: test the connections between running members.
+    Doctor(commands::doctor::DoctorArgs),
+    /// Show or check the configuration without starting a node.
+    Config(commands::config::ConfigArgs),
+    /// Make, check and revoke certificates.
+    Certs(commands::certs::CertsArgs),
+    /// Make a running node leave its cluster and end.
+    Leave(client::ClientArgs),
+    /// Remove a dead member from all nodes. They stop looking for it, and a new node can take its
+    /// id.
+    #[command(visible_alias = "force-leave")]
+    Forget(commands::forget::ForgetArgs),
     /// Show the metadata of all members, or change that of one node.
     Metadata(commands::metadata::MetadataArgs),
+    /// Show or rotate the gossip keys of a running cluster.
+    Keys(commands::keys::KeysArgs),
+    /// Show connections and suspicions between members, as a running node sees them.
+    Topology(client::ClientArgs),
     /// Exit with 0 if a running node is ready. For health checks.
     Ready(client::ClientArgs),
     /// Simulate failures that a file describes, and check that the cluster survives them.
     Simulate(commands::simulate::SimulateArgs),
-    /// Watch the members and events of a running node.
-    Top(commands::top::TopArgs),
-    /// Show connections and suspicions between members, as a running node sees them.
-    Topology(client::ClientArgs),
+    /// The same as `config check`.
+    Validate(commands::config::CheckArgs),
+    /// Print a script that completes commands in a shell.
+    Completions(commands::completions::CompletionsArgs),
+    /// Print the manual page. With --dir: write one for each command.
+    Man(commands::man::ManArgs),
+    /// Print the version.
+    Version,
 }
 
 impl CliCommand {
@@ -98,8 +109,11 @@ impl CliCommand {
             Self::Metadata(args) => commands::metadata::run(args),
             Self::Ready(target) => commands::ready::run(&target),
             Self::Simulate(args) => commands::simulate::run(&args),
+            Self::Status(target) => commands::status::run(&target),
             Self::Top(args) => commands::top::run(&args),
             Self::Topology(target) => commands::topology::run(&target),
+            Self::Validate(args) => commands::config::check(&args),
+            Self::Version => term::output::print(Cli::command().render_version().trim_end()),
         }
     }
 }

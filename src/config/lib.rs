@@ -37,12 +37,14 @@ mod value;
 
 pub use admin::{AdminConfig, AdminTlsConfig, ClientCertConfig, MetricsPort};
 pub use diagnostic::{ConfigError, Diagnostic};
-pub use load::{LoadedConfig, environment, load, load_mappings};
+pub use load::{LoadedConfig, environment, load, load_mappings, load_with_flags};
 pub use phalanx_gossip::member::{ContactPoint, ContactPointError, HostError};
 pub use reload::{ConfigReloadError, ConfigReloadOutcome, ReloadableConfig};
 pub use schema::Setting;
 pub use settings::{DisplayValue, SettingEntry, Settings};
 pub use source::origin::{FilePosition, SettingSource};
+pub use source::reader::FlagValue;
 pub use value::MASK;
 pub use value::contact_point::{ContactScheme, ContactUrl};
 pub use value::kind::{SettingValue, ValueError, ValueKind};
+pub use value::parse::duration as parse_duration;

@@ -10,7 +10,7 @@ use crate::schema::Setting;
 use crate::settings::Settings;
 use crate::source::origin::{FilePosition, SettingSource};
 use crate::source::placeholder::{EnvVars, PlaceholderResolver};
-use crate::source::reader::{self, RawValue, SourceReader};
+use crate::source::reader::{self, FlagValue, RawValue, SourceReader};
 use crate::source::yaml::YamlNode;
 use crate::source::{flatten, spring, spring_json};
 use crate::validate;
@@ -76,13 +76,27 @@ pub fn load(
     file: Option<&Path>,
     environment: impl Iterator<Item = (String, String)>,
 ) -> Result<LoadedConfig, ConfigError> {
+    load_with_flags(section, file, environment, &[])
+}
+
+/// Like [`load`], but with flags of the command line, which override the environment.
+///
+/// # Errors
+///
+/// As [`load`].
+pub fn load_with_flags(
+    section: Role,
+    file: Option<&Path>,
+    environment: impl Iterator<Item = (String, String)>,
+    flags: &[FlagValue],
+) -> Result<LoadedConfig, ConfigError> {
     let mut diagnostics = Diagnostics::default();
     let variables = environment.collect();
     let from_file = match file {
         Some(file) => read_file(section, file, &variables, &mut diagnostics)?,
         None => Vec::new(),
     };
-    resolve(section, &from_file, &variables, diagnostics)
+    resolve(section, &from_file, &variables, flags, diagnostics)
 }
 
 /// Like [`load`], but from mappings that are anywhere in `file`. Later ones override earlier ones.
@@ -97,19 +111,22 @@ pub fn load_mappings(
     let file = Arc::from(file);
     let files: Vec<_> = mappings.iter().map(|root| (&file, *root)).collect();
     let from_file = read_trees(section, &files, &variables, &mut diagnostics);
-    resolve(section, &from_file, &variables, diagnostics)
+    resolve(section, &from_file, &variables, &[], diagnostics)
 }
 
 fn resolve(
     section: Role,
     from_file: &[RawValue],
     variables: &EnvVars,
+    flags: &[FlagValue],
     mut diagnostics: Diagnostics,
 ) -> Result<LoadedConfig, ConfigError> {
     let from_variables = reader::read_variables(variables, section, &mut diagnostics);
     let from_json = read_json(section, variables, &mut diagnostics);
     let from_environment = reader::overlay(from_json, from_variables);
-    let settings = Settings::resolve(section, from_file, &from_environment, &mut diagnostics);
+    let from_flags = reader::read_flags(flags, section, &mut diagnostics);
+    let overrides = reader::overlay(from_flags, from_environment);
+    let settings = Settings::resolve(section, from_file, &overrides, &mut diagnostics);
     let tls_switch = settings.by_suffix(".security.enabled");
     tls_typos::report_typos(!tls_switch.source.is_default(), &mut diagnostics);
     validate::check_sources(section, &mut diagnostics);

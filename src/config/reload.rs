@@ -6,8 +6,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use crate::diagnostic::ConfigError;
-use crate::load::{LoadedConfig, environment, load};
+use crate::load::{LoadedConfig, environment, load_with_flags};
 use crate::settings::Settings;
+use crate::source::reader::FlagValue;
 use phalanx_gossip::member::Role;
 use phalanx_node::NodeSecurity;
 use phalanx_node::{Node, ReloadError, ReloadOutcome};
@@ -28,6 +29,7 @@ pub struct ReloadableConfig {
 struct ConfigLocation {
     section: Role,
     file: Option<PathBuf>,
+    flags: Vec<FlagValue>,
 }
 
 /// The result of [`ReloadableConfig::reload`].
@@ -58,15 +60,21 @@ pub enum ConfigReloadError {
 }
 
 impl ReloadableConfig {
-    /// Creates the configuration that [`load`] read from `section`, `file` and the environment of
-    /// this process.
+    /// Creates the configuration that [`load_with_flags`] read from `section`, `file`, `flags` and
+    /// the environment of this process.
     #[must_use]
     #[doc(hidden)]
-    pub fn new(section: Role, file: Option<&Path>, settings: Settings) -> Self {
+    pub fn new(
+        section: Role,
+        file: Option<&Path>,
+        flags: Vec<FlagValue>,
+        settings: Settings,
+    ) -> Self {
         Self {
             location: Some(ConfigLocation {
                 section,
                 file: file.map(Path::to_owned),
+                flags,
             }),
             current: Mutex::new(Arc::new(settings)),
             ..Self::default()
@@ -94,7 +102,12 @@ impl ReloadableConfig {
         overlap: bool,
     ) -> Result<ConfigReloadOutcome, ConfigReloadError> {
         let _one_at_a_time = self.reloading.lock().await;
-        let Some(ConfigLocation { section, file }) = &self.location else {
+        let Some(ConfigLocation {
+            section,
+            file,
+            flags,
+        }) = &self.location
+        else {
             let trust = if overlap {
                 node.reload_tls().await?
             } else {
@@ -108,8 +121,10 @@ impl ReloadableConfig {
         };
         let section = *section;
         let file = file.clone();
-        let read =
-            tokio::task::spawn_blocking(move || load(section, file.as_deref(), environment()));
+        let flags = flags.clone();
+        let read = tokio::task::spawn_blocking(move || {
+            load_with_flags(section, file.as_deref(), environment(), &flags)
+        });
         let LoadedConfig {
             node: config,
             settings,
@@ -186,6 +201,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
+    use crate::load::load;
     use crate::schema;
     use phalanx_trust::TlsConfig;
 

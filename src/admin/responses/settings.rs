@@ -21,13 +21,13 @@ pub struct SettingView {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SettingSourceView {
-    /// `default`, `file` or `environment`.
+    /// `default`, `file`, `environment` or `flag`.
     pub kind: String,
     /// The file, or null.
     pub file: Option<String>,
     /// The line in the file, counted from 1.
     pub line: Option<usize>,
-    /// The environment variable, or null.
+    /// The environment variable or the flag, or null.
     pub variable: Option<String>,
 }
 

@@ -50,8 +50,16 @@ pub(crate) struct ClientArgs {
     #[arg(long, value_name = "URL", env = "PHALANX_ADMIN", hide_env_values = true, default_value = "http://127.0.0.1:9600", value_parser = parse_admin_url)]
     pub(crate) admin: Uri,
     /// The output format.
-    #[arg(long, default_value = "human")]
+    #[arg(long, short = 'o', alias = "output", default_value = "human")]
     pub(crate) format: OutputFormat,
+}
+
+/// Reads a duration of the command line. It is written as in the settings, but a number without a
+/// unit is seconds.
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
+    let seconds = text.parse().ok().map(Duration::from_secs);
+    let duration = seconds.or_else(|| phalanx_config::parse_duration(text));
+    duration.ok_or_else(|| "write a duration such as 500ms, 30s or 5m".to_owned())
 }
 
 /// A request failed: the node did not respond, or responded with an error.
@@ -108,6 +116,14 @@ impl ClientError {
             self.cause,
             ClientErrorKind::InvalidRequest(_)
                 | ClientErrorKind::ErrorResponse(StatusCode::UNAUTHORIZED, _)
+        )
+    }
+
+    /// Returns whether the node responded that it does not have the resource.
+    pub(crate) fn is_not_found(&self) -> bool {
+        matches!(
+            self.cause,
+            ClientErrorKind::ErrorResponse(StatusCode::NOT_FOUND, _)
         )
     }
 
@@ -192,6 +208,15 @@ pub(crate) async fn probe(base: &Uri, method: Method, path: &str) -> Result<(), 
     with_timeout(base, REQUEST_TIMEOUT, response)
         .await
         .map(drop)
+}
+
+/// Returns whether the node is ready.
+pub(crate) async fn is_ready(base: &Uri) -> Result<bool, ClientError> {
+    match probe(base, Method::GET, "/ready").await {
+        Ok(()) => Ok(true),
+        Err(error) if error.is_unavailable() => Ok(false),
+        Err(error) => Err(error),
+    }
 }
 
 /// Sends a request that involves all members, and shows a progress line. If there is a `body`, the

@@ -1,14 +1,16 @@
 //! `phalanx config`: shows and checks settings, and lists all variables.
 
-use std::path::PathBuf;
-
 use clap::{Subcommand, ValueEnum};
 use serde::Serialize;
 
+use crate::cli::client::block_on;
+use crate::cli::daemon::start_failure::{from_admin_error, from_start_error};
+use crate::cli::settings::SettingArgs;
 use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::{
     OutputFormat, error_lines, print, print_json, report_error, report_warnings, table, warnings,
 };
+use phalanx_admin::AdminServer;
 use phalanx_config::schema::{self, SettingKey};
 use phalanx_config::{ConfigError, Diagnostic, DisplayValue, LoadedConfig, SettingEntry};
 use phalanx_gossip::member::Role;
@@ -24,30 +26,41 @@ pub(crate) struct ConfigArgs {
 enum ConfigCommand {
     /// Print each setting and where its value comes from.
     Show(ConfigInputArgs),
-    /// Check the configuration. Exit with 2 if it has errors.
-    Check(ConfigInputArgs),
+    /// Check the settings, and the files and hosts that they name. Exit with 2 if a node would not
+    /// start.
+    #[command(visible_alias = "validate")]
+    Check(CheckArgs),
     /// Print all environment variables with their defaults.
     Env {
         /// Only the variables for this section of the configuration.
         #[arg(long)]
         section: Option<ConfigSection>,
         /// The output format.
-        #[arg(long, default_value = "human")]
+        #[arg(long, short = 'o', alias = "output", default_value = "human")]
         format: OutputFormat,
     },
 }
 
 #[derive(Debug, clap::Args)]
 struct ConfigInputArgs {
-    /// The configuration file (default: only defaults and environment variables).
-    #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
+    #[command(flatten)]
+    settings: SettingArgs,
     /// The section of the configuration.
     #[arg(long, default_value = "broker")]
     section: ConfigSection,
     /// The output format.
-    #[arg(long, default_value = "human")]
+    #[arg(long, short = 'o', alias = "output", default_value = "human")]
     format: OutputFormat,
+}
+
+/// Arguments of `phalanx config check`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct CheckArgs {
+    #[command(flatten)]
+    input: ConfigInputArgs,
+    /// Check only the settings, because the node will run on another machine.
+    #[arg(long)]
+    settings_only: bool,
 }
 
 /// A section of the configuration.
@@ -84,7 +97,7 @@ struct VariableInfo {
 pub(crate) fn run(args: ConfigArgs) -> ExitStatus {
     match args.action {
         ConfigCommand::Show(input) => show(&input),
-        ConfigCommand::Check(input) => check(&input),
+        ConfigCommand::Check(args) => check(&args),
         ConfigCommand::Env { section, format } => env(section.map(Role::from), format),
     }
 }
@@ -102,15 +115,33 @@ fn show(input: &ConfigInputArgs) -> ExitStatus {
     }
 }
 
-fn check(input: &ConfigInputArgs) -> ExitStatus {
+/// Runs `phalanx config check`.
+pub(crate) fn check(
+    CheckArgs {
+        input,
+        settings_only,
+    }: &CheckArgs,
+) -> ExitStatus {
     let (exit, report) = match input.load() {
         Ok(mut loaded) => {
+            let errors = if *settings_only {
+                Vec::new()
+            } else {
+                block_on(start_errors(input.section.into(), &loaded))
+            };
+            // An error names only the first file that is missing.
             loaded.warnings.extend(loaded.missing_files());
             report_warnings(&loaded.warnings);
-            (
-                ExitStatus::Success,
-                ConfigCheckReport::new(Vec::new(), &loaded.warnings),
-            )
+            for error in &errors {
+                eprintln!("error: {error}");
+            }
+            let report = ConfigCheckReport::new(errors, &loaded.warnings);
+            let exit = if report.ok {
+                ExitStatus::Success
+            } else {
+                ExitStatus::Usage
+            };
+            (exit, report)
         }
         Err(error) => {
             let exit = report_error(&error);
@@ -132,6 +163,20 @@ fn check(input: &ConfigInputArgs) -> ExitStatus {
     }
 }
 
+/// Returns the errors with which the node and its management port would fail to start.
+async fn start_errors(role: Role, loaded: &LoadedConfig) -> Vec<String> {
+    let mut errors = Vec::new();
+    if let Err(error) = loaded.node.check().await {
+        errors.push(from_start_error(&error, role, &loaded.settings).text);
+    }
+    if let Some(admin) = &loaded.admin
+        && let Err(error) = AdminServer::check(admin).await
+    {
+        errors.push(from_admin_error(&error, &loaded.settings).text);
+    }
+    errors
+}
+
 fn env(section: Option<Role>, format: OutputFormat) -> ExitStatus {
     let is_wanted = |key: &&SettingKey| {
         !key.spec.is_foreign
@@ -146,11 +191,7 @@ fn env(section: Option<Role>, format: OutputFormat) -> ExitStatus {
 
 impl ConfigInputArgs {
     fn load(&self) -> Result<LoadedConfig, ConfigError> {
-        phalanx_config::load(
-            self.section.into(),
-            self.config.as_deref(),
-            phalanx_config::environment(),
-        )
+        self.settings.load(self.section.into())
     }
 }
 

@@ -1,22 +1,29 @@
 //! `phalanx members`: shows the members that a running node sees.
 
+use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;
 
 use hyper::Method;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use super::topology::{loss, round_trip};
 use crate::cli::client::{self, ClientArgs, ClientError};
 use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::{OutputFormat, columns, print_json};
-use crate::cli::term::terminal::{ProgressLine, colour_by_state};
-use phalanx_admin::{MemberView, TopologyView};
+use crate::cli::term::output::{OutputFormat, columns, print, print_json};
+use crate::cli::term::terminal::{ProgressLine, clip, colour_by_state};
+use phalanx_admin::{MemberView, MetadataView, QuorumView, TopologyView};
 use phalanx_gossip::member::{MemberId, MemberState};
+use phalanx_protocol::membership::QuorumStatus;
 
 /// The interval at which the node is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The number of polls for which a command waits until a new node knows its quorum status. A node
+/// probes the voters about once a second.
+const QUORUM_POLLS: u32 = 10;
+/// The maximum number of characters of a member's metadata in the table.
+const METADATA_LEN_MAX: usize = 60;
 
 /// Arguments of `phalanx members`.
 #[derive(Debug, clap::Args)]
@@ -26,8 +33,15 @@ pub(crate) struct MembersArgs {
     #[arg(long, value_name = "ID=STATE", value_delimiter = ',')]
     until: Vec<MemberCondition>,
     /// The longest time to wait. After it, the exit code is 1.
-    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
-    within: u64,
+    #[arg(long, value_name = "DURATION", default_value = "60s", visible_alias = "timeout", value_parser = client::parse_duration)]
+    within: Duration,
+    /// Show only members in one of these states: alive, suspect, dead or left.
+    #[arg(long, value_name = "STATE", value_delimiter = ',', visible_alias = "status", value_parser = parse_state)]
+    state: Vec<MemberState>,
+    /// Show only live members with this value in their metadata. May be repeated, and all must
+    /// match.
+    #[arg(long, value_name = "KEY=VALUE", visible_alias = "tag", value_parser = parse_entry)]
+    metadata: Vec<(String, String)>,
     #[command(flatten)]
     target: ClientArgs,
 }
@@ -44,27 +58,102 @@ struct MemberCondition {
 pub(crate) fn run(args: &MembersArgs) -> ExitStatus {
     client::run(async {
         let mut missing = String::new();
-        let within = Duration::from_secs(args.within);
-        let is_met = match timeout(within, wait(args, &mut missing)).await {
+        let is_met = match timeout(args.within, wait(args, &mut missing)).await {
             Ok(waited) => waited.map(|()| true)?,
             Err(_) => false,
         };
         if !is_met {
-            eprintln!("error: after {} s, {missing}", args.within);
+            eprintln!("error: after {} s, {missing}", args.within.as_secs_f64());
         }
-        let shown = match args.target.format {
-            OutputFormat::Human => client::show(&args.target, "/topology", human).await?,
-            // The response is printed unchanged, because a newer node may have more fields.
-            OutputFormat::Json => {
-                print_json(&client::get_for_output::<Value>(&args.target, "/members").await?)
-            }
-        };
+        let shown = show(args).await?;
         Ok(if is_met {
             shown
         } else {
             ExitStatus::CheckFailed
         })
     })
+}
+
+/// The metadata by member id.
+type MetadataByMember = BTreeMap<String, MetadataView>;
+
+/// Prints the members that pass the filters.
+async fn show(args: &MembersArgs) -> Result<ExitStatus, ClientError> {
+    let target = &args.target;
+    if target.format == OutputFormat::Json {
+        // The members are not decoded, because a newer node may have more fields.
+        let mut members: Vec<Value> = client::get_for_output(target, "/members").await?;
+        let metadata = fetch_metadata(target).await?;
+        members.retain_mut(|member| {
+            let [id, state] = ["id", "state"].map(|key| member[key].as_str().unwrap_or_default());
+            let metadata = metadata.get(id);
+            let is_shown = args.selects(state, metadata);
+            if let Value::Object(fields) = member {
+                fields.insert("metadata".to_owned(), json!(metadata.map(|it| &it.values)));
+            }
+            is_shown
+        });
+        return Ok(print_json(&members));
+    }
+    let mut topology = settled_topology(target).await?;
+    let metadata = fetch_metadata(target).await?;
+    topology
+        .members
+        .retain(|member| args.selects(member.state.as_str(), metadata.get(&member.id)));
+    let table = table(&topology, &metadata, usize::MAX);
+    Ok(print(&format!(
+        "{}\n{}{table}",
+        topology.cluster,
+        quorum_line(&topology)
+    )))
+}
+
+async fn fetch_metadata(target: &ClientArgs) -> Result<MetadataByMember, ClientError> {
+    let views: Vec<MetadataView> = client::get_for_output(target, "/metadata").await?;
+    Ok(views
+        .into_iter()
+        .map(|view| (view.member.clone(), view))
+        .collect())
+}
+
+/// Returns the topology. If the node does not know its quorum status yet, this waits for a moment.
+pub(super) async fn settled_topology(target: &ClientArgs) -> Result<TopologyView, ClientError> {
+    for _ in 0..QUORUM_POLLS {
+        let topology: TopologyView = client::get_for_output(target, "/topology").await?;
+        if topology
+            .quorum
+            .as_ref()
+            .is_none_or(|it| it.status != QuorumStatus::Unknown)
+        {
+            return Ok(topology);
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    client::get_for_output(target, "/topology").await
+}
+
+impl MembersArgs {
+    /// Returns whether a member passes the filters.
+    fn selects(&self, state: &str, metadata: Option<&MetadataView>) -> bool {
+        let has_entry = |(key, value): &(String, String)| {
+            metadata.is_some_and(|metadata| metadata.values.get(key) == Some(value))
+        };
+        (self.state.is_empty() || self.state.iter().any(|it| it.as_str() == state))
+            && self.metadata.iter().all(has_entry)
+    }
+}
+
+fn parse_state(text: &str) -> Result<MemberState, &'static str> {
+    use MemberState::{Alive, Dead, Left, Suspect};
+    let mut states = [Alive, Suspect, Dead, Left].into_iter();
+    states
+        .find(|state| state.as_str() == text)
+        .ok_or("a state is alive, suspect, dead or left")
+}
+
+fn parse_entry(text: &str) -> Result<(String, String), &'static str> {
+    let (key, value) = text.split_once('=').ok_or("write it as KEY=VALUE")?;
+    Ok((key.to_owned(), value.to_owned()))
 }
 
 /// Waits until the node is ready and sees all members as wanted. `missing` has the conditions that
@@ -119,13 +208,10 @@ impl FromStr for MemberCondition {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        use MemberState::{Alive, Dead, Left, Suspect};
         // An id may contain `=`, but a state does not.
         let (id, state) = text.rsplit_once('=').ok_or("write it as ID=STATE")?;
         let id = MemberId::new(id).map_err(|error| error.to_string())?;
-        let found = [Alive, Suspect, Dead, Left]
-            .into_iter()
-            .find(|one| one.as_str() == state);
+        let found = parse_state(state).ok();
         if found.is_none() && state != "unknown" {
             return Err("a state is alive, suspect, dead, left or unknown".to_owned());
         }
@@ -133,10 +219,16 @@ impl FromStr for MemberCondition {
     }
 }
 
-fn human(topology: &TopologyView) -> String {
-    let cluster = &topology.cluster;
-    let quorum = quorum_line(topology);
-    format!("{cluster}\n{quorum}{}", table(topology))
+/// Describes the quorum status. While it is unknown, the count is of a probe that is older than the
+/// members beside it, so it is left out.
+pub(super) fn quorum_text(quorum: &QuorumView) -> String {
+    match quorum.status {
+        QuorumStatus::Unknown => format!(
+            "quorum not known yet: the node is probing {} voters",
+            quorum.voters
+        ),
+        _ => quorum.to_string(),
+    }
 }
 
 /// Returns a line with the quorum status. It is empty if the node tracks no quorum.
@@ -144,16 +236,23 @@ pub(crate) fn quorum_line(topology: &TopologyView) -> String {
     topology
         .quorum
         .iter()
-        .map(|quorum| format!("{quorum}\n"))
+        .map(|quorum| quorum_text(quorum) + "\n")
         .collect()
 }
 
-/// Returns a table of all members and their connections to this node.
-pub(crate) fn table(topology: &TopologyView) -> String {
+/// Returns a table of all members and their connections to this node. Longer lines than `width`
+/// are clipped.
+pub(super) fn table(topology: &TopologyView, metadata: &MetadataByMember, width: usize) -> String {
+    let metadata_of =
+        |member: &MemberView| metadata.get(&member.id).map_or_else(String::new, entries);
+    let has_metadata = topology
+        .members
+        .iter()
+        .any(|member| !metadata_of(member).is_empty());
     let members = topology.members.iter();
     let rows = members.clone().map(|member| {
         let link = topology.links.iter().find(|link| link.member == member.id);
-        [
+        let mut row = vec![
             member.id.clone(),
             member.role.to_string(),
             member.state.to_string(),
@@ -161,10 +260,12 @@ pub(crate) fn table(topology: &TopologyView) -> String {
             member.address.to_string(),
             link.map_or_else(|| "-".to_owned(), round_trip),
             link.map_or_else(|| "-".to_owned(), loss),
-            note(topology, member),
-        ]
+        ];
+        row.extend(has_metadata.then(|| metadata_of(member)));
+        row.push(note(topology, member));
+        row
     });
-    let header = [
+    let mut header = vec![
         "id",
         "role",
         "state",
@@ -172,9 +273,25 @@ pub(crate) fn table(topology: &TopologyView) -> String {
         "address",
         "round trip",
         "lost",
-        "",
     ];
-    colour_by_state(&columns(header, rows), members.map(|member| member.state))
+    header.extend(has_metadata.then_some("metadata"));
+    header.push("");
+    let table = columns(header, rows);
+    let lines: Vec<_> = table.lines().map(|line| clip(line, width)).collect();
+    colour_by_state(&lines.join("\n"), members.map(|member| member.state))
+}
+
+/// Returns the metadata of a member as `key=value,key=value`.
+fn entries(metadata: &MetadataView) -> String {
+    let texts = metadata
+        .values
+        .iter()
+        .map(|(key, value)| format!("{key}={value}"));
+    let binary = metadata.binary.keys().map(|key| format!("{key}=(binary)"));
+    clip(
+        &texts.chain(binary).collect::<Vec<_>>().join(","),
+        METADATA_LEN_MAX,
+    )
 }
 
 /// Returns the most important remark on a member.

@@ -15,5 +15,6 @@ pub(super) mod metadata;
 pub(super) mod ready;
 pub(super) mod run;
 pub(super) mod simulate;
+pub(super) mod status;
 pub(super) mod top;
 pub(super) mod topology;

@@ -1,6 +1,5 @@
 //! `phalanx ready`: tells health checks whether a running node is ready.
 
-use hyper::Method;
 use serde_json::json;
 
 use crate::cli::client::{self, ClientArgs};
@@ -10,11 +9,7 @@ use crate::cli::term::output::print_result;
 /// Runs `phalanx ready`. It needs no token.
 pub(crate) fn run(target: &ClientArgs) -> ExitStatus {
     client::run(async {
-        let is_ready = match client::probe(&target.admin, Method::GET, "/ready").await {
-            Ok(()) => true,
-            Err(error) if error.is_unavailable() => false,
-            Err(error) => return Err(error),
-        };
+        let is_ready = client::is_ready(&target.admin).await?;
         let text = if is_ready {
             "ready"
         } else {

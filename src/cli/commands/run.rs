@@ -6,7 +6,6 @@
 //! ```
 
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -19,6 +18,7 @@ use crate::cli::daemon::signals::{Signal, SignalListener};
 use crate::cli::daemon::start_failure;
 #[cfg(unix)]
 use crate::cli::daemon::systemd;
+use crate::cli::settings::SettingArgs;
 use crate::cli::term::exit::CommandError;
 use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::{error_lines, warnings};
@@ -39,9 +39,8 @@ It does not speak Zeebe's protocol, and neither joins nor protects Zeebe brokers
 /// Arguments of `phalanx broker` and `phalanx gateway`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RunArgs {
-    /// The configuration file (default: only defaults and environment variables).
-    #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
+    #[command(flatten)]
+    settings: SettingArgs,
     /// The level of the log: error, warn, info, debug or trace, or a list such as
     /// info,phalanx_node=debug (default: PHALANX_LOG, RUST_LOG or info).
     #[arg(long, value_name = "LEVEL")]
@@ -67,17 +66,16 @@ pub(crate) fn run(role: Role, args: &RunArgs) -> ExitStatus {
 }
 
 fn run_with(log: &Logger, role: Role, args: &RunArgs) -> Result<ExitStatus, CommandError> {
-    let loaded =
-        match phalanx_config::load(role, args.config.as_deref(), phalanx_config::environment()) {
-            Ok(loaded) => loaded,
-            Err(error) => {
-                warnings(&error)
-                    .iter()
-                    .for_each(|warning| log.warning(&warning.to_string()));
-                error_lines(&error).iter().for_each(|line| log.error(line));
-                return Ok(ExitStatus::Usage);
-            }
-        };
+    let loaded = match args.settings.load(role) {
+        Ok(loaded) => loaded,
+        Err(error) => {
+            warnings(&error)
+                .iter()
+                .for_each(|warning| log.warning(&warning.to_string()));
+            error_lines(&error).iter().for_each(|line| log.error(line));
+            return Ok(ExitStatus::Usage);
+        }
+    };
     log.start(args.log_level.as_deref())
         .map_err(|text| CommandError::new(ExitStatus::Usage, text))?;
     for warning in &loaded.warnings {
@@ -103,8 +101,12 @@ async fn run_node(
     loaded: &LoadedConfig,
     args: &RunArgs,
 ) -> Result<ExitStatus, CommandError> {
-    let configuration =
-        ReloadableConfig::new(role, args.config.as_deref(), loaded.settings.clone());
+    let configuration = ReloadableConfig::new(
+        role,
+        args.settings.config.as_deref(),
+        args.settings.flags(role),
+        loaded.settings.clone(),
+    );
     let configuration = Arc::new(configuration);
     let node = start(role, loaded, Arc::clone(&configuration)).await?;
     serve(node, &configuration, args).await

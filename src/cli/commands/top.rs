@@ -1,5 +1,6 @@
 //! `phalanx top`: shows members, connections and the last events, and updates them.
 
+use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
@@ -7,9 +8,11 @@ use tokio::time::sleep;
 
 use super::members;
 use crate::cli::client::{self, ClientArgs, ClientError};
+use crate::cli::daemon::signals::SignalListener;
 use crate::cli::term::escape;
 use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::OutputFormat;
+use crate::cli::term::terminal::{self, Keyboard, wrap};
 use phalanx_admin::{EventView, RecentEventsView, TopologyView};
 use phalanx_node::wall_clock;
 use phalanx_time::UtcDateTime;
@@ -26,9 +29,9 @@ const CLEAR: &str = "\x1b[H\x1b[J";
 pub(crate) struct TopArgs {
     #[command(flatten)]
     target: ClientArgs,
-    /// The seconds between two updates.
-    #[arg(long, value_name = "SECONDS", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
-    interval: u64,
+    /// The time between two updates.
+    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse_interval)]
+    interval: Duration,
     /// End after this number of updates.
     #[arg(long, value_name = "N")]
     count: Option<u64>,
@@ -36,7 +39,37 @@ pub(crate) struct TopArgs {
 
 /// Runs `phalanx top`.
 pub(crate) fn run(args: &TopArgs) -> ExitStatus {
-    client::run(watch(args))
+    client::run(async {
+        let keyboard = args.is_live().then(Keyboard::open).flatten();
+        let Some(keyboard) = keyboard else {
+            return watch(args).await;
+        };
+        // A signal must not end the process before the terminal is restored.
+        let Ok(mut signals) = SignalListener::new() else {
+            drop(keyboard);
+            return watch(args).await;
+        };
+        tokio::select! {
+            result = watch(args) => result,
+            () = keyboard.pressed(b'q') => Ok(ExitStatus::Success),
+            _ = signals.next() => Ok(ExitStatus::Interrupted),
+        }
+    })
+}
+
+impl TopArgs {
+    /// Returns whether each page replaces the last one.
+    fn is_live(&self) -> bool {
+        self.target.format == OutputFormat::Human && io::stdout().is_terminal()
+    }
+}
+
+fn parse_interval(text: &str) -> Result<Duration, String> {
+    let interval = client::parse_duration(text)?;
+    if interval.is_zero() {
+        return Err("it must not be zero".to_owned());
+    }
+    Ok(interval)
 }
 
 /// Updates the page repeatedly. Fails if the first request fails. After that, it waits for the node
@@ -44,12 +77,12 @@ pub(crate) fn run(args: &TopArgs) -> ExitStatus {
 async fn watch(args: &TopArgs) -> Result<ExitStatus, ClientError> {
     let mut page = fetch_page(&args.target).await?;
     let mut last_response = wall_clock();
-    let is_live = args.target.format == OutputFormat::Human && io::stdout().is_terminal();
+    let is_live = args.is_live();
     let clear = if is_live { CLEAR } else { "" };
     let mut shown = writeln!(io::stdout(), "{clear}{page}");
     let mut updates = 1;
     while shown.is_ok() && args.count != Some(updates) {
-        sleep(Duration::from_secs(args.interval)).await;
+        sleep(args.interval).await;
         updates += 1;
         shown = match fetch_page(&args.target).await {
             Ok(newer) => {
@@ -64,6 +97,7 @@ async fn watch(args: &TopArgs) -> Result<ExitStatus, ClientError> {
                     error.reason()
                 );
                 if is_live {
+                    let lost = wrap(&lost, terminal::width());
                     writeln!(io::stdout(), "{clear}{lost}\n\n{page}")
                 } else {
                     writeln!(io::stderr(), "{lost}")
@@ -75,7 +109,7 @@ async fn watch(args: &TopArgs) -> Result<ExitStatus, ClientError> {
 }
 
 async fn fetch_page(target: &ClientArgs) -> Result<String, ClientError> {
-    let topology: TopologyView = client::get_for_output(target, "/topology").await?;
+    let mut topology: TopologyView = client::get_for_output(target, "/topology").await?;
     if target.format == OutputFormat::Json {
         let json = serde_json::to_string(&topology).expect("a view has text keys");
         return Ok(escape::json(&json));
@@ -86,13 +120,25 @@ async fn fetch_page(target: &ClientArgs) -> Result<String, ClientError> {
         .iter()
         .filter(|member| member.state.is_live())
         .count();
+    // With whole dates, the table does not fit 80 columns.
+    let today = UtcDateTime(wall_clock()).to_string();
+    for member in &mut topology.members {
+        if let Some((date, time)) = member.since.split_once('T') {
+            member.since = if today.starts_with(date) { time } else { date }.to_owned();
+        }
+    }
+    let width = terminal::width();
+    let events: Vec<_> = recent_events(&recent.events)
+        .iter()
+        .map(|line| wrap(line, width))
+        .collect();
     Ok(format!(
-        "{live} of {} members are live, as {} sees them\n{}\n{}\n\n{}",
+        "{live} of {} members are live, as member {} sees them\n{}\n{}\n\n{}",
         topology.members.len(),
         topology.observer,
         members::quorum_line(&topology),
-        members::table(&topology),
-        recent_events(&recent.events).join("\n")
+        members::table(&topology, &BTreeMap::new(), width),
+        events.join("\n")
     ))
 }
 

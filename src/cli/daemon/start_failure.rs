@@ -120,6 +120,7 @@ fn describe_setting(setting: &Setting) -> String {
     match &setting.source {
         SettingSource::Default => format!("{key} ({})", setting.key.variable),
         SettingSource::Environment { variable } => format!("{key} ({variable})"),
+        SettingSource::Flag { flag } => format!("{key} ({flag})"),
         SettingSource::File { .. } => {
             format!("{}: {key} ({})", setting.source, setting.key.variable)
         }

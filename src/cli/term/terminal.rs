@@ -1,7 +1,13 @@
-//! Colours and progress, which are shown only in a terminal.
+//! Colours, progress, line widths and keys, which apply only in a terminal.
 
 use std::env;
-use std::io::{self, IsTerminal, Write};
+use std::future::pending;
+use std::io::{self, IsTerminal, Read, Write};
+use std::thread;
+
+#[cfg(unix)]
+use rustix::termios::{self, LocalModes, OptionalActions, SpecialCodeIndex, Termios};
+use tokio::sync::oneshot;
 
 use phalanx_gossip::member::MemberState;
 
@@ -54,6 +60,91 @@ const fn colour(state: MemberState) -> Option<&'static str> {
     }
 }
 
+/// Returns the number of columns of standard output. Without a terminal, there is no limit.
+pub(crate) fn width() -> usize {
+    let size = terminal_size::terminal_size_of(io::stdout());
+    size.map_or(usize::MAX, |(width, _)| width.0.into())
+}
+
+/// Shortens a line to `width` characters. If it is too long, it ends with `…`.
+pub(crate) fn clip(line: &str, width: usize) -> String {
+    if line.chars().count() <= width {
+        return line.to_owned();
+    }
+    line.chars()
+        .take(width.saturating_sub(1))
+        .chain(['…'])
+        .collect()
+}
+
+/// Breaks a line between words, so that each part has at most `width` characters. Further parts
+/// are indented.
+pub(crate) fn wrap(line: &str, width: usize) -> String {
+    const INDENT: &str = "    ";
+    let mut words = line.split(' ');
+    let mut text = words.next().unwrap_or_default().to_owned();
+    let mut column = text.chars().count();
+    for word in words {
+        let len = word.chars().count();
+        if column + 1 + len > width {
+            text += &format!("\n{INDENT}{word}");
+            column = INDENT.len() + len;
+        } else {
+            text += &format!(" {word}");
+            column += 1 + len;
+        }
+    }
+    text
+}
+
+/// Reads keys from the terminal without waiting for Enter, and without showing them. The terminal
+/// is restored when this is dropped. On Windows, keys still need Enter.
+pub(crate) struct Keyboard {
+    #[cfg(unix)]
+    saved: Option<Termios>,
+}
+
+impl Keyboard {
+    /// Returns `None` if standard input is not a terminal.
+    pub(crate) fn open() -> Option<Self> {
+        io::stdin().is_terminal().then(|| Self {
+            #[cfg(unix)]
+            saved: termios::tcgetattr(io::stdin()).ok().inspect(|saved| {
+                let mut mode = saved.clone();
+                mode.local_modes -= LocalModes::ICANON | LocalModes::ECHO;
+                mode.special_codes[SpecialCodeIndex::VMIN] = 1;
+                // If this fails, keys need Enter.
+                let _ = termios::tcsetattr(io::stdin(), OptionalActions::Now, &mode);
+            }),
+        })
+    }
+
+    /// Waits until `key` is pressed.
+    pub(crate) async fn pressed(&self, key: u8) {
+        let (sender, pressed) = oneshot::channel();
+        // A blocked read cannot be cancelled, so it has its own thread, which ends with the process.
+        thread::spawn(move || {
+            let mut keys = io::stdin().lock().bytes().map_while(Result::ok);
+            if keys.any(|it| it == key) {
+                let _ = sender.send(());
+            }
+        });
+        if pressed.await.is_err() {
+            pending().await
+        }
+    }
+}
+
+#[cfg(unix)]
+impl Drop for Keyboard {
+    fn drop(&mut self) {
+        if let Some(saved) = &self.saved {
+            // This fails only if the terminal is gone.
+            let _ = termios::tcsetattr(io::stdin(), OptionalActions::Now, saved);
+        }
+    }
+}
+
 /// A progress line on standard error. It disappears when this is dropped. Without a terminal,
 /// nothing is shown.
 #[derive(Debug, Default)]
@@ -84,6 +175,16 @@ impl Drop for ProgressLine {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn long_lines_break_between_words() {
+        assert_eq!(
+            wrap("12:00  member 2 is dead", 15),
+            "12:00  member 2\n    is dead"
+        );
+        assert_eq!(wrap("a  b", usize::MAX), "a  b");
+        assert_eq!([clip("äbcd", 4), clip("äbcde", 4)], ["äbcd", "äbc…"]);
+    }
 
     #[test]
     fn member_rows_are_coloured_by_state() {

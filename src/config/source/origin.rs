@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde::ser::SerializeStruct;
 use serde::{Serialize, Serializer};
 
-/// The source of a value. Later ones override earlier ones: default, file, environment.
+/// The source of a value. Later ones override earlier ones: default, file, environment, flag.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SettingSource {
     /// The default of Phalanx.
@@ -23,6 +23,11 @@ pub enum SettingSource {
     Environment {
         /// The name of the variable, exactly as it was set.
         variable: String,
+    },
+    /// A flag of the command line.
+    Flag {
+        /// The flag, such as `--bind`.
+        flag: &'static str,
     },
 }
 
@@ -76,6 +81,7 @@ impl fmt::Display for SettingSource {
             Self::Default => f.write_str("default"),
             Self::File { file, at } => write!(f, "{}:{at}", file.display()),
             Self::Environment { variable } => write!(f, "environment variable {variable}"),
+            Self::Flag { flag } => write!(f, "flag {flag}"),
         }
     }
 }
@@ -91,7 +97,8 @@ impl Serialize for SettingSource {
                 Some(at.line),
                 None,
             ),
-            Self::Environment { variable } => ("environment", None, None, Some(variable)),
+            Self::Environment { variable } => ("environment", None, None, Some(variable.as_str())),
+            Self::Flag { flag } => ("flag", None, None, Some(*flag)),
         };
         let mut fields = serializer.serialize_struct("Source", 4)?;
         fields.serialize_field("kind", kind)?;

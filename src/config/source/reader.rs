@@ -154,6 +154,31 @@ pub(crate) fn read_variables(
     reader.finish()
 }
 
+/// A setting from a flag of the command line.
+#[derive(Clone, Debug)]
+pub struct FlagValue {
+    /// The flag, such as `--bind`.
+    pub flag: &'static str,
+    /// The key with dots, such as `zeebe.broker.cluster.nodeId`.
+    pub key: String,
+    /// The value, in the syntax of an environment variable.
+    pub value: String,
+}
+
+/// Returns the values of the flags.
+pub(crate) fn read_flags(
+    flags: &[FlagValue],
+    section: Role,
+    diagnostics: &mut Diagnostics,
+) -> Vec<RawValue> {
+    let mut reader = SourceReader::new(section, None, diagnostics);
+    for FlagValue { flag, key, value } in flags {
+        let source = SettingSource::Flag { flag };
+        reader.read_entry(key, value, ValueSyntax::Variable, source.clone(), &source);
+    }
+    reader.finish()
+}
+
 /// Returns whether Kubernetes has made this variable for a service, such as
 /// `MANAGEMENT_SERVER_SERVICE_HOST` or `ZEEBE_GATEWAY_PORT_26500_TCP`.
 fn is_service_link(name: &str) -> bool {

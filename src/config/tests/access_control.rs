@@ -304,7 +304,8 @@ async fn reload_rejects_emptied_security_setting() {
     let file = directory.path().join("c.yaml");
     fs::write(&file, format!("{RULES}: [a]")).unwrap();
     let loaded = load(Role::Broker, Some(&file), std::iter::empty()).unwrap();
-    let configuration = ReloadableConfig::new(Role::Broker, Some(&file), loaded.settings);
+    let configuration =
+        ReloadableConfig::new(Role::Broker, Some(&file), Vec::new(), loaded.settings);
     let builder = Node::builder().member_id("0").bind("127.0.0.1:0");
     let (node, _events) = Node::start_with_events(builder.config().unwrap())
         .await

@@ -18,7 +18,8 @@ pub(crate) fn boolean(text: &str) -> Option<bool> {
 }
 
 /// Parses a duration: `250ms`, `10s`, `PT1.5S`, or milliseconds without a unit.
-pub(crate) fn duration(text: &str) -> Option<Duration> {
+#[must_use]
+pub fn duration(text: &str) -> Option<Duration> {
     let nanos = simple_duration(text).or_else(|| iso_duration(text))?;
     u64::try_from(nanos).ok().map(Duration::from_nanos)
 }

@@ -57,6 +57,24 @@ impl Node {
     }
 }
 
+impl NodeConfig {
+    /// Does everything that can fail at the start of a node, but with free ports instead of the
+    /// configured ones. It loads the files and resolves the hosts, and contacts no other node. So
+    /// it works while a node with these settings runs.
+    ///
+    /// # Errors
+    ///
+    /// As [`Node::start`].
+    pub async fn check(&self) -> Result<(), StartError> {
+        let config = Self {
+            bind_port: 0,
+            quic_port: None,
+            ..self.clone()
+        };
+        prepare(config).await.map(drop)
+    }
+}
+
 /// The sockets and other resources of a node.
 pub(crate) struct BoundResources {
     pub(crate) clock: NodeClock,

@@ -55,7 +55,7 @@ pub(super) struct InspectArgs {
     #[arg(long, value_name = "ID")]
     id: Option<MemberId>,
     /// The output format.
-    #[arg(long, default_value = "human")]
+    #[arg(long, short = 'o', alias = "output", default_value = "human")]
     format: OutputFormat,
 }
 

@@ -1,12 +1,11 @@
 //! Dry-runs the join of a node: checks its files, its ports, and the response of each contact
 //! point.
 
-use std::path::Path;
-
 use serde_json::{Value, json};
 
 use super::shared_key_warning;
 use crate::cli::daemon::start_failure;
+use crate::cli::settings::SettingArgs;
 use crate::cli::term::escape;
 use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::{OutputFormat, print, print_json, report_error, report_warnings};
@@ -22,8 +21,8 @@ use phalanx_trust::find_exposed_ca_keys;
 const NO_ADDRESS: &str = "this machine finds no address for the name: correct initialContactPoints or the DNS (`getent hosts NAME` shows the result)";
 
 /// Loads the configuration, dry-runs the joins, and prints the results.
-pub(super) async fn run(role: Role, file: Option<&Path>, format: OutputFormat) -> ExitStatus {
-    let loaded = match phalanx_config::load(role, file, phalanx_config::environment()) {
+pub(super) async fn run(role: Role, settings: &SettingArgs, format: OutputFormat) -> ExitStatus {
+    let loaded = match settings.load(role) {
         Ok(loaded) => loaded,
         Err(error) => return report_error(&error),
     };

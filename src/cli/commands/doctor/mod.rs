@@ -7,41 +7,65 @@
 mod connectivity;
 mod join;
 
-use std::path::PathBuf;
+use std::env;
 
 pub(crate) use connectivity::{previous_anchor_warning, print_peer_checks};
 use hyper::Uri;
 
 use super::config::ConfigSection;
 use crate::cli::client::{self, parse_admin_url};
+use crate::cli::settings::SettingArgs;
 use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::OutputFormat;
 
 /// Arguments of `phalanx doctor`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct DoctorArgs {
-    /// The configuration file of the node that cannot join (default: only defaults and environment
-    /// variables).
-    #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
-    /// The section of the configuration.
-    #[arg(long, default_value = "broker")]
-    section: ConfigSection,
+    #[command(flatten)]
+    settings: SettingArgs,
+    /// The section of the configuration (default: broker).
+    #[arg(long)]
+    section: Option<ConfigSection>,
     /// Ask the running node at this management port to test the connections between all members.
-    #[arg(long, value_name = "URL", value_parser = parse_admin_url, conflicts_with_all = ["config", "section"])]
+    /// Without --section and settings, the default is PHALANX_ADMIN.
+    #[arg(long, value_name = "URL", value_parser = parse_admin_url, conflicts_with_all = ["SettingArgs", "section"])]
     admin: Option<Uri>,
     /// The output format.
-    #[arg(long, default_value = "human")]
+    #[arg(long, short = 'o', alias = "output", default_value = "human")]
     format: OutputFormat,
 }
 
 /// Runs `phalanx doctor`.
 pub(crate) fn run(args: &DoctorArgs) -> ExitStatus {
-    match &args.admin {
-        Some(admin) => client::run(connectivity::run(admin, args.format)),
+    let admin = match args.admin_url() {
+        Ok(admin) => admin,
+        Err(error) => {
+            eprintln!("error: PHALANX_ADMIN: {error}");
+            return ExitStatus::Usage;
+        }
+    };
+    match admin {
+        Some(admin) => client::run(connectivity::run(&admin, args.format)),
         None => {
-            let role = args.section.into();
-            client::block_on(join::run(role, args.config.as_deref(), args.format))
+            let role = args.section.unwrap_or(ConfigSection::Broker).into();
+            client::block_on(join::run(role, &args.settings, args.format))
+        }
+    }
+}
+
+impl DoctorArgs {
+    /// Returns the running node to ask, or `None` to test a join.
+    fn admin_url(&self) -> Result<Option<Uri>, String> {
+        let has_settings = self.section.is_some() || self.settings != SettingArgs::default();
+        match env::var("PHALANX_ADMIN") {
+            Ok(url) if self.admin.is_none() && !has_settings && !url.is_empty() => {
+                let url = parse_admin_url(&url)?;
+                eprintln!(
+                    "asking the node in PHALANX_ADMIN; to test a join instead, add --section broker"
+                );
+                Ok(Some(url))
+            }
+            _ => Ok(self.admin.clone()),
         }
     }
 }

@@ -60,7 +60,7 @@ pub(crate) struct LocalArgs {
     #[arg(long)]
     keep: bool,
     /// The output format.
-    #[arg(long, default_value = "human")]
+    #[arg(long, short = 'o', alias = "output", default_value = "human")]
     format: OutputFormat,
 }
 

@@ -55,7 +55,7 @@ pub(crate) struct SimulateArgs {
     #[arg(long, value_name = "DIR")]
     report: Option<PathBuf>,
     /// The output format.
-    #[arg(long, default_value = "human")]
+    #[arg(long, short = 'o', alias = "output", default_value = "human")]
     format: OutputFormat,
 }
 

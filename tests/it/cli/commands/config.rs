@@ -344,7 +344,11 @@ fn config_check_succeeds_despite_warnings() {
         "ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH=Cargo.toml",
         "ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH=a.pem",
     ];
-    phalanx(&["check"], &tls).expect_line(0, "warning: ", "the file / does not exist");
+    phalanx(&["check", "--settings-only"], &tls).expect_line(
+        0,
+        "warning: ",
+        "the file / does not exist",
+    );
     for variable in [
         "ZEEBE_LOG_LEVEL=debug",
         "ZEEBE_BROKER_EXPORTERS_ES_CLASSNAME=x",

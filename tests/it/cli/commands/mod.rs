@@ -5,10 +5,12 @@ mod config;
 mod connectivity;
 mod control_characters;
 mod doctor;
+mod flags;
 mod local;
 mod metadata;
 mod simulate;
 mod simulate_report;
+mod status;
 mod suggested_commands;
 // It needs `script` of util-linux.
 #[cfg(target_os = "linux")]

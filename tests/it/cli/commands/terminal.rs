@@ -1,9 +1,13 @@
 //! Output that appears only in a terminal. The test uses `script` (util-linux) as a terminal.
 
+use std::fs::{self, File};
+use std::io::Write;
 use std::process::{Command, Stdio};
 
-use crate::cli::fixture::{BrokerFixture, BrokerSecurity, all_but, phalanx, wait_for_view};
-use crate::support::is_installed;
+use crate::cli::fixture::{
+    BrokerFixture, BrokerSecurity, TIMEOUT, all_but, phalanx, wait_for_view,
+};
+use crate::support::{is_installed, wait_until};
 
 const RED: &str = "\x1b[1;31m 1 ";
 
@@ -57,4 +61,49 @@ fn terminal_output_has_color_and_progress() {
     );
     let text = run_in_terminal("doctor --admin $PHALANX_ADMIN", &plain);
     assert!(text.contains("asking all members, for at most"), "{text:?}");
+}
+
+#[test]
+fn top_fits_80_columns_and_quits_on_q() {
+    if !is_installed("script") {
+        eprintln!("skipped: `script`, which is a terminal, is not installed");
+        return;
+    }
+    let fixture = BrokerFixture::new(2);
+    let tls = fixture.certificates();
+    let broker = fixture.start_with(0, &tls[0], &[0]);
+    wait_until("it listens", TIMEOUT, || broker.states());
+    // The event of this refusal is longer than a line.
+    fixture.start_with(1, &BrokerSecurity::Plain, &[0]).wait();
+    let line = format!(
+        "stty cols 80 rows 24; {} top --admin 127.0.0.1:{} --interval 100ms && stty -a",
+        env!("CARGO_BIN_EXE_phalanx"),
+        fixture.admin_port(0)
+    );
+    let screen = fixture.directory().join("screen");
+    let mut script = Command::new("script")
+        .args(["--quiet", "--return", "--command", &line, "/dev/null"])
+        .stdin(Stdio::piped())
+        .stdout(File::create(&screen).unwrap())
+        .spawn()
+        .unwrap();
+    let shown = || String::from_utf8_lossy(&fs::read(&screen).unwrap()).into_owned();
+    let pages = wait_until("it shows the refusal", TIMEOUT, || {
+        let text = shown();
+        if text.contains("SecurityMismatch") {
+            Ok(text)
+        } else {
+            Err(text)
+        }
+    });
+    script.stdin.as_ref().unwrap().write_all(b"q").unwrap();
+    let status = wait_until("it ends", TIMEOUT, || {
+        script.try_wait().unwrap().ok_or_else(shown)
+    });
+    assert!(status.success());
+    for line in pages.replace("\x1b[H\x1b[J", "").lines() {
+        assert!(line.chars().count() <= 80, "{line}");
+    }
+    assert!(pages.contains("this node"), "{pages}");
+    assert!(shown().contains(" icanon "), "the terminal is restored");
 }

@@ -1,0 +1,153 @@
+//! `phalanx status`: shows the health of a running node and its cluster in five lines.
+
+use serde::Serialize;
+
+use super::members::{quorum_text, settled_topology};
+use crate::cli::client::{self, ClientArgs};
+use crate::cli::term::exit::ExitStatus;
+use crate::cli::term::output::print_result;
+use phalanx_admin::{CertificatesView, TopologyView};
+use phalanx_gossip::member::{MemberState, Role};
+use phalanx_protocol::membership::QuorumStatus;
+
+/// A certificate with fewer days left is a problem. The dashboard and the alerts have this limit too.
+const DAYS_LEFT_MIN: u64 = 3;
+/// The maximum number of members whose problems are listed.
+const IDS_SHOWN: usize = 5;
+
+#[derive(Serialize)]
+struct StatusReport {
+    ok: bool,
+    checks: [Check; 5],
+}
+
+/// One line of the output.
+#[derive(Serialize)]
+struct Check {
+    name: &'static str,
+    ok: bool,
+    text: String,
+}
+
+/// Runs `phalanx status`.
+pub(crate) fn run(target: &ClientArgs) -> ExitStatus {
+    client::run(async {
+        let topology = settled_topology(target).await?;
+        let is_ready = client::is_ready(&target.admin).await?;
+        let certificates = match client::get_for_output(target, "/certificates").await {
+            Ok(certificates) => Some(certificates),
+            Err(error) if error.is_not_found() => None,
+            Err(error) => return Err(error),
+        };
+        let checks = [
+            node(&topology, is_ready),
+            cluster(&topology),
+            members(&topology),
+            quorum(&topology),
+            certificate(certificates.as_ref()),
+        ];
+        let ok = checks.iter().all(|check| check.ok);
+        let printed = print_result(target.format, &StatusReport { ok, checks }, human);
+        Ok(if ok { printed } else { ExitStatus::CheckFailed })
+    })
+}
+
+fn human(report: &StatusReport) -> String {
+    let line = |Check { name, ok, text }: &Check| {
+        format!("{name:<13}{:<6}{text}", if *ok { "ok" } else { "FAIL" })
+    };
+    report.checks.each_ref().map(line).join("\n")
+}
+
+fn node(topology: &TopologyView, is_ready: bool) -> Check {
+    let local = topology.members.iter().find(|member| member.is_self);
+    let address = local.map_or_else(String::new, |local| format!(" at {}", local.address));
+    let state = if is_ready { "is ready" } else { "is not ready" };
+    Check {
+        name: "node",
+        ok: is_ready,
+        text: format!("member {}{address} {state}", topology.observer),
+    }
+}
+
+fn cluster(topology: &TopologyView) -> Check {
+    let members = topology.members.iter();
+    let brokers = members
+        .filter(|it| it.role == Role::Broker && it.state.is_live())
+        .count();
+    let name = &topology.cluster.name;
+    let (ok, text) = match topology.cluster_size {
+        Some(size) if brokers < size as usize => {
+            (false, format!("{name} has {brokers} of {size} brokers"))
+        }
+        _ => (true, name.clone()),
+    };
+    Check {
+        name: "cluster",
+        ok,
+        text,
+    }
+}
+
+fn members(topology: &TopologyView) -> Check {
+    let current = topology
+        .members
+        .iter()
+        .filter(|member| member.state != MemberState::Left);
+    let problems = current.clone().filter_map(|member| {
+        let problem = match member.state {
+            MemberState::Alive if member.flapping => "flapping",
+            MemberState::Alive if member.udp_unreachable => "not reachable over UDP",
+            MemberState::Alive => return None,
+            state => state.as_str(),
+        };
+        Some(format!("; member {} is {problem}", member.id))
+    });
+    let problems: Vec<_> = problems.collect();
+    let alive = current
+        .clone()
+        .filter(|member| member.state == MemberState::Alive)
+        .count();
+    let mut text = format!("{alive} of {} alive", current.count());
+    text.extend(problems.iter().take(IDS_SHOWN).map(String::as_str));
+    if problems.len() > IDS_SHOWN {
+        text += &format!("; {} more have problems", problems.len() - IDS_SHOWN);
+    }
+    Check {
+        name: "members",
+        ok: problems.is_empty(),
+        text,
+    }
+}
+
+fn quorum(topology: &TopologyView) -> Check {
+    let (ok, text) = match &topology.quorum {
+        Some(quorum) => (quorum.status == QuorumStatus::Majority, quorum_text(quorum)),
+        None => (true, "not tracked".to_owned()),
+    };
+    Check {
+        name: "quorum",
+        ok,
+        text,
+    }
+}
+
+fn certificate(certificates: Option<&CertificatesView>) -> Check {
+    let (ok, text) = match certificates {
+        Some(CertificatesView {
+            subject,
+            not_after,
+            days_left,
+            ..
+        }) => (
+            *days_left >= DAYS_LEFT_MIN,
+            format!("{subject}, until {not_after}, days left: {days_left}"),
+        ),
+        None => (true, "none, because TLS is off".to_owned()),
+    };
+    Check {
+        name: "certificate",
+        ok,
+        text,
+    }
+}

@@ -1,0 +1,93 @@
+//! [`SettingArgs`]: the configuration file, and the flags that override settings.
+
+use std::path::PathBuf;
+
+use phalanx_config::{ConfigError, FlagValue, LoadedConfig};
+use phalanx_gossip::member::Role;
+
+/// The sources of a node's settings besides the environment.
+#[derive(Debug, Default, PartialEq, Eq, clap::Args)]
+pub(crate) struct SettingArgs {
+    /// The configuration file. Environment variables override it, and flags override both.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) config: Option<PathBuf>,
+    /// The member id: `nodeId` of a broker, which is a number, or `memberId` of a gateway.
+    #[arg(long, value_name = "ID", visible_alias = "node")]
+    id: Option<String>,
+    /// The address on which the node listens for other nodes: HOST, HOST:PORT or :PORT.
+    #[arg(long, value_name = "ADDRESS")]
+    bind: Option<String>,
+    /// The address at which other nodes reach this one: HOST, HOST:PORT or :PORT.
+    #[arg(long, value_name = "ADDRESS")]
+    advertise: Option<String>,
+    /// A contact point. May be repeated, or be a list with commas.
+    #[arg(long, value_name = "HOST:PORT", visible_alias = "contact")]
+    join: Vec<String>,
+    /// The management port: -1 for none, 0 for a free one.
+    #[arg(long, value_name = "PORT", allow_negative_numbers = true)]
+    management_port: Option<String>,
+}
+
+impl SettingArgs {
+    /// Reads the settings from the file, the environment and the flags.
+    pub(crate) fn load(&self, role: Role) -> Result<LoadedConfig, ConfigError> {
+        let environment = phalanx_config::environment();
+        phalanx_config::load_with_flags(
+            role,
+            self.config.as_deref(),
+            environment,
+            &self.flags(role),
+        )
+    }
+
+    /// Returns the settings that the flags stand for.
+    pub(crate) fn flags(&self, role: Role) -> Vec<FlagValue> {
+        let cluster = format!("zeebe.{role}.cluster");
+        let (id, network) = match role {
+            Role::Broker => ("nodeId", "zeebe.broker.network.internalApi"),
+            Role::Gateway => ("memberId", cluster.as_str()),
+        };
+        let (host, port) = split_address(self.bind.as_deref());
+        let (advertised_host, advertised_port) = split_address(self.advertise.as_deref());
+        let contacts = (!self.join.is_empty()).then(|| self.join.join(","));
+        [
+            ("--id", cluster.as_str(), id, self.id.as_deref()),
+            ("--bind", network, "host", host),
+            ("--bind", network, "port", port),
+            ("--advertise", network, "advertisedHost", advertised_host),
+            ("--advertise", network, "advertisedPort", advertised_port),
+            (
+                "--join",
+                &cluster,
+                "initialContactPoints",
+                contacts.as_deref(),
+            ),
+            (
+                "--management-port",
+                "management.server",
+                "port",
+                self.management_port.as_deref(),
+            ),
+        ]
+        .into_iter()
+        .filter_map(|(flag, prefix, name, value)| {
+            Some(FlagValue {
+                flag,
+                key: format!("{prefix}.{name}"),
+                value: value?.to_owned(),
+            })
+        })
+        .collect()
+    }
+}
+
+/// Splits an address into host and port. Each of them may be missing. The settings validate them.
+fn split_address(address: Option<&str>) -> (Option<&str>, Option<&str>) {
+    match address.and_then(|address| address.rsplit_once(':')) {
+        Some(("", port)) => (None, Some(port)),
+        Some((host, port)) if host.ends_with(']') || !host.contains(':') => {
+            (Some(host), Some(port))
+        }
+        _ => (address, None),
+    }
+}

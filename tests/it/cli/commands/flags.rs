@@ -1,0 +1,145 @@
+//! Flags for settings, aliases, and commands that read the same settings as a node.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::cli::admin::http_api::run;
+use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, alive, phalanx, wait_for_view};
+use crate::support::wait_until;
+
+const CHAIN: &str = "ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH";
+const KEY: &str = "ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH";
+
+#[test]
+fn flags_start_cluster_and_survive_reload() {
+    let fixture = BrokerFixture::new(2);
+    let brokers = [0, 1].map(|id| {
+        let line = format!(
+            "--id {id} --bind 127.0.0.1:{} --join 127.0.0.1:{} --management-port {} --log-level info",
+            fixture.port(id),
+            fixture.port(0),
+            fixture.admin_port(id)
+        );
+        let overridden = [("ZEEBE_BROKER_CLUSTER_NODEID", "7".to_owned()), ("PHALANX_LOG", "off".to_owned())];
+        fixture.start_with_args(id, &overridden, &line.split(' ').collect::<Vec<_>>())
+    });
+    wait_for_view(&brokers.each_ref(), &alive(0..2));
+    brokers[1].signal("HUP");
+    let log = wait_until("it has reloaded", TIMEOUT, || {
+        let log = brokers[1].process.stderr();
+        if log.contains("SIGHUP") {
+            Ok(log)
+        } else {
+            Err(log)
+        }
+    });
+    assert!(!log.contains("need a restart"), "{log}");
+}
+
+#[test]
+fn config_show_names_flag_as_source() {
+    let line = "config show -o json --section gateway --node g --bind [::1] --advertise :7 --join a:1 --join b:2,c:3";
+    let (code, out, err) = run(phalanx(&[]).args(line.split(' ')));
+    assert_eq!(code, Some(0), "{err}");
+    let entries: Vec<Value> = serde_json::from_str(&out).unwrap();
+    for (key, value, flag) in [
+        ("memberId", json!("g"), "--id"),
+        ("host", json!("::1"), "--bind"),
+        ("advertisedPort", json!(7), "--advertise"),
+        ("initialContactPoints[2]", json!("c:3"), "--join"),
+    ] {
+        let key = format!("zeebe.gateway.cluster.{key}");
+        let entry = entries.iter().find(|entry| entry["key"] == key).unwrap();
+        assert_eq!(
+            (&entry["value"], &entry["source"]["variable"]),
+            (&value, &json!(flag))
+        );
+    }
+    let (code, _, err) = run(phalanx(&[]).args(["agent", "--bind", "localhost:http"]));
+    assert_eq!(code, Some(2));
+    assert!(err.starts_with("error: flag --bind: "), "{err}");
+}
+
+#[test]
+fn help_lists_everyday_commands_and_aliases() {
+    let output = |line: &str| {
+        let (code, out, err) = run(phalanx(&[]).args(line.split(' ')));
+        assert_eq!(code, Some(0), "{line}: {err}");
+        out
+    };
+    assert_eq!(output("version"), output("--version"));
+    assert_eq!(output("force-leave --help"), output("forget --help"));
+    assert_eq!(
+        output("validate -o json"),
+        output("config check --format json")
+    );
+    let help = output("--help");
+    let position = |command: &str| help.find(&format!("\n  {command} ")).unwrap();
+    assert!(
+        ["broker", "status", "members", "certs", "completions"]
+            .map(position)
+            .is_sorted()
+    );
+}
+
+#[test]
+fn config_check_finds_start_failures() {
+    let fixture = BrokerFixture::new(2);
+    let security = fixture.certificates();
+    let BrokerSecurity::Tls(other) = &security[1] else {
+        panic!("it has certificates");
+    };
+    let variables = fixture.variables(0, &security[0], &[0]);
+    let broker = fixture.start_with_env(0, &variables);
+    wait_for_view(&[&broker], &alive([0]));
+    let (code, _, err) = run(phalanx(&variables).args(["config", "check"]));
+    assert_eq!(code, Some(0), "the ports may be in use: {err}");
+    for (variable, value) in [
+        (KEY, "missing.key"),
+        (KEY, other.key.to_str().unwrap()),
+        ("ZEEBE_BROKER_CLUSTER_TOKENFILE", "missing"),
+        ("ZEEBE_BROKER_NETWORK_HOST", "192.0.2.1"),
+        ("MANAGEMENT_SERVER_TOKENFILE", "missing"),
+    ] {
+        let mut command = phalanx(&variables);
+        command.env(variable, value).args(["config", "check"]);
+        let (code, out, err) = run(&mut command);
+        assert_eq!((code, out.as_str()), (Some(2), ""), "{variable}: {err}");
+        let last = err.lines().last().unwrap();
+        assert!(
+            last.starts_with("error: ") && last.contains(variable),
+            "{err}"
+        );
+        assert_eq!(run(command.arg("--settings-only")).0, Some(0), "{variable}");
+    }
+
+    let crl = fixture.directory().join("crl.pem");
+    fs::write(
+        &crl,
+        "-----BEGIN X509 CRL-----\nAAAA\n-----END X509 CRL-----\n",
+    )
+    .unwrap();
+    for variable in [
+        CHAIN,
+        "ZEEBE_BROKER_NETWORK_SECURITY_REVOKEDCERTIFICATESPATH",
+    ] {
+        let (_, _, err) = run(phalanx(&variables).env(variable, &crl).arg("validate"));
+        assert!(err.contains("nodes read no CRLs"), "{err}");
+    }
+}
+
+#[test]
+fn certs_inspect_config_reads_environment() {
+    let fixture = BrokerFixture::new(1);
+    let variables = fixture.variables(0, &fixture.certificates()[0], &[0]);
+    let config = fixture.directory().join("config.yaml");
+    fs::write(&config, "zeebe.broker.cluster.clusterName: test").unwrap();
+    let (_, chain) = variables.iter().find(|(name, _)| *name == CHAIN).unwrap();
+    let mut command = phalanx(&variables);
+    command.args(["certs", "inspect", chain, "-o", "json", "--config"]);
+    let (code, out, err) = run(command.arg(config));
+    assert_eq!(code, Some(0), "{err}");
+    let report: Value = serde_json::from_str(&out).unwrap();
+    assert!(report["certificates"][0]["days_left"].is_u64(), "{out}");
+}

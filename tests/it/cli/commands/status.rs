@@ -1,0 +1,84 @@
+//! Tests of `phalanx status`, and of the filters of `phalanx members`.
+
+use serde_json::{Value, json};
+
+use crate::cli::admin::http_api::run;
+use crate::cli::fixture::{
+    BrokerFixture, BrokerSecurity, TIMEOUT, all_but, phalanx, wait_for_view,
+};
+use crate::support::wait_until;
+
+/// Runs a command against a broker. Returns its exit code and its standard output.
+fn ask(fixture: &BrokerFixture, id: usize, line: &str) -> (Option<i32>, String) {
+    let admin = format!("127.0.0.1:{}", fixture.admin_port(id));
+    let (code, out, err) = run(phalanx(&[("PHALANX_ADMIN", admin)]).args(line.split(' ')));
+    eprint!("{err}");
+    (code, out)
+}
+
+fn wait_for_status(fixture: &BrokerFixture, code: i32, words: &str) -> String {
+    wait_until(words, TIMEOUT, || match ask(fixture, 0, "status") {
+        (seen, out) if seen == Some(code) && out.contains(words) => Ok(out),
+        other => Err(format!("{other:?}")),
+    })
+}
+
+#[test]
+fn status_fails_while_member_is_dead() {
+    let fixture = BrokerFixture::new(3);
+    let mut brokers = fixture.start_cluster(&fixture.certificates());
+    let healthy = wait_for_status(&fixture, 0, "3 of 3 alive");
+    assert_eq!(healthy.lines().count(), 5, "{healthy}");
+    assert!(healthy.contains("days left: 29"), "{healthy}");
+
+    drop(brokers.pop());
+    let out = wait_for_status(&fixture, 1, "FAIL  2 of 3 alive; member 2 is dead");
+    assert!(
+        out.contains("FAIL  zeebe-cluster has 2 of 3 brokers"),
+        "{out}"
+    );
+    drop(brokers.pop());
+    wait_for_status(&fixture, 1, "quorum       FAIL");
+    let (code, out) = ask(&fixture, 0, "status -o json");
+    let report: Value = serde_json::from_str(&out).unwrap();
+    assert_eq!((code, &report["ok"]), (Some(1), &json!(false)));
+}
+
+#[test]
+fn status_and_doctor_use_admin_variable() {
+    let fixture = BrokerFixture::new(2);
+    let _brokers = fixture.start_cluster(&[BrokerSecurity::Plain, BrokerSecurity::Plain]);
+    wait_for_status(&fixture, 0, "none, because TLS is off");
+    let by_flag = format!("doctor -o json --admin 127.0.0.1:{}", fixture.admin_port(0));
+    assert_eq!(
+        ask(&fixture, 0, "doctor -o json"),
+        ask(&fixture, 0, &by_flag)
+    );
+}
+
+#[test]
+fn members_filters_by_state_and_metadata() {
+    let fixture = BrokerFixture::new(3);
+    let mut brokers = fixture.start_cluster(&vec![BrokerSecurity::Plain; 3]);
+    drop(brokers.pop());
+    wait_for_view(&[&brokers[0]], &all_but(0..3, 2, "dead"));
+    assert_eq!(ask(&fixture, 0, "metadata set zone a").0, Some(0));
+    for (filter, expected) in [
+        ("--state dead", &["2"][..]),
+        ("--state dead,alive --timeout 1s", &["0", "1", "2"]),
+        ("--metadata zone=a", &["0"]),
+        ("--tag zone=a --status dead", &[]),
+        ("--tag zone=a --tag rack=1", &[]),
+    ] {
+        let (_, out) = ask(&fixture, 0, &format!("members -o json {filter}"));
+        let members: Vec<Value> = serde_json::from_str(&out).unwrap();
+        let ids: Vec<_> = members
+            .iter()
+            .map(|it| it["id"].as_str().unwrap())
+            .collect();
+        assert_eq!(ids, expected, "{filter}");
+        let (_, table) = ask(&fixture, 0, &format!("members {filter}"));
+        assert_eq!(table.matches(" broker ").count(), expected.len(), "{table}");
+        assert_eq!(table.contains("zone=a"), expected.contains(&"0"), "{table}");
+    }
+}
