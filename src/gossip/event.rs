@@ -28,6 +28,19 @@ macro_rules! events {
         /// events about UDP may stand anywhere between `MemberJoined` and the end. After
         /// `MemberFlapping`, none of them follows until `MemberStable`, `MemberLeft` or
         /// `MemberDied`. So do not count members by events. Ask the node for its live members.
+        ///
+        /// # Examples
+        ///
+        /// ```no_run
+        /// # use phalanx_gossip::event as phalanx;
+        /// # async fn example(event: phalanx::Event) -> Result<(), Box<dyn std::error::Error>> {
+        /// match &event {
+        ///     phalanx::Event::MemberJoined(record) => println!("welcome, {}", record.id),
+        ///     other => println!("{}", other.details().text),
+        /// }
+        /// # Ok(())
+        /// # }
+        /// ```
         #[derive(Clone, Debug, PartialEq, Eq)]
         #[non_exhaustive]
         pub enum Event {

@@ -46,6 +46,25 @@ pub const DEFAULT_TRUST_OVERLAP: Duration = Duration::from_secs(7 * 86_400);
 /// All settings of a node.
 ///
 /// Build it with `..NodeConfig::new(id)`, because later versions add fields.
+///
+/// It can be deserialized as a part of your own configuration. The keys are the names of the
+/// fields, and an unknown key is an error. A missing key has its default, and a missing `id` means
+/// a random one. Durations are strings such as `250ms`. `security` is a [`TlsConfig`], and `token`
+/// is a table with `file` or `inline`.
+///
+/// # Examples
+///
+/// ```no_run
+/// # use phalanx_node as phalanx;
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// let config = phalanx::NodeConfig {
+///     contact_points: vec!["10.0.0.1:26502".parse()?],
+///     ..phalanx::NodeConfig::new("2".parse()?)
+/// };
+/// let node = phalanx::Node::start(config).await?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default = "NodeConfig::without_id", deny_unknown_fields)]
 pub struct NodeConfig {

@@ -15,6 +15,17 @@ pub const MEMBER_ID_LEN_MAX: usize = 64;
 ///
 /// The id of a broker is its node id in decimal digits. The id of a gateway is its `memberId`. To
 /// clone an id is cheap, because clones share memory.
+///
+/// # Examples
+///
+/// ```no_run
+/// # use phalanx_gossip::member as phalanx;
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// let id: phalanx::MemberId = "api-1".parse()?;
+/// assert_eq!(id.as_str(), "api-1");
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Encode)]
 pub struct MemberId(Arc<str>);
 

@@ -35,6 +35,25 @@ pub enum StreamItem {
 /// event stream does not keep the node running.
 ///
 /// It is also a [`Stream`], for programs that combine streams.
+///
+/// # Examples
+///
+/// ```no_run
+/// # use phalanx_node as phalanx;
+/// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
+/// use phalanx::StreamItem;
+///
+/// let mut events = node.events();
+/// while let Some(item) = events.next().await {
+///     match item {
+///         StreamItem::Snapshot(members) => println!("{} members", members.len()),
+///         StreamItem::Event(event) => println!("{}", event.details().text),
+///         _ => {}
+///     }
+/// }
+/// # Ok(())
+/// # }
+/// ```
 pub struct EventStream {
     /// `None` while `next` has the reader.
     reader: Option<EventReceiver>,

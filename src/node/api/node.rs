@@ -36,6 +36,22 @@ const NO_OVERLAP_RETRIES: u32 = 3;
 ///   runs.
 /// * When the runtime ends, the node sends datagrams to say that it leaves. They may get lost. If
 ///   none arrives, the others declare the node dead.
+///
+/// # Examples
+///
+/// ```no_run
+/// # use phalanx_node as phalanx;
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// use std::time::Duration;
+///
+/// let builder = phalanx::Node::builder().member_id("2");
+/// let node = builder.contact_point("10.0.0.1:26502").start().await?;
+/// node.joined().await?;
+/// println!("{} members are live", node.live().len());
+/// node.leave(Duration::from_secs(5)).await;
+/// # Ok(())
+/// # }
+/// ```
 #[doc(alias = "agent")]
 #[doc(alias = "memberlist")]
 #[derive(Clone, Debug)]
@@ -60,6 +76,17 @@ impl Node {
     /// # Errors
     ///
     /// [`NodeStopped`] if the node has stopped first, mostly because it was refused permanently.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// node.joined().await?;
+    /// println!("ready, with {} live members", node.live().len());
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn joined(&self) -> Result<(), NodeStopped> {
         let mut progress = self.shared.status.subscribe();
         let progress = progress
@@ -73,12 +100,33 @@ impl Node {
     }
 
     /// Returns the node itself, as others see it.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// println!("this is member {}", node.local().id());
+    /// # Ok(())
+    /// # }
+    /// ```
     #[must_use]
     pub fn local(&self) -> Member {
         self.shared.core().local().clone()
     }
 
     /// Returns the address at which others reach the node.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// let builder = phalanx::Node::builder().member_id("2").bind("127.0.0.1:0");
+    /// let second = builder.contact_point(node.addr()).start().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     #[must_use]
     pub fn addr(&self) -> SocketAddr {
         self.shared.core().local().record().addr
@@ -99,6 +147,18 @@ impl Node {
     /// Returns all members that the node remembers. The node itself is the first one, and the
     /// others are ordered by id. By default, the list has dead members and members that have left
     /// for an hour. To choose members for work, use [`Node::live`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// for member in node.members().iter() {
+    ///     println!("member {} is {}", member.id(), member.state());
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     #[doc(alias = "peers")]
     #[must_use]
     pub fn members(&self) -> Arc<[Member]> {
@@ -106,6 +166,18 @@ impl Node {
     }
 
     /// Returns a member with this id.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// if let Some(member) = node.member(&"2".parse()?) {
+    ///     println!("{} at {}", member.state(), member.record().addr);
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     #[must_use]
     pub fn member(&self, id: &MemberId) -> Option<Member> {
         self.shared.core().member(id).cloned()
@@ -114,6 +186,23 @@ impl Node {
     /// Returns a snapshot, and then all new events. No event is missing between them.
     /// Unauthenticated peers can cause [`Event::Refused`], so there are at most ten with the same
     /// code in a minute. [`Node::refusals`] counts all.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # mod phalanx { pub use phalanx_node::*; pub use phalanx_gossip::event::Event; }
+    /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// use phalanx::{Event, StreamItem};
+    ///
+    /// let mut events = node.events();
+    /// while let Some(item) = events.next().await {
+    ///     if let StreamItem::Event(Event::MemberDied { record, .. }) = item {
+    ///         println!("member {} has died", record.id);
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     #[doc(alias = "subscribe")]
     #[must_use]
     pub fn events(&self) -> EventStream {
@@ -164,6 +253,16 @@ impl Node {
 
     /// Returns the messenger, which sends messages to members, opens streams to them, and registers
     /// handlers. It does not keep the node running.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// let reply = node.messenger().request(&"2".parse()?, "echo", "hello").await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     #[must_use]
     pub fn messenger(&self) -> Messenger {
         self.shared.messaging.messenger()
@@ -171,6 +270,18 @@ impl Node {
 
     /// Returns the metadata of a member or of this node. `None` means that it has none, or that
     /// they have not arrived yet.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// if let Some(metadata) = node.metadata(&"2".parse()?) {
+    ///     println!("zone: {:?}", metadata.entries.get("zone"));
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     #[doc(alias = "tags")]
     #[doc(alias = "labels")]
     #[must_use]
@@ -186,6 +297,16 @@ impl Node {
     /// # Errors
     ///
     /// [`MetadataError`]. Nothing has changed.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// node.set_metadata("http-port", "8080").await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     #[doc(alias = "tags")]
     #[doc(alias = "labels")]
     #[doc(alias = "zone")]
@@ -205,6 +326,16 @@ impl Node {
     /// # Errors
     ///
     /// [`MetadataError::NotRunning`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// node.remove_metadata("http-port").await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn remove_metadata(&self, key: &str) -> Result<u64, MetadataError> {
         self.change_metadata(key, None).await
     }
@@ -228,6 +359,17 @@ impl Node {
     /// # Errors
     ///
     /// [`ReloadError`]. Nothing has changed.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// let outcome = node.reload_tls().await?;
+    /// println!("the files have the certificate of {}", outcome.subject);
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn reload_tls(&self) -> Result<ReloadOutcome, ReloadError> {
         self.reload(None, false).await
     }
@@ -296,6 +438,17 @@ impl Node {
     ///
     /// Do not wait for `leave` in a handler, because `leave` waits for the handler. Spawn a task
     /// instead.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// tokio::signal::ctrl_c().await?;
+    /// node.leave(std::time::Duration::from_secs(5)).await;
+    /// # Ok(())
+    /// # }
+    /// ```
     #[doc(alias = "shutdown")]
     pub async fn leave(&self, timeout: Duration) -> StopReason {
         let _ = self.commands.send(DriverCommand::Leave(timeout)).await;
@@ -310,6 +463,16 @@ impl Node {
     }
 
     /// Waits until the node has stopped, and returns the reason. Its ports are then free.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// eprintln!("the node has stopped: {}", node.stopped().await);
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn stopped(&self) -> StopReason {
         wait_stopped(&mut self.shared.status.subscribe()).await
     }

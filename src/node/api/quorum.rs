@@ -17,6 +17,18 @@ impl Node {
     ///
     /// A node that is not a voter starts to poll the voters at the first call. Its first result is
     /// therefore [`QuorumStatus::Unknown`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # mod phalanx { pub use phalanx_node::*; pub use phalanx_protocol::membership::QuorumStatus; }
+    /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// if node.quorum() == phalanx::QuorumStatus::Majority {
+    ///     println!("this node may take the next step");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     #[doc(alias = "split_brain")]
     #[must_use]
     pub fn quorum(&self) -> QuorumStatus {
@@ -33,8 +45,9 @@ impl Node {
     /// and stop work with it.
     ///
     /// ```no_run
-    /// # async fn example(node: phalanx_node::Node) -> Result<(), tokio::sync::watch::error::RecvError> {
-    /// use phalanx_protocol::membership::QuorumStatus;
+    /// # mod phalanx { pub use phalanx_node::*; pub use phalanx_protocol::membership::QuorumStatus; }
+    /// # async fn example(node: phalanx::Node) -> Result<(), tokio::sync::watch::error::RecvError> {
+    /// use phalanx::QuorumStatus;
     ///
     /// let mut quorum = node.watch_quorum();
     /// quorum.wait_for(|now| *now == QuorumStatus::Majority).await?;

@@ -14,6 +14,19 @@ pub const MESSAGE_LEN_MAX: u64 = 512 << 20;
 /// The settings for messages and streams.
 ///
 /// Build it with `..MessagingConfig::default()`, because later versions add fields.
+///
+/// # Examples
+///
+/// ```no_run
+/// # use phalanx_node as phalanx;
+/// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
+/// let builder = builder.messaging(phalanx::MessagingConfig {
+///     request_timeout: std::time::Duration::from_secs(2),
+///     ..Default::default()
+/// });
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct MessagingConfig {

@@ -77,6 +77,19 @@ const NOT_A_SUBJECT: &str = "a subject has 1 to 255 bytes, and does not begin wi
 /// Messages are independent of each other. They may be handled at the same time, and in another
 /// order than they were sent. Use a stream if the order matters. A message that may have arrived is
 /// never sent again.
+///
+/// # Examples
+///
+/// ```no_run
+/// # use phalanx_node as phalanx;
+/// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
+/// let messenger = node.messenger();
+/// let _echo = messenger.handle("echo", async |request: phalanx::Request| request.into_payload());
+/// let reply = messenger.request(node.local().id(), "echo", "hello").await?;
+/// assert_eq!(reply, "hello");
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone)]
 pub struct Messenger(Arc<MessagingState>);
 
@@ -86,7 +99,8 @@ impl Messenger {
     /// subject.
     ///
     /// ```no_run
-    /// # use phalanx_node::{HandlerError, Messenger, Request};
+    /// # use phalanx_node as phalanx;
+    /// # use phalanx::{HandlerError, Messenger, Request};
     /// # fn example(messenger: &Messenger) {
     /// let _double = messenger.handle("double", async |request: Request| {
     ///     let number: u64 = str::from_utf8(request.payload())?.parse()?;
@@ -139,8 +153,9 @@ impl Messenger {
     /// [`Messenger::handle`].
     ///
     /// ```no_run
+    /// # use phalanx_node as phalanx;
     /// # use std::sync::{Arc, atomic::{AtomicU64, Ordering}};
-    /// # fn example(messenger: &phalanx_node::Messenger) {
+    /// # fn example(messenger: &phalanx::Messenger) {
     /// let hits = Arc::new(AtomicU64::new(0));
     /// let _hits = messenger.handle_with("hits", hits, async |hits, _request| {
     ///     hits.fetch_add(1, Ordering::Relaxed).to_string()
@@ -172,6 +187,21 @@ impl Messenger {
     ///
     /// If the subject is empty, is longer than 255 bytes, or begins with `phalanx/`, because nodes
     /// handle such subjects themselves.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(messenger: phalanx::Messenger) -> Result<(), Box<dyn std::error::Error>> {
+    /// let _uploads = messenger.handle_streams("upload", async |incoming: phalanx::IncomingStream| {
+    ///     let mut stream = incoming.accept();
+    ///     let len = tokio::io::copy(&mut stream, &mut tokio::io::sink()).await?;
+    ///     println!("received {len} bytes");
+    ///     Ok::<_, phalanx::HandlerError>(())
+    /// });
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn handle_streams<H, F>(&self, subject: &str, handler: H) -> HandlerGuard
     where
         H: Fn(IncomingStream) -> F + Send + Sync + 'static, // `handle_streams_with` takes state
@@ -213,6 +243,17 @@ impl Messenger {
     /// # Errors
     ///
     /// [`MessageError`]. [`MessageError::delivery`] says whether a handler may have seen it.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(messenger: phalanx::Messenger) -> Result<(), Box<dyn std::error::Error>> {
+    /// let reply = messenger.request(&"2".parse()?, "double", "21").await?;
+    /// assert_eq!(reply, "42");
+    /// # Ok(())
+    /// # }
+    /// ```
     #[doc(alias = "rpc")]
     #[doc(alias = "call")]
     pub async fn request(
@@ -251,7 +292,8 @@ impl Messenger {
     /// Dropping the future cancels the requests.
     ///
     /// ```no_run
-    /// # async fn example(node: phalanx_node::Node) {
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node) {
     /// let live = node.live();
     /// let apis = live.with("role", "api");
     /// for (member, reply) in node.messenger().request_all(apis, "status", "").await {
@@ -277,6 +319,16 @@ impl Messenger {
     /// # Errors
     ///
     /// [`MessageError`]. [`MessageError::delivery`] says whether a handler may have seen it.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(messenger: phalanx::Messenger) -> Result<(), Box<dyn std::error::Error>> {
+    /// messenger.send(&"2".parse()?, "invalidate", "user/17").await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     #[doc(alias = "notify")]
     pub async fn send(
         &self,
@@ -312,6 +364,20 @@ impl Messenger {
     /// # Errors
     ///
     /// [`MessageError`]. [`MessageError::delivery`] says whether a handler may have seen it.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(messenger: phalanx::Messenger) -> Result<(), Box<dyn std::error::Error>> {
+    /// use tokio::io::AsyncWriteExt;
+    ///
+    /// let mut stream = messenger.open_stream(&"2".parse()?, "upload").await?;
+    /// stream.write_all(b"a snapshot").await?;
+    /// stream.shutdown().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn open_stream(
         &self,
         to: &MemberId,

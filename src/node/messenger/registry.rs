@@ -244,7 +244,8 @@ impl HandlerGuard {
     /// Unregisters the handler, and waits until its current work has ended.
     ///
     /// ```no_run
-    /// # async fn example(node: phalanx_node::Node, jobs: phalanx_node::HandlerGuard) {
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node, jobs: phalanx::HandlerGuard) {
     /// # let timeout = std::time::Duration::from_secs(20);
     /// node.drain(timeout).await; // The others give it no more jobs.
     /// jobs.finish().await;

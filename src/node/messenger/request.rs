@@ -22,6 +22,18 @@ pub(crate) struct VerifiedSender {
 }
 
 /// A request, or a one-way message, on its way to its handler.
+///
+/// # Examples
+///
+/// ```no_run
+/// # use phalanx_node as phalanx;
+/// # async fn example(messenger: phalanx::Messenger) -> Result<(), Box<dyn std::error::Error>> {
+/// let _greet = messenger.handle("greet", async |request: phalanx::Request| {
+///     format!("hello, member {}", request.sender())
+/// });
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone, Debug)]
 pub struct Request {
     pub(super) sender: Arc<VerifiedSender>,

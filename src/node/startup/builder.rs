@@ -17,6 +17,16 @@ use phalanx_trust::{Secret, TlsConfig, TlsContext};
 
 impl Node {
     /// Returns a builder for a node.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let node = phalanx::Node::builder().member_id("1").start().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn builder() -> NodeBuilder {
         NodeBuilder::new()
     }
@@ -24,6 +34,23 @@ impl Node {
 
 /// Builds a node from individual settings. It keeps the first error, and [`NodeBuilder::start`]
 /// reports it.
+///
+/// # Examples
+///
+/// ```no_run
+/// # use phalanx_node as phalanx;
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// let node = phalanx::Node::builder()
+///     .member_id("api-2")
+///     .cluster_name("shop")
+///     .bind("0.0.0.0:26502")
+///     .contact_points(["api-0.shop:26502", "api-1.shop:26502"])
+///     .metadata("role", "api")
+///     .start()
+///     .await?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 #[must_use]
 pub struct NodeBuilder {
@@ -41,6 +68,16 @@ impl NodeBuilder {
 
     /// Sets the member id, which has 1 to 64 printable ASCII characters and is unique in the
     /// cluster. There is no default.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
+    /// let builder = builder.member_id(std::env::var("HOSTNAME")?);
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn member_id(mut self, id: impl ToString) -> Self {
         match MemberId::new(&id.to_string()) {
             Ok(id) => self.config.id = Some(id),
@@ -56,6 +93,16 @@ impl NodeBuilder {
     }
 
     /// Sets the name of the cluster (default: [`DEFAULT_CLUSTER`]).
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
+    /// let builder = builder.cluster_name("shop-staging");
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn cluster_name(mut self, name: impl ToString) -> Self {
         self.config.cluster = name.to_string();
         self
@@ -69,6 +116,17 @@ impl NodeBuilder {
 
     /// Sets the address to bind as `host:port` (default: `0.0.0.0:26502`). Port 0 means any free
     /// port.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
+    /// // All addresses of IPv4 and IPv6.
+    /// let builder = builder.bind("[::]:26502");
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn bind(mut self, addr: impl ToString) -> Self {
         let addr = addr.to_string();
         match host_and_port(&addr) {
@@ -83,6 +141,17 @@ impl NodeBuilder {
 
     /// Sets the address at which other nodes reach this one as `host:port`. By default, the node
     /// finds it by itself.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
+    /// // The host forwards its port 31000 to this container.
+    /// let builder = builder.bind("0.0.0.0:26502").advertise("10.0.0.7:31000");
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn advertise(mut self, addr: impl ToString) -> Self {
         let addr = addr.to_string();
         match host_and_port(&addr) {
@@ -97,6 +166,16 @@ impl NodeBuilder {
 
     /// Adds a contact point as `host:port`. Call it again for more, or use
     /// [`NodeBuilder::contact_points`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
+    /// let builder = builder.contact_point("api-0.shop:26502");
+    /// # Ok(())
+    /// # }
+    /// ```
     #[doc(alias = "seed")]
     #[doc(alias = "bootstrap")]
     pub fn contact_point(mut self, contact: impl ToString) -> Self {
@@ -112,6 +191,17 @@ impl NodeBuilder {
 
     /// Adds several contact points, for example from `contacts.split(',')`. Spaces around them and
     /// empty ones are ignored, so an empty text means no contact point.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
+    /// let contacts = std::env::var("CONTACTS").unwrap_or_default();
+    /// let builder = builder.contact_points(contacts.split(','));
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn contact_points(self, contacts: impl IntoIterator<Item: ToString>) -> Self {
         contacts
             .into_iter()
@@ -123,6 +213,16 @@ impl NodeBuilder {
 
     /// Sets the ids of the members that decide where the majority is, at most seven. Give all nodes
     /// the same list. A member stays on it when it is down. See [`Node::quorum`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
+    /// let builder = builder.voters(["1", "2", "3"]);
+    /// # Ok(())
+    /// # }
+    /// ```
     #[doc(alias = "quorum")]
     pub fn voters(mut self, ids: impl IntoIterator<Item: ToString>) -> Self {
         for id in ids {
@@ -135,6 +235,17 @@ impl NodeBuilder {
     }
 
     /// Sets whether the node uses UDP (default: true).
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
+    /// // With TLS, gossip is then encrypted too.
+    /// let builder = builder.udp(false);
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn udp(mut self, udp: bool) -> Self {
         self.config.udp = udp;
         self
@@ -154,6 +265,20 @@ impl NodeBuilder {
     }
 
     /// Secures all connections by TLS, with certificates from files.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # mod phalanx { pub use phalanx_node::*; pub use phalanx_trust::TlsConfig; }
+    /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
+    /// let builder = builder.tls(phalanx::TlsConfig {
+    ///     certificate_chain: "node1.pem".into(),
+    ///     private_key: "node1.key".into(),
+    ///     ..Default::default()
+    /// });
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn tls(mut self, files: TlsConfig) -> Self {
         self.config.security = Some(NodeSecurity::Files(Box::new(files)));
         self
@@ -169,6 +294,16 @@ impl NodeBuilder {
 
     /// Sets a value of the metadata that all members see from the start. See
     /// [`crate::Node::set_metadata`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
+    /// let builder = builder.metadata("role", "api").metadata("zone", "b");
+    /// # Ok(())
+    /// # }
+    /// ```
     #[doc(alias = "tags")]
     #[doc(alias = "labels")]
     #[doc(alias = "zone")]
@@ -188,6 +323,16 @@ impl NodeBuilder {
 
     /// Sets the join token, a secret that every node of the cluster knows. See
     /// [`NodeConfig::token`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
+    /// let builder = builder.token(std::env::var("JOIN_TOKEN")?);
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn token(mut self, token: impl AsRef<str>) -> Self {
         let token = Secret::from(token.as_ref());
         self.config.token = Some(TokenSource::Inline(token));
@@ -206,6 +351,18 @@ impl NodeBuilder {
     /// # Errors
     ///
     /// [`StartError::Invalid`] for the first error.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut config = builder.config()?;
+    /// config.ready_members = 3;
+    /// let node = phalanx::Node::start(config).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn config(mut self) -> Result<NodeConfig, StartError> {
         if self.config.id.is_none() {
             self.record_error(ConfigField::MemberId, ConfigFieldError::Missing);
@@ -221,6 +378,17 @@ impl NodeBuilder {
     /// # Errors
     ///
     /// [`StartError`]. Nothing stays open.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
+    /// let node = builder.start().await?;
+    /// node.joined().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn start(self) -> Result<Node, StartError> {
         Node::start(self.config()?).await
     }

@@ -42,6 +42,17 @@ impl Node {
     /// # Errors
     ///
     /// [`StartError`] has the cause. Nothing stays open.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let config = phalanx::NodeConfig::new("1".parse()?);
+    /// let node = phalanx::Node::start(config).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn start(config: NodeConfig) -> Result<Self, StartError> {
         Ok(start(config).await?.0)
     }
@@ -65,6 +76,17 @@ impl NodeConfig {
     /// # Errors
     ///
     /// As [`Node::start`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(config: phalanx::NodeConfig) -> Result<(), Box<dyn std::error::Error>> {
+    /// config.check().await?;
+    /// println!("the configuration is valid");
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn check(&self) -> Result<(), StartError> {
         let config = Self {
             bind_port: 0,

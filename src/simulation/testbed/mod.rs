@@ -39,6 +39,22 @@ use sockets::{SharedNet, SimRuntime};
 ///
 /// Members are named by their ids. A method panics if no member has the given id, and lists the
 /// members that exist.
+///
+/// # Examples
+///
+/// ```
+/// # mod phalanx { pub use phalanx_simulation as simulation; }
+/// phalanx::simulation::for_each_seed([1], async |network| {
+///     let one = network.node("1").start().await?;
+///     let _two = network.node("2").start().await?;
+///     one.wait_until(|live| live.len() == 2).await?;
+///     let cut = network.partition(&[&["1"], &["2"]]);
+///     one.wait_until(|live| live.len() == 1).await?;
+///     network.remove_rule(cut);
+///     one.wait_until(|live| live.len() == 2).await?;
+///     Ok(())
+/// });
+/// ```
 #[derive(Clone, Debug)]
 pub struct Testbed {
     network: SharedNet,
@@ -63,6 +79,16 @@ impl Testbed {
     /// # Panics
     ///
     /// If `id` is not a member id.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # mod phalanx { pub use phalanx_simulation as simulation; }
+    /// # async fn example(network: phalanx::simulation::Testbed) -> Result<(), Box<dyn std::error::Error>> {
+    /// let node = network.node("1").metadata("role", "api").start().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn node(&self, id: impl ToString) -> NodeBuilder {
         let id = MemberId::new(&id.to_string()).expect("a member id is printable ASCII");
         let mut net = self.network.lock();
@@ -120,6 +146,18 @@ impl Testbed {
     /// # Panics
     ///
     /// If the member has no process of its own.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # mod phalanx { pub use phalanx_simulation as simulation; }
+    /// # async fn example(network: phalanx::simulation::Testbed) -> Result<(), Box<dyn std::error::Error>> {
+    /// network.pause("2");
+    /// tokio::time::sleep(std::time::Duration::from_secs(8)).await;
+    /// network.resume("2");
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn pause(&self, id: impl ToString) {
         self.set_paused(id, true);
     }
@@ -148,6 +186,18 @@ impl Testbed {
 // Faults of the network.
 impl Testbed {
     /// Cuts the network between all members that share no group. A member in no group is alone.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # mod phalanx { pub use phalanx_simulation as simulation; }
+    /// # async fn example(network: phalanx::simulation::Testbed) -> Result<(), Box<dyn std::error::Error>> {
+    /// let cut = network.partition(&[&["1", "2"], &["3"]]);
+    /// tokio::time::sleep(std::time::Duration::from_secs(30)).await;
+    /// network.remove_rule(cut);
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn partition(&self, groups: &[&[&str]]) -> RuleId {
         let of = |group: &&[&str]| group.iter().map(|id| self.id_of(id)).collect();
         let groups: Vec<Vec<NodeId>> = groups.iter().map(of).collect();

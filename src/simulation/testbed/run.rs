@@ -39,6 +39,20 @@ const VIRTUAL_CLOCK_LEAD: Duration = Duration::from_secs(7 * 86_400);
 /// Within a tokio runtime, and if the test panics or returns an error. The text tells how to repeat
 /// the run, and which faults the test has caused. A seed that fails is run twice. If the two runs
 /// differ, the text shows the first difference.
+///
+/// # Examples
+///
+/// ```
+/// # mod phalanx { pub use phalanx_simulation as simulation; }
+/// phalanx::simulation::for_each_seed(1..=10, async |network| {
+///     let one = network.node("1").start().await?;
+///     let _two = network.node("2").start().await?;
+///     one.wait_until(|live| live.len() == 2).await?;
+///     network.crash("2");
+///     one.wait_until(|live| live.len() == 1).await?;
+///     Ok(())
+/// });
+/// ```
 pub fn for_each_seed(
     seeds: impl IntoIterator<Item = u64>,
     test: impl AsyncFn(Testbed) -> Result<(), Box<dyn Error + Send + Sync>>,

@@ -15,6 +15,21 @@ use crate::x509::certificate;
 /// The paths of a node's certificates and key, and rules for other certificates.
 ///
 /// Build it with `..TlsConfig::default()`, because later versions add fields.
+///
+/// # Examples
+///
+/// ```no_run
+/// # use phalanx_trust as phalanx;
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// let tls = phalanx::TlsConfig {
+///     // The node's certificate, and then the certificates that it trusts.
+///     certificate_chain: "node1.pem".into(),
+///     private_key: "node1.key".into(),
+///     ..Default::default()
+/// };
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TlsConfig {

@@ -1,6 +1,7 @@
 //! Tests of the book in `docs/`. They run its commands as written, follow its links, and check that
 //! its contents list every page.
 
+mod api_examples;
 mod commands;
 mod examples;
 mod links;

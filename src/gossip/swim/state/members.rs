@@ -28,6 +28,18 @@ use phalanx_time::{Timestamp, UtcDateTime};
 pub const TOMBSTONES_EXTRA_MAX: usize = 1_024;
 
 /// One member in this node's view.
+///
+/// # Examples
+///
+/// ```no_run
+/// # mod phalanx { pub use phalanx_gossip::{member::MemberState, swim::Member}; }
+/// # async fn example(member: phalanx::Member) -> Result<(), Box<dyn std::error::Error>> {
+/// if member.state() == phalanx::MemberState::Dead {
+///     println!("member {} was at {}", member.id(), member.record().addr);
+/// }
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone, Debug)]
 pub struct Member {
     stored: Arc<StoredRecord>,

@@ -61,6 +61,18 @@ impl Node {
     /// empty.
     ///
     /// After an event, the view has the effect of that event.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// for member in node.live().iter() {
+    ///     println!("member {} is at {}", member.id(), member.addr());
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     #[doc(alias = "discover")]
     #[doc(alias = "online")]
     #[must_use]
@@ -72,7 +84,8 @@ impl Node {
     /// running.
     ///
     /// ```no_run
-    /// # async fn example(node: phalanx_node::Node) -> Result<(), phalanx_node::NodeStopped> {
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node) -> Result<(), phalanx::NodeStopped> {
     /// let mut views = node.watch();
     /// loop {
     ///     views.changed().await?;
@@ -92,7 +105,8 @@ impl Node {
     /// Waits until the condition holds for the live members. Returns the view for which it holds.
     ///
     /// ```no_run
-    /// # async fn example(node: phalanx_node::Node) -> Result<(), phalanx_node::NodeStopped> {
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node) -> Result<(), phalanx::NodeStopped> {
     /// let view = node.wait_until(|view| view.with("role", "api").count() >= 3).await?;
     /// # Ok(())
     /// # }
@@ -131,6 +145,19 @@ impl Node {
     /// waiting. If you drop the future, the node drains all the same.
     ///
     /// If the node has not joined yet, it joins first. See [`Node::joined`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// let timeout = std::time::Duration::from_secs(10);
+    /// node.drain(timeout).await;
+    /// // Move the data to its new owners here.
+    /// node.leave(timeout).await;
+    /// # Ok(())
+    /// # }
+    /// ```
     #[doc(alias = "decommission")]
     pub async fn drain(&self, timeout: Duration) -> DrainResult {
         // There is nothing to do if the node has stopped.
@@ -146,6 +173,18 @@ impl Node {
     /// # Errors
     ///
     /// [`PropagationError`] if a live member has not confirmed it within `timeout`.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// let version = node.set_metadata("role", "store").await?;
+    /// let timeout = std::time::Duration::from_secs(10);
+    /// node.wait_metadata_propagated(version, timeout).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn wait_metadata_propagated(
         &self,
         version: u64,
@@ -210,6 +249,19 @@ impl Node {
 /// Receives the newest view of the live members after each change. [`Node::watch`] returns it.
 ///
 /// A slow reader may miss earlier views, but never the newest one.
+///
+/// # Examples
+///
+/// ```no_run
+/// # use phalanx_node as phalanx;
+/// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
+/// let mut views = node.watch();
+/// while views.changed().await.is_ok() {
+///     println!("{} members", views.borrow_and_update().len());
+/// }
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone, Debug)]
 pub struct LiveViewReceiver {
     latest: watch::Receiver<LatestView>,

@@ -48,7 +48,8 @@ impl Messenger {
     /// of streams with the same subject.
     ///
     /// ```no_run
-    /// # async fn example(messenger: phalanx_node::Messenger, router: axum::Router) {
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(messenger: phalanx::Messenger, router: axum::Router) {
     /// let listener = messenger.listener("http");
     /// let leaving = listener.leaving();
     /// let server = axum::serve(listener, router).with_graceful_shutdown(leaving);
@@ -91,7 +92,8 @@ impl Messenger {
     /// Returns an HTTP client, which reaches the listeners of a subject by member id.
     ///
     /// ```no_run
-    /// # async fn example(messenger: phalanx_node::Messenger) -> Result<(), Box<dyn std::error::Error>> {
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(messenger: phalanx::Messenger) -> Result<(), Box<dyn std::error::Error>> {
     /// let client = messenger.http_client("http");
     /// let response = client.get("http://broker-1/orders".parse()?).await?;
     /// # Ok(())

@@ -58,6 +58,18 @@ use phalanx_gossip::wire::hash::short_hash;
 /// comes first in the order of bytes wins. For example, the key `apple` has the weight
 /// `0x5dc1008d6feda772` at member `1`, `0xcce01b30551c214d` at member `2`, and `0x0c11767b944c8b29`
 /// at member `3`. So `2` owns it, and `1` would be the next owner.
+///
+/// # Examples
+///
+/// ```no_run
+/// # use phalanx_protocol::membership as phalanx;
+/// # async fn example(live: &phalanx::LiveView) -> Result<(), Box<dyn std::error::Error>> {
+/// let stores = live.filter(|member| member.get("role") == Some("store"));
+/// let owner = stores.owner("user/17").ok_or("no store is live")?;
+/// println!("member {} has the user", owner.id());
+/// # Ok(())
+/// # }
+/// ```
 #[doc(alias = "hash ring")]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(transparent)]
@@ -67,6 +79,19 @@ pub struct LiveView {
 
 /// One member of a [`LiveView`]. It is serialized with `id`, `generation`, `addr`, `flapping` and
 /// `metadata`, and a view as a sequence of its members.
+///
+/// # Examples
+///
+/// ```no_run
+/// # use phalanx_protocol::membership as phalanx;
+/// # async fn example(live: &phalanx::LiveView) -> Result<(), Box<dyn std::error::Error>> {
+/// for member in live {
+///     let port = member.get("http-port").unwrap_or("80");
+///     println!("{} serves HTTP at port {port}", member.addr().ip());
+/// }
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct LiveMember {
     id: MemberId,
@@ -112,6 +137,16 @@ impl LiveView {
     }
 
     /// Returns the member with this id.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_protocol::membership as phalanx;
+    /// # async fn example(live: &phalanx::LiveView) -> Result<(), Box<dyn std::error::Error>> {
+    /// let is_live = live.get(&"2".parse()?).is_some();
+    /// # Ok(())
+    /// # }
+    /// ```
     #[must_use]
     pub fn get(&self, id: &MemberId) -> Option<&LiveMember> {
         let at = self.members.binary_search_by(|member| member.id.cmp(id));
@@ -120,6 +155,16 @@ impl LiveView {
 
     /// Returns the members whose metadata has this value for this key, in the order of their ids.
     /// Use it for roles, zones and versions.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_protocol::membership as phalanx;
+    /// # async fn example(live: &phalanx::LiveView) -> Result<(), Box<dyn std::error::Error>> {
+    /// let in_zone = live.with("zone", "b").count();
+    /// # Ok(())
+    /// # }
+    /// ```
     #[doc(alias = "tags")]
     #[doc(alias = "labels")]
     #[doc(alias = "role")]
@@ -137,6 +182,16 @@ impl LiveView {
     /// Returns a view with only the members for which `keep` returns true. For example, this finds
     /// the owner of a key among the members of one role: `live.filter(|member| member.get("role")
     /// == Some("store")).owner(key)`.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_protocol::membership as phalanx;
+    /// # async fn example(live: &phalanx::LiveView) -> Result<(), Box<dyn std::error::Error>> {
+    /// let stable = live.filter(|member| !member.is_flapping());
+    /// # Ok(())
+    /// # }
+    /// ```
     #[must_use]
     pub fn filter(&self, mut keep: impl FnMut(&LiveMember) -> bool) -> Self {
         let kept = self.iter().filter(|member| keep(member));
@@ -147,6 +202,16 @@ impl LiveView {
 
     /// Returns the member that owns a key, or `None` if the view is empty. Nodes with the same
     /// members get the same owner. See [the algorithm](LiveView#which-member-owns-a-key).
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_protocol::membership as phalanx;
+    /// # async fn example(live: &phalanx::LiveView) -> Result<(), Box<dyn std::error::Error>> {
+    /// let owner = live.owner("user/17").ok_or("no member is live")?;
+    /// # Ok(())
+    /// # }
+    /// ```
     #[doc(alias = "leader")]
     #[doc(alias = "consistent hashing")]
     #[doc(alias = "rendezvous")]
@@ -159,6 +224,18 @@ impl LiveView {
 
     /// Returns the `count` members that should store copies of a key, or all if there are fewer.
     /// The owner is the first. If it leaves or dies, the second one becomes the owner.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_protocol::membership as phalanx;
+    /// # async fn example(live: &phalanx::LiveView) -> Result<(), Box<dyn std::error::Error>> {
+    /// for replica in live.owners("user/17", 3) {
+    ///     println!("member {} stores a copy", replica.id());
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     #[doc(alias = "replicas")]
     #[must_use]
     pub fn owners(&self, key: impl AsRef<[u8]>, count: usize) -> Vec<&LiveMember> {

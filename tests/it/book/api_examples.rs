@@ -1,0 +1,91 @@
+//! Compiles the examples of the API documentation against the package `phalanx`.
+//!
+//! Most items are defined in packages that `phalanx` depends on, so their doctests cannot import
+//! it. A hidden first line gives that name to their own package instead. This test removes the
+//! line.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use regex::Regex;
+use serde_json::Value;
+
+use super::page::root;
+
+#[test]
+fn api_examples_compile_against_phalanx() {
+    let mut examples = Vec::new();
+    collect(&root().join("src"), &mut examples);
+    assert!(examples.len() > 50, "{} examples", examples.len());
+    let directory = tempfile::tempdir().unwrap();
+    let source = directory.path().join("examples.rs");
+    let functions = examples.iter().enumerate();
+    let functions = functions.map(|(number, code)| format!("fn example{number}() {{\n{code}}}\n"));
+    fs::write(&source, functions.collect::<String>()).unwrap();
+
+    let mut rustc = Command::new(Path::new(env!("CARGO")).with_file_name("rustc"));
+    rustc.args([
+        "--edition=2024",
+        "--crate-type=lib",
+        "--emit=metadata",
+        "-Awarnings",
+    ]);
+    let binary = Path::new(env!("CARGO_BIN_EXE_phalanx"));
+    rustc.arg("-L").arg(binary.with_file_name("deps"));
+    for (name, file) in libraries(&["axum", "phalanx", "tokio", "tonic", "tonic_health"]) {
+        rustc.arg(format!("--extern={name}={file}"));
+    }
+    let output = rustc.arg(source).current_dir(&directory).output().unwrap();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+}
+
+/// Adds the examples below `directory` that have the hidden line, without that line.
+fn collect(directory: &Path, examples: &mut Vec<String>) {
+    let example = r"/// # (?:use .* as phalanx;|mod phalanx .*)\n((?s:.*?)) */// ```";
+    let example = Regex::new(example).unwrap();
+    let prefix = Regex::new(r"(?m)^ */// ?(# )?").unwrap();
+    for entry in fs::read_dir(directory).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            collect(&path, examples);
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let source = fs::read_to_string(&path).unwrap();
+            for found in example.captures_iter(&source) {
+                let code = prefix.replace_all(&found[1], "");
+                examples.push(format!("// {}\n{code}", path.display()));
+            }
+        }
+    }
+}
+
+/// Returns the files of these libraries. `cargo test` has already built them for the examples.
+fn libraries(names: &[&str]) -> Vec<(String, String)> {
+    let mut build = Command::new(env!("CARGO"));
+    build.args(["build", "--example", "embed", "--message-format=json"]);
+    if !cfg!(debug_assertions) {
+        build.arg("--release");
+    }
+    let output = build.current_dir(root()).output().unwrap();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    let library = |line: &str| {
+        let message: Value = serde_json::from_str(line).unwrap();
+        let name = message["target"]["name"].as_str()?;
+        let file = message["filenames"][0].as_str()?;
+        (names.contains(&name) && file.ends_with(".rlib"))
+            .then(|| (name.to_owned(), file.to_owned()))
+    };
+    String::from_utf8(output.stdout)
+        .unwrap()
+        .lines()
+        .filter_map(library)
+        .collect()
+}
