@@ -185,6 +185,11 @@ impl Setting {
             diagnostics.warnings.push(warning);
             return Self::default_of(key);
         }
+        for (text, source) in &texts {
+            diagnostics
+                .warnings
+                .extend(missing_unit_warning(key, text.trim(), source));
+        }
         let parse = |(text, source): (&str, &SettingSource)| {
             let value = parse(key, text)
                 .map_err(|(text, remedy)| Diagnostic::new(Some(key), source, text, remedy))?;
@@ -351,6 +356,25 @@ fn check_blank(blank: &RawValue, in_file: Option<&RawValue>, diagnostics: &mut D
         );
         diagnostics.warnings.push(warning);
     }
+}
+
+/// Warns of a duration without a unit that is far below the default, because seconds were probably
+/// meant.
+fn missing_unit_warning(
+    key: &'static SettingKey,
+    text: &str,
+    source: &SettingSource,
+) -> Option<Diagnostic> {
+    let number = text.parse::<u32>().ok().filter(|number| *number > 0)?;
+    let parse = |text| match key.spec.kind.parse(text) {
+        Ok(SettingValue::Duration(duration)) => Some(duration),
+        _ => None,
+    };
+    (parse(text)? * 10 < parse(key.spec.default)?).then(|| {
+        let text = format!("{number} has no unit, so it means {number} milliseconds");
+        let remedy = format!("write {number}s for seconds, or {number}ms");
+        Diagnostic::new(Some(key), source, text, remedy)
+    })
 }
 
 /// Parses `text`. An error has the message and the remedy.

@@ -48,6 +48,22 @@ fn diagnostics_for(variables: &str) -> String {
 }
 
 #[test]
+fn short_duration_without_unit_warns() {
+    let warns = |setting: &str| {
+        let found = diagnostics_for(&format!("ZEEBE_BROKER_CLUSTER_MEMBERSHIP_{setting}"));
+        found.contains("has no unit")
+    };
+    assert!(warns("FAILURETIMEOUT=10"));
+    for setting in [
+        "FAILURETIMEOUT=10ms",
+        "FAILURETIMEOUT=5000",
+        "GOSSIPINTERVAL=250",
+    ] {
+        assert!(!warns(setting), "{setting}");
+    }
+}
+
+#[test]
 fn conflicting_settings_are_rejected() {
     let chain = "ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH=a.pem";
     let tls = format!(

@@ -95,6 +95,18 @@ impl ValueKind {
     ///
     /// [`ValueError`] if the text has another type or is out of range.
     pub fn parse(self, text: &str) -> Result<SettingValue, ValueError> {
+        let is_numeric = matches!(
+            self,
+            Self::Duration { .. } | Self::Int { .. } | Self::Size { .. }
+        );
+        if is_numeric
+            && text.contains(['e', 'E'])
+            && let Ok(number) = text.parse::<f64>()
+        {
+            return Err(ValueError(format!(
+                "a number cannot have an exponent. Write {number}. Helm prints large numbers like this, unless the template has `| int64`"
+            )));
+        }
         let value = match self {
             Self::Bool => parse::boolean(text).map(SettingValue::Bool),
             Self::Choice(choices) => {
@@ -271,6 +283,7 @@ mod tests {
             (duration, "301s", Err("not allowed")),
             (size, "1KB", Ok(SettingValue::Size(1_024))),
             (size, "1GB", Ok(SettingValue::Size(1 << 30))),
+            (size, "4.194304e+06", Err("`| int64`")),
             (size, "1023", Err("not allowed")),
             (size, "-1", Err("not allowed")),
             (size, "4mb", Err("not allowed")),
