@@ -180,9 +180,7 @@ pub enum CertLoadErrorKind {
     #[error("this process cannot read it")]
     UnreadableFile(#[source] io::Error),
     /// Every other node would refuse the node's own certificate.
-    #[error(
-        "every peer would refuse it: {0}. Correct the clock if it is wrong. Otherwise, issue a certificate for a new key"
-    )]
+    #[error("every peer would refuse it: {0}{remedy}", remedy = own_certificate_remedy(.0))]
     Unusable(VerifyError),
     /// The encryption of the key is too weak, or would need too much work.
     #[error("it is encrypted in a way that is not supported ({form})")]
@@ -254,7 +252,8 @@ impl fmt::Display for CertLoadError {
             (CertLoadErrorKind::UnsupportedEncryption { .. }, CertSource::KeyStore) => write!(
                 f,
                 "; convert it with `openssl pkcs12 -in '{file}' -legacy -nodes -out both.pem && \
-                 openssl pkcs12 -export -in both.pem -out new.p12 && rm both.pem`"
+                 openssl pkcs12 -export -in both.pem -out new.p12 && rm both.pem`. If cert-manager writes \
+                 the file, set `keystores.pkcs12.profile: Modern2023` in the Certificate instead"
             ),
             (CertLoadErrorKind::UnsupportedEncryption { .. }, _) => write!(
                 f,
@@ -338,6 +337,29 @@ impl CertLoadErrorKind {
     }
 }
 
+/// Returns the remedy for a flaw of the node's own certificate, unless its text already has one.
+const fn own_certificate_remedy(cause: &VerifyError) -> &'static str {
+    match cause {
+        VerifyError::Expired { .. } => {
+            ". Correct the clock if it is wrong. Otherwise, issue a certificate that is valid now"
+        }
+        VerifyError::NotYetValid { .. } => ". Correct it, or wait until the certificate is valid",
+        VerifyError::NotForHandshake { .. } => {
+            ". Issue it again with the key usage digitalSignature"
+        }
+        VerifyError::Revoked { .. } | VerifyError::WeakKey { .. } => {
+            ". Issue a certificate for a new key"
+        }
+        VerifyError::WrongUsage { .. } => {
+            ". Each node both accepts and opens connections, so issue it again with serverAuth and clientAuth"
+        }
+        VerifyError::UnknownCriticalExtension { .. }
+        | VerifyError::UnknownIssuer { .. }
+        | VerifyError::WeakSignature { .. } => "",
+        _ => ". Issue it again without this flaw",
+    }
+}
+
 /// The end of the text of a key mismatch. It names the certificate to which the key belongs.
 struct KeyOwner<'a>(&'a Option<(usize, String)>);
 
@@ -357,3 +379,34 @@ impl fmt::Display for KeyOwner<'_> {
 const WRONG_FILE_HINT: &str = "set the path of the right file, or convert this one to PEM";
 /// The remedy for a private key that others can read.
 pub(crate) const PERMISSIONS_HINT: &str = "Allow only its owner and group, with chmod go-rwx or, for a volume of Kubernetes, with defaultMode: 0440";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::x509::peer_role::PeerRole;
+
+    #[test]
+    fn unusable_certificate_remedy_fits_cause() {
+        let error = CertLoadError::unusable(VerifyError::WrongUsage {
+            subject: "CN=node".to_owned(),
+            role: PeerRole::Server,
+        });
+        let text = error.to_string();
+        assert!(text.contains("with serverAuth and clientAuth"), "{text}");
+        assert!(
+            !text.contains("clock") && !text.contains("new key"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn legacy_key_store_error_names_cert_manager_profile() {
+        let form = "RC2".to_owned();
+        let error = CertLoadError {
+            cert_source: CertSource::KeyStore,
+            file: Some("/keystore.p12".into()),
+            kind: CertLoadErrorKind::UnsupportedEncryption { form },
+        };
+        assert!(error.to_string().contains("profile: Modern2023"));
+    }
+}
