@@ -13,8 +13,11 @@
 //! A browser on this machine can reach loopback for any page that it shows. Therefore requests from
 //! pages of another origin are refused. Requests for an unknown host name are refused too, because
 //! a page could change the address of its own name to ours (DNS rebinding). The known hosts are all
-//! IP addresses, `localhost`, the configured name, and the names in the certificate. Clients for
-//! metrics may use any name, because they prove more than a page can.
+//! IP addresses, `localhost`, the configured name, and the names in the certificate.
+//!
+//! A request with the token skips both checks, because a foreign page does not have it. So services
+//! and ingresses work under any name. A client certificate skips them only for metrics, because
+//! browsers send it without being asked.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -28,7 +31,7 @@ use phalanx_protocol::crypto::JoinToken;
 use phalanx_trust::ClientHandshakeFailure;
 
 /// The paths of health probes, which need no credentials.
-const PROBE_PATHS: [&str; 7] = [
+pub(super) const PROBE_PATHS: [&str; 7] = [
     "/startup",
     "/ready",
     "/health",
@@ -40,7 +43,7 @@ const PROBE_PATHS: [&str; 7] = [
 /// The dashboard.
 const DASHBOARD_PATH: &str = "/";
 /// The paths of the metrics, which the configuration can make public.
-const METRICS_PATHS: [&str; 2] = ["/metrics", "/actuator/prometheus"];
+pub(super) const METRICS_PATHS: [&str; 2] = ["/metrics", "/actuator/prometheus"];
 
 /// Authorizes requests by token, client certificate, `Host` and `Origin`.
 #[derive(Debug)]
@@ -143,9 +146,13 @@ impl Authorizer {
         let has_token = token
             .as_ref()
             .is_some_and(|token| has_bearer_token(token, headers));
+        // If there is a token, the dashboard reads nothing without it.
+        if has_token || (token.is_some() && path == DASHBOARD_PATH && is_read) {
+            return Ok(());
+        }
         drop(token);
         if METRICS_PATHS.contains(&path) && is_read {
-            if self.policy.metrics_public || client.has_certificate || has_token {
+            if self.policy.metrics_public || client.has_certificate {
                 return Ok(());
             }
             if !self.policy.anonymous_metrics {
@@ -169,7 +176,7 @@ impl Authorizer {
         {
             return Err(DenyReason::ForeignOrigin);
         }
-        if has_token || self.policy.anonymous_api || (path == DASHBOARD_PATH && is_read) {
+        if self.policy.anonymous_api || (path == DASHBOARD_PATH && is_read) {
             Ok(())
         } else {
             Err(DenyReason::NoToken)
@@ -224,7 +231,7 @@ impl DenyReason {
                 "foreign_host",
                 ClientHandshakeFailure {
                     cause: "the host name does not belong to this server",
-                    remedy: "use its IP address, or a name in its certificate",
+                    remedy: "use its IP address or a name in its certificate, or set and send management.server.token",
                 },
             ),
             Self::ForeignOrigin => (
@@ -311,7 +318,12 @@ mod tests {
         (Token, "GET", "/metrics", &[("Host", "any.example")], Err(NoToken)),
         (Open, "GET", "/metrics", &[("Host", "any.example")], Err(ForeignHost)),
         (Open, "GET", "/metrics", &[], Ok(())),
-        (Token, "GET", "/members", &[("Host", "any.example"), ("Authorization", "Bearer TOKEN")], Err(ForeignHost)),
+        (Token, "GET", "/members", &[("Host", "any.example"), ("Authorization", "Bearer TOKEN")], Ok(())),
+        (Token, "POST", "/leave", &[("Host", "any.example"), ("Origin", "https://any.example"), ("Authorization", "Bearer TOKEN")], Ok(())),
+        (Token, "GET", "/members", &[("Host", "any.example"), ("Authorization", "Bearer wrong")], Err(ForeignHost)),
+        (Token, "GET", "/", &[("Host", "any.example")], Ok(())),
+        (Open, "GET", "/", &[("Host", "any.example")], Err(ForeignHost)),
+        (Open, "GET", "/members", &[("Host", "any.example"), ("Authorization", "Bearer TOKEN")], Err(ForeignHost)),
         (Public, "GET", "/metrics", &[("Host", "any.example")], Ok(())),
         (Public, "GET", "/members", &[("Host", "any.example")], Err(ForeignHost)),
         (Named, "GET", "/members", &[], Ok(())),

@@ -300,21 +300,17 @@ fn admin_server_rejects_bad_token_host_and_origin() {
         (
             "GET",
             "/members",
-            &format!("{bearer}Host: rebound.example\r\n"),
-            "421",
+            &format!("{bearer}Host: ingress.example\r\nOrigin: https://ingress.example\r\n"),
+            "200",
         ),
+        ("GET", "/members", "Host: rebound.example\r\n", "421"),
         (
             "POST",
             "/leave",
-            &format!("{bearer}Host: localhost\r\nOrigin: https://example.org\r\n"),
+            "Host: localhost\r\nOrigin: https://example.org\r\n",
             "403",
         ),
-        (
-            "GET",
-            "/doctor",
-            &format!("{bearer}Sec-Fetch-Site: cross-site\r\n"),
-            "403",
-        ),
+        ("GET", "/doctor", "Sec-Fetch-Site: cross-site\r\n", "403"),
     ] {
         assert_eq!(
             status(method, path, headers),
