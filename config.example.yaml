@@ -584,7 +584,7 @@ management:
     metricsPublic: false
 
     metrics:
-      # Port for /metrics only; -1 for none, 0 for a free one. Takes -1 to 65535.
+      # Port for /metrics and probes only; -1 for none, 0 for a free one. Takes -1 to 65535.
       # MANAGEMENT_SERVER_METRICS_PORT
       port: -1
 

@@ -259,8 +259,9 @@ impl Event {
                 )
                 .with_member(member)
             },
+            // One of the nodes that start together is the first. The node warns if this lasts.
             Self::Alone => texts(
-                Warning,
+                Info,
                 "no contact point answers; this node is alone in its cluster and keeps trying. `phalanx doctor` tests each contact point",
                 "this node reaches no contact point",
             ),
@@ -503,10 +504,12 @@ impl<'a> EventDetails<'a> {
 /// Returns whether any node can cause this refusal at any time, so that it has little meaning for
 /// an operator.
 const fn is_noise(code: RefusalCode) -> bool {
-    use RefusalCode::{Busy, HandshakeFailed, HandshakeTimeout, ProtocolViolation, Unreachable};
+    use RefusalCode::{
+        Busy, HandshakeFailed, HandshakeTimeout, NotPending, ProtocolViolation, Unreachable,
+    };
     matches!(
         code,
-        Busy | HandshakeFailed | HandshakeTimeout | ProtocolViolation | Unreachable
+        Busy | HandshakeFailed | HandshakeTimeout | NotPending | ProtocolViolation | Unreachable
     )
 }
 

@@ -307,6 +307,12 @@ impl StartError {
 pub enum StopReason {
     /// The node was stopped without a message to others, or its runtime has ended.
     Aborted,
+    /// The host name on which the node listens has another address now. Start a new node, which
+    /// binds it.
+    BindAddrChanged {
+        /// The new address.
+        ip: IpAddr,
+    },
     /// The node has left the cluster.
     Left {
         /// The number of members that acknowledged that it leaves.
@@ -340,10 +346,14 @@ impl fmt::Display for StopReason {
             correlation,
         } = self
         else {
-            return f.write_str(match self {
-                Self::Left { .. } => "it has left the cluster",
-                _ => "it stopped without leaving the cluster",
-            });
+            return match self {
+                Self::BindAddrChanged { ip } => write!(
+                    f,
+                    "the host name on which the node listens has the new address {ip}. Restart the node, or set host to 0.0.0.0 and advertisedHost to the name"
+                ),
+                Self::Left { .. } => f.write_str("it has left the cluster"),
+                _ => f.write_str("it stopped without leaving the cluster"),
+            };
         };
         match (addr, by_us) {
             (Some(addr), true) => write!(f, "this node cannot join, because it refuses {addr}")?,

@@ -134,7 +134,7 @@ groups:
           action: "Check the processor limits of its container, and the other programs on the machine."
       - alert: PhalanxRefusals
         expr: >-
-          sum by (job, instance, code) (increase(phalanx_refusals_total{code!~"Busy|ConnectionClosed|JoinFirst|Leaving"}[10m])) > 0 or sum by (job, instance, code) (phalanx_refusals_total{code!~"Busy|ConnectionClosed|JoinFirst|Leaving"} unless phalanx_refusals_total offset 10m) > 0
+          sum by (job, instance, code) (increase(phalanx_refusals_total{code!~"Busy|ConnectionClosed|JoinFirst|Leaving|NotPending"}[10m])) > 0 or sum by (job, instance, code) (phalanx_refusals_total{code!~"Busy|ConnectionClosed|JoinFirst|Leaving|NotPending"} unless phalanx_refusals_total offset 10m) > 0
         labels:
           severity: warning
         annotations:
@@ -143,8 +143,8 @@ groups:
           action: "The dashboard and GET /refusals show the other node, the reason and the remedy. One of your nodes has a wrong configuration, or an unknown peer tried to connect."
       - alert: PhalanxCertificateExpires
         expr: >-
-          phalanx_certificate_expiry_seconds{certificate="own"} - time() < 14 * 86400
-        for: 1h
+          phalanx_certificate_expiry_seconds{certificate="own"} - time() and phalanx_certificate_renew_by_seconds < time()
+        for: 5m
         labels:
           severity: warning
         annotations:
@@ -153,12 +153,12 @@ groups:
           action: "Issue a new certificate and replace the node's file. The node uses it without a restart. phalanx certs check tests beforehand whether all members would trust it."
       - alert: PhalanxCertificateExpiresNow
         expr: >-
-          min by (job) (phalanx_certificate_expiry_seconds - time()) < 3 * 86400
+          min by (job) (phalanx_certificate_expiry_seconds - time() < (phalanx_certificate_expiry_seconds - phalanx_certificate_renew_by_seconds) / 4)
         labels:
           severity: critical
         annotations:
           summary: "a certificate in {{ $labels.job }} expires in {{ $value | humanizeDuration }}"
-          description: "It has less than three days left, or has already expired."
+          description: "Three quarters of the time between its renew-by time and its expiry have passed."
           action: "The dashboard lists all certificates by date. Issue a new one and replace the node's file. The node uses it without a restart."
       - alert: PhalanxForgeries
         expr: >-

@@ -285,6 +285,13 @@ tests:
     input_series:
       - series: 'phalanx_certificate_expiry_seconds{job="phalanx", instance="a:9600", certificate="own"}'
         values: '1296000x10000'
+      - series: 'phalanx_certificate_renew_by_seconds{job="phalanx", instance="a:9600", certificate="own"}'
+        values: '86400x10000'
+      # A certificate that lives for a day, and is always fresh.
+      - series: 'phalanx_certificate_expiry_seconds{job="phalanx", instance="b:9600", certificate="own"}'
+        values: '86400+60x10000'
+      - series: 'phalanx_certificate_renew_by_seconds{job="phalanx", instance="b:9600", certificate="own"}'
+        values: '64800+60x10000'
     alert_rule_test:
       - alertname: PhalanxCertificateExpires
         eval_time: 12h
@@ -308,6 +315,15 @@ tests:
         values: '864000x10000'
       - series: 'phalanx_certificate_expiry_seconds{job="phalanx", instance="a:9600", certificate="soonest"}'
         values: '345600x10000'
+      - series: 'phalanx_certificate_renew_by_seconds{job="phalanx", instance="a:9600", certificate="own"}'
+        values: '648000x10000'
+      - series: 'phalanx_certificate_renew_by_seconds{job="phalanx", instance="a:9600", certificate="soonest"}'
+        values: '-691200x10000'
+      # A certificate that lives for a day, and is always fresh.
+      - series: 'phalanx_certificate_expiry_seconds{job="phalanx", instance="b:9600", certificate="own"}'
+        values: '86400+60x10000'
+      - series: 'phalanx_certificate_renew_by_seconds{job="phalanx", instance="b:9600", certificate="own"}'
+        values: '64800+60x10000'
     alert_rule_test:
       - alertname: PhalanxCertificateExpiresNow
         eval_time: 12h
@@ -320,7 +336,7 @@ tests:
               job: "phalanx"
             exp_annotations:
               summary: "a certificate in phalanx expires in 2d 18h 0m 0s"
-              description: "It has less than three days left, or has already expired."
+              description: "Three quarters of the time between its renew-by time and its expiry have passed."
               action: "The dashboard lists all certificates by date. Issue a new one and replace the node's file. The node uses it without a restart."
   - name: PhalanxForgeries
     interval: 1m

@@ -25,7 +25,7 @@ use tokio::time::timeout;
 
 use super::context::AdminState;
 use super::dashboard;
-use crate::auth::{Authorizer, ClientInfo, DenyReason};
+use crate::auth::{Authorizer, ClientInfo, DenyReason, METRICS_PATHS, PROBE_PATHS};
 use error::ApiError;
 
 /// The timeout until a response begins. It exceeds the node's timeout for requests to members.
@@ -44,11 +44,15 @@ pub(super) fn router(context: Arc<AdminState>, authorizer: Arc<Authorizer>) -> R
     with_middleware(routes().into_iter().fold(router, add), context, authorizer)
 }
 
-/// Returns the router of the metrics port.
+/// Returns the router of the metrics port. It has the probes too, because it may be the only port
+/// that a supervisor reaches.
 pub(super) fn metrics_router(context: Arc<AdminState>, authorizer: Arc<Authorizer>) -> Router {
-    let router = Router::new()
-        .route("/metrics", get(node::metrics))
-        .route("/actuator/prometheus", get(node::metrics));
+    let router = routes()
+        .into_iter()
+        .filter(|(path, _)| METRICS_PATHS.contains(path) || PROBE_PATHS.contains(path))
+        .fold(Router::new(), |router, (path, methods)| {
+            router.route(path, methods)
+        });
     with_middleware(router, context, authorizer)
 }
 
@@ -99,9 +103,9 @@ pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AdminState>>); 27] {
         ("/leave", post(node::leave)),
         ("/metrics", get(node::metrics)),
         ("/startup", get(node::alive)),
-        ("/health", get(node::alive)),
-        ("/actuator/health", get(node::alive)),
-        ("/actuator/health/liveness", get(node::alive)),
+        ("/health", get(node::healthy)),
+        ("/actuator/health", get(node::healthy)),
+        ("/actuator/health/liveness", get(node::healthy)),
         ("/actuator/health/readiness", get(node::ready)),
         ("/actuator/health/startup", get(node::alive)),
         ("/actuator/prometheus", get(node::metrics)),

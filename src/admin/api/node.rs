@@ -12,7 +12,10 @@ use tokio::time::timeout;
 use crate::context::AdminState;
 use crate::metrics;
 use crate::responses::SettingView;
+use phalanx_node::AdminHandle;
 
+/// The time within which the event loop of a healthy node responds.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 /// The timeout for other members to acknowledge the leave.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -24,9 +27,21 @@ pub(super) async fn alive(State(context): State<Arc<AdminState>>) -> StatusCode 
     }
 }
 
+/// Fails if a restart can help, because the event loop is blocked or the certificate has expired.
+/// A partition alone never makes it fail.
+pub(super) async fn healthy(State(context): State<Arc<AdminState>>) -> StatusCode {
+    let is_running = timeout(HEALTH_TIMEOUT, context.node.health_check()).await == Ok(true);
+    if is_running && !AdminHandle::new(&context.node).is_certificate_expired() {
+        StatusCode::NO_CONTENT
+    } else {
+        StatusCode::SERVICE_UNAVAILABLE
+    }
+}
+
 pub(super) async fn ready(State(context): State<Arc<AdminState>>) -> StatusCode {
-    if context.node.is_ready() {
-        alive(State(context)).await
+    let health = healthy(State(Arc::clone(&context))).await;
+    if health.is_success() && context.node.is_ready() {
+        health
     } else {
         StatusCode::SERVICE_UNAVAILABLE
     }

@@ -33,21 +33,21 @@ function drawMembers(view) {
   const { topology } = view;
   recordRoundTrips(topology);
   const links = new Map(topology.links.map((link) => [link.member, link]));
-  const days = new Map(allCertificates(view).map((certificate) => [certificate.member, certificate.days_left]));
+  const certificates = new Map(allCertificates(view).map((certificate) => [certificate.member, certificate]));
   const members = [...topology.members].sort((a, b) => RANK[a.state] - RANK[b.state] || byName(a.id, b.id));
-  draw("members", [members, topology.links, [...days]], () => {
-    const titles = ["Member", "State", "Round trip", "Probes lost", "Certificate", "Connection", "Address"].filter((title) => title !== "Certificate" || days.size);
+  draw("members", [members, topology.links, [...certificates]], () => {
+    const titles = ["Member", "State", "Round trip", "Probes lost", "Certificate", "Connection", "Address"].filter((title) => title !== "Certificate" || certificates.size);
     const head = el("thead", { role: "rowgroup" }, el("tr", { role: "row" }, ...titles.map((title) => el("th", { scope: "col", role: "columnheader" }, title))));
-    const rows = members.map((member) => el("tr", { role: "row", "data-member": member.id }, ...cells(member, links.get(member.id), days)));
+    const rows = members.map((member) => el("tr", { role: "row", "data-member": member.id }, ...cells(member, links.get(member.id), certificates)));
     return [head, el("tbody", { role: "rowgroup" }, ...rows)];
   });
 }
 
-function cells(member, link, days) {
+function cells(member, link, certificates) {
   const cell = (label, kind, ...children) => el("td", { role: "cell", "data-label": label, class: children.length ? kind : "none" }, ...(children.length ? children : ["–"]));
   const { probes, connections = [] } = link ?? {};
   const lost = probes?.probes ? probes.lost / probes.probes : 0;
-  const left = days.get(member.id);
+  const certificate = certificates.get(member.id);
   const tls = connections.find(({ tls }) => tls)?.tls;
   const trip = probes?.round_trip_micros == null ? [] : [el("b", {}, roundTrip(probes.round_trip_micros)), spark(history.get(member.id)?.trips ?? [])];
   const found = [
@@ -58,7 +58,7 @@ function cells(member, link, days) {
     cell("Connection", null, ...(connections.length ? [el("small", { title: tls?.cipher_suite }, tls ? `TLS 1.3, ${tls.key_exchange}` : "plaintext")] : [])),
     cell("Address", null, el("span", { class: "address" }, member.address), member.udp_unreachable ? el("small", {}, " no UDP") : null),
   ];
-  if (days.size) found.splice(4, 0, cell("Certificate", { act: "bad", watch: "poor" }[urgency(left ?? Infinity)], ...(left === undefined ? [] : [el("b", {}, plural(left, "day"))])));
+  if (certificates.size) found.splice(4, 0, cell("Certificate", { act: "bad", watch: "poor" }[certificate?.level], ...(certificate ? [el("b", {}, certificate.left)] : [])));
   return found;
 }
 
@@ -109,12 +109,11 @@ function drawCertificates(view) {
   const all = allCertificates(view);
   const longest = Math.max(1, ...all.map(({ days_left }) => days_left));
   draw("certificates", all, () => all.length
-    ? el("ul", {}, ...all.map(({ member, subject, issuer, hosts, not_after, days_left }) => {
-        const level = urgency(days_left);
+    ? el("ul", {}, ...all.map(({ member, subject, issuer, hosts, not_after, days_left, level, left }) => {
         const bar = el("span");
         bar.style.width = `${(100 * days_left) / longest}%`;
         return el("li", { class: level, "data-member": member },
-          el("span", { class: "days" }, `${plural(days_left, "day")} left`), el("b", {}, member),
+          el("span", { class: "days" }, `${left} left`), el("b", {}, member),
           el("span", { class: "bar", "aria-hidden": "true" }, bar),
           el("small", {}, `${subject}, until ${clock(not_after)}`),
           el("small", {}, `signed by ${issuer}, for ${hosts.join(", ")}`));

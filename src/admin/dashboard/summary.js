@@ -1,16 +1,25 @@
 // The first lines of the page: the state of the cluster, and its problems.
 
 const RECENT = 10 * 60_000;
-const DAYS_TO_WATCH = 14;
-const DAYS_TO_ACT = 3;
 // Healthy nodes cause these refusals when they start and stop.
-const ORDINARY = ["Busy", "ConnectionClosed", "JoinFirst", "Leaving"];
+const ORDINARY = ["Busy", "ConnectionClosed", "JoinFirst", "Leaving", "NotPending"];
 
-const urgency = (days) => (days < DAYS_TO_ACT ? "act" : days < DAYS_TO_WATCH ? "watch" : "calm");
+// A certificate is overdue after its renew-by time, and urgent in the last quarter of the rest.
+function urgency({ not_after, renew_by }) {
+  const left = new Date(not_after) - Date.now();
+  const margin = new Date(not_after) - new Date(renew_by);
+  return left < margin / 4 ? "act" : left < margin ? "watch" : "calm";
+}
+
+function timeLeft({ not_after, days_left }) {
+  const minutes = Math.max(0, Math.floor((new Date(not_after) - Date.now()) / 60_000));
+  return days_left ? plural(days_left, "day") : minutes >= 60 ? plural(Math.floor(minutes / 60), "hour") : plural(minutes, "minute");
+}
 
 // Returns all certificates, sorted by the time when they expire. Without TLS, there are none.
 function allCertificates({ certificates }) {
-  return [...(certificates?.members ?? [])].sort((a, b) => a.not_after.localeCompare(b.not_after) || byName(a.member, b.member));
+  return [...(certificates?.members ?? [])].sort((a, b) => a.not_after.localeCompare(b.not_after) || byName(a.member, b.member))
+    .map((certificate) => ({ ...certificate, level: urgency(certificate), left: timeLeft(certificate) }));
 }
 
 // Returns [level, text, hint] for each problem, with the worst first.
@@ -29,9 +38,8 @@ function problems(view) {
   if (missing > 0) found.push(["act", `${missing} of ${topology.cluster_size} brokers ${missing === 1 ? "is" : "are"} missing.`, "Start them, or check their contact points. If the cluster has fewer brokers now, lower clusterSize."]);
   for (const { member, by } of topology.suspicions) found.push(["watch", `Member ${member} is suspected by ${by.length > 1 ? "members" : "member"} ${list(by)}.`, "It did not answer a probe. If it does not refute this in time, it is declared dead."]);
   for (const { id, address, code } of untrusted) found.push(["watch", `Other nodes see member ${id} at ${address}, but this node does not trust it: ${code}.`, ""]);
-  for (const { member, days_left } of allCertificates(view)) {
-    const level = urgency(days_left);
-    if (level !== "calm") found.push([level, `The certificate of member ${member} ends in ${plural(days_left, "day")}.`, "Replace its file. The node loads the new one by itself."]);
+  for (const { member, level, left } of allCertificates(view)) {
+    if (level !== "calm") found.push([level, `The certificate of member ${member} ends in ${left}.`, "Replace its file. The node loads the new one by itself."]);
   }
   for (const { code, meaning, last_at, last_peer } of refusals) {
     if (!ORDINARY.includes(code) && Date.now() - new Date(last_at) < RECENT) found.push(["watch", `A connection with ${last_peer} was refused at ${clock(last_at)}: ${meaning}.`, code]);

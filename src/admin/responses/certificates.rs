@@ -95,6 +95,8 @@ pub struct MemberCertificateView {
     pub not_after: String,
     /// The number of whole days until then, or 0 if it has expired.
     pub days_left: u64,
+    /// The time by which the certificate or a CA above it should be renewed, in UTC (RFC 3339).
+    pub renew_by: String,
     /// The rules of `peerIdentity` that it matches at the responding node, each with its setting.
     pub rules: Vec<String>,
 }
@@ -213,12 +215,26 @@ impl MemberCertificateView {
             .certificate_status()
             .and_then(|status| {
                 let end = status.not_after;
-                Self::new(node, node.local().id(), own.first()?, end, now)
+                Self::new(
+                    node,
+                    node.local().id(),
+                    own.first()?,
+                    end,
+                    status.renew_by,
+                    now,
+                )
             });
         let others = identities.iter().filter_map(|identity| {
             let leaf = identity.signed().chain.first()?;
             let end = identity.not_after();
-            Self::new(node, &identity.claims().id, leaf, end, now)
+            Self::new(
+                node,
+                &identity.claims().id,
+                leaf,
+                end,
+                identity.renew_by(),
+                now,
+            )
         });
         own.into_iter().chain(others).collect()
     }
@@ -230,6 +246,7 @@ impl MemberCertificateView {
         id: &MemberId,
         leaf: &[u8],
         not_after: Timestamp,
+        renew_by: Timestamp,
         now: Timestamp,
     ) -> Option<Self> {
         let info = CertificateInfo::of(leaf)?;
@@ -243,6 +260,7 @@ impl MemberCertificateView {
             key_sha256: info.key_sha256.to_string(),
             not_after: UtcDateTime(not_after).to_string(),
             days_left: not_after.saturating_since(now).as_secs() / 86_400,
+            renew_by: UtcDateTime(renew_by).to_string(),
         })
     }
 }

@@ -6,12 +6,15 @@
 //! ```
 
 use std::io;
+use std::panic;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use tokio::runtime::Runtime;
+use parking_lot::Mutex;
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
+use tokio::task::spawn_blocking;
 
 use crate::cli::daemon::log::{LogFormat, Logger};
 use crate::cli::daemon::signals::{Signal, SignalListener};
@@ -30,6 +33,11 @@ use phalanx_node::{Node, ReloadError, StopReason};
 /// The timeout for other members to acknowledge the leave.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The maximum number of tokio workers. One task runs the protocol, so more cores do not help.
+const WORKERS_MAX: usize = 4;
+/// The threads that a node needs besides the workers: log, management port and blocking work.
+const OTHER_THREADS: usize = 5;
+
 /// The preface to the help of `phalanx broker`, because the name suggests a broker of Zeebe. The
 /// README says the same.
 pub(crate) const ZEEBE_NOTICE: &str = "\
@@ -37,7 +45,7 @@ Phalanx uses Zeebe's configuration names so that Zeebe operators feel at home. \
 It does not speak Zeebe's protocol, and neither joins nor protects Zeebe brokers.";
 
 /// Arguments of `phalanx broker` and `phalanx gateway`.
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 pub(crate) struct RunArgs {
     #[command(flatten)]
     settings: SettingArgs,
@@ -56,6 +64,12 @@ pub(crate) struct RunArgs {
 
 /// Runs a node of `role` until it has ended.
 pub(crate) fn run(role: Role, args: &RunArgs) -> ExitStatus {
+    if let Err(error) = check_task_limit() {
+        eprintln!(
+            "error: cannot start threads: {error}; raise the limit on tasks (ulimit -u, TasksMax or pids.max)"
+        );
+        return ExitStatus::CannotStart;
+    }
     let log = Logger::new(args.log_format);
     let exit = run_with(&log, role, args).unwrap_or_else(|CommandError { exit, text }| {
         log.error(&text);
@@ -66,6 +80,78 @@ pub(crate) fn run(role: Role, args: &RunArgs) -> ExitStatus {
 }
 
 fn run_with(log: &Logger, role: Role, args: &RunArgs) -> Result<ExitStatus, CommandError> {
+    let runtime = runtime()?;
+    let exit = runtime.block_on(run_node(log, role, args));
+    // A thread may still resolve a name or read a file, but the result is not needed.
+    runtime.shutdown_background();
+    exit
+}
+
+/// Creates the tokio runtime for a node or a cluster.
+pub(crate) fn runtime() -> Result<Runtime, CommandError> {
+    let mut builder = Builder::new_multi_thread();
+    let runtime = builder.worker_threads(worker_count()).enable_all().build();
+    runtime.map_err(|error| {
+        let text = format!("cannot start threads or an event queue: {error}");
+        CommandError::new(ExitStatus::CannotStart, text)
+    })
+}
+
+fn worker_count() -> usize {
+    thread::available_parallelism().map_or(1, |cores| cores.get().min(WORKERS_MAX))
+}
+
+/// Checks that the process may start the threads of a node, because tokio panics if it cannot.
+fn check_task_limit() -> io::Result<()> {
+    let gate = Mutex::new(());
+    thread::scope(|scope| {
+        // The threads wait for the lock, so that they all exist at the same time.
+        let _closed = gate.lock();
+        (0..worker_count() + OTHER_THREADS).try_for_each(|_| {
+            let spawned = thread::Builder::new().spawn_scoped(scope, || drop(gate.lock()));
+            spawned.map(drop)
+        })
+    })
+}
+
+async fn run_node(log: &Logger, role: Role, args: &RunArgs) -> Result<ExitStatus, CommandError> {
+    // This comes first, because process 1 of a container ignores signals that have no handler.
+    let mut signals = SignalListener::new()?;
+    // The start may block on a file, so it has its own thread.
+    let (log, start_args, handle) = (log.clone(), args.clone(), Handle::current());
+    let mut starting =
+        spawn_blocking(move || handle.block_on(load_and_start(&log, role, &start_args)));
+    let mut needs_reload = false;
+    let started = loop {
+        tokio::select! {
+            biased;
+            started = &mut starting => break started,
+            received = signals.next() => match received {
+                Signal::Shutdown(signal) => {
+                    tracing::info!(signal, "stopping before the node has started");
+                    return Ok(ExitStatus::Success);
+                }
+                Signal::Reload => needs_reload = true,
+            },
+        }
+    };
+    let started = started.unwrap_or_else(|error| panic::resume_unwind(error.into_panic()));
+    let Some((node, configuration)) = started? else {
+        return Ok(ExitStatus::Usage);
+    };
+    if needs_reload {
+        reload(&node, &configuration).await;
+    }
+    serve(node, &configuration, args, signals).await
+}
+
+/// Loads the configuration and starts the node. Returns `None` if the configuration has errors,
+/// which are then in the log.
+async fn load_and_start(
+    log: &Logger,
+    role: Role,
+    args: &RunArgs,
+) -> Result<Option<(Node, Arc<ReloadableConfig>)>, CommandError> {
     let loaded = match args.settings.load(role) {
         Ok(loaded) => loaded,
         Err(error) => {
@@ -73,7 +159,7 @@ fn run_with(log: &Logger, role: Role, args: &RunArgs) -> Result<ExitStatus, Comm
                 .iter()
                 .for_each(|warning| log.warning(&warning.to_string()));
             error_lines(&error).iter().for_each(|line| log.error(line));
-            return Ok(ExitStatus::Usage);
+            return Ok(None);
         }
     };
     log.start(args.log_level.as_deref())
@@ -81,26 +167,6 @@ fn run_with(log: &Logger, role: Role, args: &RunArgs) -> Result<ExitStatus, Comm
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
     }
-    let runtime = runtime()?;
-    let exit = runtime.block_on(run_node(role, &loaded, args));
-    // A thread may still resolve a name, but the result is not needed.
-    runtime.shutdown_background();
-    exit
-}
-
-/// Creates the tokio runtime for a node or a cluster.
-pub(crate) fn runtime() -> Result<Runtime, CommandError> {
-    Runtime::new().map_err(|error| {
-        let text = format!("cannot start threads or an event queue: {error}");
-        CommandError::new(ExitStatus::CannotStart, text)
-    })
-}
-
-async fn run_node(
-    role: Role,
-    loaded: &LoadedConfig,
-    args: &RunArgs,
-) -> Result<ExitStatus, CommandError> {
     let configuration = ReloadableConfig::new(
         role,
         args.settings.config.as_deref(),
@@ -108,8 +174,8 @@ async fn run_node(
         loaded.settings.clone(),
     );
     let configuration = Arc::new(configuration);
-    let node = start(role, loaded, Arc::clone(&configuration)).await?;
-    serve(node, &configuration, args).await
+    let node = start(role, &loaded, Arc::clone(&configuration)).await?;
+    Ok(Some((node, configuration)))
 }
 
 /// Starts the node. The management port comes first, because a node that cannot start must not
@@ -171,8 +237,8 @@ async fn serve(
     node: Node,
     configuration: &ReloadableConfig,
     args: &RunArgs,
+    mut signals: SignalListener,
 ) -> Result<ExitStatus, CommandError> {
-    let mut signals = SignalListener::new()?;
     #[cfg(unix)]
     tokio::spawn(systemd::watch(node.clone()));
     let mut stdin_ended = std::pin::pin!(stdin_ended(args.leave_with_stdin));
@@ -221,6 +287,10 @@ async fn reload(node: &Node, configuration: &ReloadableConfig) {
 fn exit_status(reason: &StopReason) -> Result<ExitStatus, CommandError> {
     match reason {
         StopReason::Left { .. } => Ok(ExitStatus::Success),
+        StopReason::BindAddrChanged { .. } => Err(CommandError::new(
+            ExitStatus::CannotStart,
+            reason.to_string(),
+        )),
         StopReason::Refused { .. } => {
             Err(CommandError::new(ExitStatus::Refused, reason.to_string()))
         }

@@ -25,6 +25,10 @@ impl SignalListener {
                 CommandError::new(ExitStatus::CannotStart, text)
             })
         };
+        // Log rotation and other tools send these. tokio never removes a handler, so they are
+        // ignored from now on.
+        drop(listen(SignalKind::user_defined1())?);
+        drop(listen(SignalKind::user_defined2())?);
         Ok(Self {
             hangup: listen(SignalKind::hangup())?,
             interrupt: listen(SignalKind::interrupt())?,

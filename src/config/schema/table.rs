@@ -250,7 +250,7 @@ const ADMIN: &[SettingSpec] = &[
         .writes(|to, it| to.admin.token = Some(TokenSource::File(it.path()))),
     row("metricsPublic", ValueKind::Bool, "false", "Allow /metrics without the token.")
         .writes(|to, it| to.admin.metrics_public = it.bool()),
-    row("metrics.port", ValueKind::Int { min: -1, max: 65_535 }, "-1", "Port for /metrics only; -1 for none, 0 for a free one.")
+    row("metrics.port", ValueKind::Int { min: -1, max: 65_535 }, "-1", "Port for /metrics and probes only; -1 for none, 0 for a free one.")
         .writes(|to, it| to.admin.metrics = it.port_unless_off().map(|port| MetricsPort { address: String::new(), port })),
     row("metrics.address", ValueKind::Host, "127.0.0.1", "Its address. Any other than loopback requires metricsPublic, the token or ssl.trustCertificate.")
         .writes(|to, it| to.admin.metrics.iter_mut().for_each(|metrics| metrics.address = it.text())),

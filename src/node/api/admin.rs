@@ -28,10 +28,12 @@ use phalanx_trust::{CertLoadError, TlsContext};
 pub struct AdminHandle<'a>(&'a Node);
 
 impl Node {
-    /// Returns whether the node is ready. See [`Node::joined`].
+    /// Returns whether the node is ready. See [`Node::joined`]. It is not ready while its
+    /// certificate is expired.
     #[must_use]
     pub fn is_ready(&self) -> bool {
-        self.shared.core().joining().is_ready()
+        let has_joined = self.shared.core().joining().is_ready();
+        has_joined && !AdminHandle::new(self).is_certificate_expired()
     }
 }
 
@@ -146,6 +148,24 @@ impl<'a> AdminHandle<'a> {
         self.0.shared.core().certificates().untrusted()
     }
 
+    /// Returns whether other nodes refuse this one, because its certificate or its CA has expired.
+    #[must_use]
+    pub fn is_certificate_expired(&self) -> bool {
+        let shared = &self.0.shared;
+        let Some(tls) = shared.tls() else {
+            return false;
+        };
+        let now = shared.clock.wall();
+        // Members with the same certificate trust it directly, and do not need its CA.
+        let is_shared = || {
+            let leaf = *tls.leaf_sha256().as_bytes();
+            let core = shared.core();
+            let mut members = core.certificates().all();
+            members.any(|member| member.claims().leaf == leaf)
+        };
+        now > tls.not_after() || (tls.has_expired_issuer(now) && !is_shared())
+    }
+
     /// Returns how long the certificates of this node and of its cluster are valid, or `None`
     /// without TLS.
     #[must_use]
@@ -155,7 +175,7 @@ impl<'a> AdminHandle<'a> {
         let guard = shared.rotation();
         let rotation = guard.as_ref()?;
         let subject = rotation.current().subject();
-        let not_after = rotation.current().not_after();
+        let not_after = rotation.current().path_not_after();
         let waiting = core.certificates().pending().zip(rotation.offered());
         let next = waiting.map(|(waiting, files)| NextCertificate {
             subject: files.subject(),
@@ -168,6 +188,7 @@ impl<'a> AdminHandle<'a> {
             subject,
             not_after,
             remaining: not_after.saturating_since(shared.clock.wall()),
+            renew_by: rotation.current().renew_by(),
             soonest: core.certificates().soonest_expiry(),
             next,
             previous_anchors: rotation.current().previous_anchors().collect(),

@@ -203,16 +203,18 @@ impl CertReloader {
                 rotation
                     .current()
                     .previous_anchors()
+                    .filter(|anchor| anchor.is_ca)
                     .map(|anchor| anchor.subject)
                     .collect()
             })
         };
         let dropped: Option<Option<Vec<String>>> = self.clock.runtime.run_blocking(review).await;
         if let Some(subjects) = dropped.flatten() {
-            tracing::info!(
-                "the node no longer trusts these old CAs: {}",
-                subjects.join("; ")
-            );
+            // After an ordinary renewal, only the node's own previous certificate is dropped.
+            if !subjects.is_empty() {
+                let subjects = subjects.join("; ");
+                tracing::info!("the node no longer trusts these old CAs: {subjects}");
+            }
             let _ = results.send(TaskResult::TlsReloaded(Ok(()), None)).await;
         }
     }

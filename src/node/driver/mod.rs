@@ -17,6 +17,7 @@
 //! the probe interval, the loop therefore reads a limited number of these messages before the
 //! timers fire.
 
+pub(crate) mod address;
 pub(crate) mod cert_reload;
 mod cert_renewal;
 pub(crate) mod dry_run;
@@ -56,12 +57,15 @@ use crate::transport::messages::KeyBudgets;
 use crate::transport::tcp::ClusterListener;
 use crate::transport::udp::{DATAGRAM_LEN_MAX, GossipSocket};
 use crate::transport::{LINGER, LinkError};
+use address::AddressWatcher;
 use cert_reload::CertReloader;
 use phalanx_gossip::wire::hello::Side;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_messages::PoolNodeTask;
 use phalanx_protocol::admission::{LinkChange, LinkId};
-use phalanx_protocol::membership::{ContactPoint, FailedHandshake, Membership, Output};
+use phalanx_protocol::membership::{
+    ContactPoint, EnvironmentChange, FailedHandshake, Membership, Output,
+};
 use phalanx_time::{ErrorChain, Timestamp, WallClock};
 use tasks::{DialConfig, TaskResult};
 
@@ -106,6 +110,7 @@ pub(super) struct DriverSetup {
     pub(super) node_tasks: mpsc::UnboundedReceiver<PoolNodeTask>,
     /// Loads certificates again, if they come from files.
     pub(super) reloader: Option<CertReloader>,
+    pub(super) address: AddressWatcher,
     /// Other tasks that run as long as the node.
     pub(super) background: JoinSet<()>,
     /// The interval at which members verify a new certificate again.
@@ -174,6 +179,7 @@ impl Driver {
             late_threshold,
             cluster_size,
             reloader,
+            address,
             mut background,
             reload_interval,
         } = setup;
@@ -197,6 +203,7 @@ impl Driver {
         if let Some(reloader) = reloader {
             background.spawn(reloader.run(result_sender.clone()));
         }
+        background.spawn(address.run(result_sender.clone()));
         let log = NodeLog::new(shared.core().local().id().clone());
         Self {
             shared,
@@ -253,10 +260,21 @@ impl Driver {
             self.report_renewal();
             self.expiry_warnings
                 .check(self.clock.wall(), self.shared.tls().as_ref());
-            let live = self.shared.core().swim().view().live_len();
+            let live = self.found_members();
             self.isolation.check(self.clock.now(), live, &self.resolved);
         }
         self.close().await;
+    }
+
+    /// Returns the number of live members. Those that have dialed this node do not count while its
+    /// own contact points may be wrong.
+    fn found_members(&self) -> usize {
+        let core = self.shared.core();
+        if core.joining().awaits_contact() {
+            1
+        } else {
+            core.swim().view().live_len()
+        }
     }
 
     /// Waits for the next input. The sources are polled round-robin, so that a flood from one of
@@ -390,6 +408,13 @@ impl Driver {
                 let spans = ConnectionSpans::new(id, peer, None);
                 self.open(id, peer, Side::Listener, secured, Some(permit), spans);
             }
+            TaskResult::AddressChanged(addr, status) => {
+                let change = EnvironmentChange::AdvertisedAddr(addr, status);
+                self.feed(|core, now| core.handle_environment_change(now, change));
+            }
+            TaskResult::BindAddrChanged(ip) => {
+                self.stop_reason = Some(StopReason::BindAddrChanged { ip });
+            }
             TaskResult::ChainVerified(id, failure) => {
                 self.feed(|core, now| core.handle_chain_verified(now, id, failure));
             }
@@ -440,7 +465,10 @@ impl Driver {
             TaskResult::PortChecked(check, state) => {
                 self.feed(|core, now| core.handle_port(now, check, state));
             }
-            TaskResult::Resolved(contact, addrs) => {
+            TaskResult::Resolved(contact, result) => {
+                self.isolation
+                    .record_lookup(self.clock.now(), &contact, result.as_ref().err());
+                let addrs = result.unwrap_or_default();
                 self.resolved.insert(contact.clone(), addrs.clone());
                 self.feed(|core, now| core.handle_resolved(now, &contact, &addrs));
             }

@@ -123,6 +123,7 @@ impl Driver {
             Event::JoinRefused {
                 addr, code, cause, ..
             } => self.isolation.record_refusal(addr, code.root_cause(cause)),
+            Event::Alone => self.isolation.expect_peer(),
             Event::Ready => self.shared.set_ready(),
             Event::LeaveFinished { acknowledged } => {
                 self.stop_reason = Some(StopReason::Left { acknowledged })

@@ -26,7 +26,9 @@ use phalanx_gossip::wire::frame::PeerCheckFailure;
 use phalanx_gossip::wire::hello::SignedIdentity;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::admission::{LinkId, VerificationId};
-use phalanx_protocol::membership::{ChainId, ChainToVerify, ContactPoint, TransportChoice};
+use phalanx_protocol::membership::{
+    AddressStatus, ChainId, ChainToVerify, ContactPoint, TransportChoice,
+};
 use phalanx_time::ErrorChain;
 use phalanx_trust::{IdentitySignature, TlsContext, VerifiedIdentitySignature};
 
@@ -47,6 +49,10 @@ pub(crate) enum TaskResult {
         secured: SecuredStream,
         permit: HandshakePermit,
     },
+    /// The advertised address or its status has changed.
+    AddressChanged(SocketAddr, AddressStatus),
+    /// The name on which the node listens has this address now.
+    BindAddrChanged(IpAddr),
     /// A dial has ended.
     Dialed(LinkId, Result<SecuredStream, LinkError>),
     /// A connection for messages has ended. `None` means that it was never used for them.
@@ -57,8 +63,8 @@ pub(crate) enum TaskResult {
     PortChecked(u64, PortState),
     /// A connection was refused before it was secured.
     Refused { peer: SocketAddr, error: LinkError },
-    /// The addresses of a contact point. The list is empty if there are none.
-    Resolved(ContactPoint, Vec<SocketAddr>),
+    /// The addresses of a contact point.
+    Resolved(ContactPoint, io::Result<Vec<SocketAddr>>),
     /// The node trusts or presents other certificates, or could not load them. A caller may wait
     /// for the result.
     TlsReloaded(Result<(), ReloadError>, Option<ReloadReply>),
@@ -244,13 +250,7 @@ pub(crate) async fn resolve(
     contact: ContactPoint,
     results: mpsc::Sender<TaskResult>,
 ) {
-    let addrs = runtime
-        .resolve(&contact.host, contact.port)
-        .await
-        .unwrap_or_else(|error| {
-            tracing::warn!(%contact, %error, "a contact point cannot be resolved");
-            Vec::new()
-        });
+    let addrs = runtime.resolve(&contact.host, contact.port).await;
     let _ = results.send(TaskResult::Resolved(contact, addrs)).await;
 }
 

@@ -7,6 +7,7 @@ use crate::MessagingStats;
 use phalanx_gossip::member::{MemberState, Role};
 use phalanx_gossip::wire::message::MessageKind;
 use phalanx_protocol::membership::{DatagramStats, QuorumStatus, TrafficStats};
+use phalanx_time::Timestamp;
 
 /// Every metric of a node, in the order of its page in the documentation.
 pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
@@ -226,7 +227,13 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
         "phalanx_certificate_expiry_seconds",
         &["certificate"],
         "Expiry in seconds since 1970 of this node's certificate, and of the first one among live members. TLS only.",
-        certificate_expiry,
+        |snapshot, emit| certificate_times(snapshot, emit, |not_after, _| not_after),
+    ),
+    gauge_vec(
+        "phalanx_certificate_renew_by_seconds",
+        &["certificate"],
+        "Time in seconds since 1970 by which these certificates, or a CA above them, should be renewed. TLS only.",
+        |snapshot, emit| certificate_times(snapshot, emit, |_, renew_by| renew_by),
     ),
     gauge_vec(
         "phalanx_certificate_waiting",
@@ -418,15 +425,20 @@ fn records(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
     }
 }
 
-fn certificate_expiry(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
+/// Emits a time of this node's certificate and of the one that expires first. `select` gets the
+/// expiry and the renew-by time.
+fn certificate_times(
+    snapshot: &MetricsSnapshot,
+    emit: &mut Emit<'_>,
+    select: fn(Timestamp, Timestamp) -> Timestamp,
+) {
     let Some(status) = &snapshot.certificates else {
         return;
     };
-    let soonest = status
-        .soonest
-        .as_ref()
-        .map(|soonest| soonest.not_after)
-        .map_or(status.not_after, |other| other.min(status.not_after));
-    emit(&["own"], status.not_after.as_secs() as f64);
-    emit(&["soonest"], soonest.as_secs() as f64);
+    let own = (status.not_after, status.renew_by);
+    let other = status.soonest.as_ref();
+    let soonest = other.map_or(own, |other| own.min((other.not_after, other.renew_by)));
+    for (label, (not_after, renew_by)) in [("own", own), ("soonest", soonest)] {
+        emit(&[label], select(not_after, renew_by).as_secs() as f64);
+    }
 }

@@ -9,28 +9,19 @@ use phalanx_protocol::membership::SoonestExpiry;
 use phalanx_time::{Timestamp, UtcDateTime};
 use phalanx_trust::{Fingerprint, PreviousAnchor, TlsContext};
 
-/// The times before the expiry of a node's own certificate at which it warns, once each. The last
-/// one is the expiry itself.
-const WARNING_THRESHOLDS: [Duration; 7] = [
-    Duration::from_secs(30 * 86_400),
-    Duration::from_secs(14 * 86_400),
-    Duration::from_secs(7 * 86_400),
-    Duration::from_secs(3 * 86_400),
-    Duration::from_secs(86_400),
-    Duration::from_secs(3_600),
-    Duration::ZERO,
-];
-
 /// The expiry of the certificates of a node and of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CertificateStatus {
     /// The subject of the node's own certificate.
     pub subject: String,
-    /// The last second at which it is valid.
+    /// The last second at which it and the CAs above it are valid.
     pub not_after: Timestamp,
     /// The time until then, or zero if it has expired.
     pub remaining: Duration,
+    /// The time by which it or a CA above it should be renewed. That is when a quarter of the
+    /// lifetime is left, but at most 30 days.
+    pub renew_by: Timestamp,
     /// The other live member whose certificate expires first, if there is another.
     pub soonest: Option<SoonestExpiry>,
     /// The certificate that the files name, if the node does not present it yet.
@@ -67,40 +58,49 @@ pub(crate) struct ExpiryWarnings {
 }
 
 impl ExpiryWarnings {
-    /// Logs a warning if one of these times has passed since the last call. Earlier times were
-    /// reported when the certificate was loaded.
+    /// Logs a warning if a threshold has passed since the last call. Earlier ones were reported
+    /// when the certificate was loaded.
     pub(crate) fn check(&mut self, now: Timestamp, tls: Option<&TlsContext>) {
         let Some(tls) = tls else {
             return;
         };
-        let not_after = tls.not_after();
-        let Some(remaining) = self.crossed_threshold(now, not_after) else {
+        let not_after = tls.path_not_after();
+        if !self.has_crossed_threshold(now, tls.renew_by(), not_after) {
             return;
-        };
+        }
         let subject = tls.subject();
-        match remaining {
-            Duration::ZERO => {
-                let since = UtcDateTime(not_after);
-                tracing::error!(%subject, %since, "this node's certificate has expired by the clock of this machine, so other nodes refuse it; replace it");
-            }
-            remaining => {
-                let until = UtcDateTime(not_after);
-                let hours = remaining.as_secs() / 3_600;
-                tracing::warn!(%subject, %until, hours, "this node's certificate expires soon");
-            }
+        if now >= not_after {
+            let which = if not_after < tls.not_after() {
+                "a CA above this node's certificate"
+            } else {
+                "this node's certificate"
+            };
+            let since = UtcDateTime(not_after);
+            tracing::error!(%subject, %since, "{which} has expired by the clock of this machine, so other nodes refuse it; replace it");
+        } else {
+            let until = UtcDateTime(not_after);
+            let renew_by = UtcDateTime(tls.renew_by());
+            tracing::warn!(%subject, %until, %renew_by, "this node's certificate or a CA above it expires soon; renew it");
         }
     }
 
-    /// Returns the latest of these times that has passed since the last call.
-    fn crossed_threshold(&mut self, now: Timestamp, not_after: Timestamp) -> Option<Duration> {
+    /// Returns whether a threshold has passed since the last call. The thresholds are `renew_by`,
+    /// the times at which 1/2, 1/4 and 1/16 of the rest is left, and the expiry.
+    fn has_crossed_threshold(
+        &mut self,
+        now: Timestamp,
+        renew_by: Timestamp,
+        not_after: Timestamp,
+    ) -> bool {
+        let margin = not_after.saturating_since(renew_by);
         let remaining = not_after.saturating_since(now);
-        let passed = WARNING_THRESHOLDS
-            .iter()
-            .filter(|threshold| remaining <= **threshold)
+        let passed = [margin, margin / 2, margin / 4, margin / 16, Duration::ZERO]
+            .into_iter()
+            .filter(|threshold| remaining <= *threshold)
             .count();
         let is_new = self.not_after.replace(not_after) != Some(not_after);
         let before = std::mem::replace(&mut self.thresholds_passed, passed);
-        (!is_new && passed > before).then(|| WARNING_THRESHOLDS[passed - 1])
+        !is_new && passed > before
     }
 }
 
@@ -109,27 +109,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn certificate_expiry_warns_once_per_threshold() {
-        let day = Duration::from_secs(86_400);
+    fn expiry_threshold_warns_once_per_certificate() {
         let end = Timestamp::from_secs(1_800_000_000);
-        let mut warnings = ExpiryWarnings::default();
-        let rows = [
-            (40 * day, end, None),
-            (31 * day, end, None),
-            (30 * day, end, Some(30 * day)),
-            (29 * day, end, None),
-            (2 * day, end, Some(3 * day)),
-            (Duration::ZERO, end, Some(Duration::ZERO)),
-            (Duration::ZERO, end, None),
-            (day * 2, end + 90 * day, None),
-        ];
-        for (remaining, not_after, expected) in rows {
-            let now = end - remaining;
-            assert_eq!(
-                warnings.crossed_threshold(now, not_after),
-                expected,
-                "{remaining:?} before"
-            );
+        // The thresholds scale with the lifetime.
+        for unit in [86_400, 60].map(Duration::from_secs) {
+            let mut warnings = ExpiryWarnings::default();
+            let rows = [
+                (40 * unit, end, false),
+                (31 * unit, end, false),
+                (30 * unit, end, true),
+                (29 * unit, end, false),
+                (2 * unit, end, true),
+                (Duration::ZERO, end, true),
+                (Duration::ZERO, end, false),
+                (2 * unit, end + 90 * unit, false),
+            ];
+            for (remaining, not_after, expected) in rows {
+                let renew_by = not_after - 30 * unit;
+                let warns = warnings.has_crossed_threshold(end - remaining, renew_by, not_after);
+                assert_eq!(warns, expected, "{remaining:?} before");
+            }
         }
     }
 }

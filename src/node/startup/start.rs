@@ -1,7 +1,7 @@
 //! Starts a node from its configuration. All errors of the start happen here, before the first byte
 //! is sent.
 
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use tokio::sync::{mpsc, watch};
@@ -12,16 +12,16 @@ use crate::api::events::EventStream;
 use crate::api::live_view;
 use crate::api::node::Node;
 use crate::config::{NodeConfig, NodeSecurity, membership_options};
+use crate::driver::address::AddressWatcher;
 use crate::driver::cert_reload::{CertReloader, DEBOUNCE_DELAY, REQUESTS_MAX};
 use crate::driver::tasks::DialConfig;
 use crate::driver::{Driver, DriverSetup};
-use crate::error::{ConfigField, ConfigFieldError, StartError};
+use crate::error::{ConfigField, StartError};
 use crate::messenger::MessagingState;
 use crate::runtime::clock::NodeClock;
 use crate::runtime::traits::NodeRuntime;
 use crate::security::rotation::CertRotation;
 use crate::state::shared::NodeState;
-use crate::transport::advertise;
 use crate::transport::quic::QuicEndpoint;
 use crate::transport::quic_fallback::QuicDialer;
 use crate::transport::tcp::{BindError, ClusterListener};
@@ -29,7 +29,9 @@ use crate::transport::udp::GossipSocket;
 use crate::transport::{Transport, TransportSecurity, tcp};
 use phalanx_gossip::member::{MemberId, Role};
 use phalanx_protocol::crypto::Seed;
-use phalanx_protocol::membership::{EnvironmentChange, LocalMember, Membership, MembershipOptions};
+use phalanx_protocol::membership::{
+    AddressStatus, EnvironmentChange, LocalMember, Membership, MembershipOptions,
+};
 use phalanx_trust::{CertLoadError, PeerClaims, TlsContext, VerifyError};
 
 /// The maximum number of commands that wait for the driver.
@@ -108,6 +110,7 @@ pub(crate) struct BoundResources {
     pub(crate) udp: Option<GossipSocket>,
     /// The address on which the node listens.
     pub(crate) bound: SocketAddr,
+    pub(crate) address: AddressWatcher,
     pub(crate) dial_config: DialConfig,
     pub(crate) options: MembershipOptions,
 }
@@ -126,21 +129,15 @@ pub(crate) async fn prepare(mut config: NodeConfig) -> Result<BoundResources, St
         .map(|token| token.load("the join token"))
         .transpose()?;
     let seed = Seed::new(runtime.random_bytes().map_err(StartError::Entropy)?);
-    let bind = resolve(
-        &*runtime,
-        ConfigField::Bind,
-        &config.bind_host,
-        config.bind_port,
-        None,
-    )
-    .await?;
+    let bind = resolve_bind(&*runtime, &config).await?;
     let (listener, udp) = tcp::bind(bind, config.udp, &*runtime)?;
     let bound = listener.local_addr().map_err(|source| BindError {
         protocol: "TCP",
         addr: bind,
         source,
     })?;
-    let advertised = advertised(&*runtime, &config, bound).await?;
+    let address = AddressWatcher::new(&config, bound, clock.clone()).await?;
+    let advertised = address.addr();
     if let Some(tls) = &tls {
         warn_if_identity_mismatch(tls, &config, advertised.ip());
     }
@@ -165,6 +162,7 @@ pub(crate) async fn prepare(mut config: NodeConfig) -> Result<BoundResources, St
         listener,
         udp,
         bound,
+        address,
         dial_config,
         options,
     })
@@ -207,6 +205,7 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundResources) -> (Node,
         listener,
         udp,
         bound,
+        address,
         dial_config,
         options,
     } = resources;
@@ -216,7 +215,11 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundResources) -> (Node,
     let (messaging, node_tasks) =
         MessagingState::new(id.clone(), leaf, config.messaging, clock.clone());
     tracing::info!(node = %id, %bound, %advertised, tls = tls.is_some(), udp = udp.is_some(), quic = options.local.quic, "listening");
-    let core = Membership::new(clock.now(), options, seed);
+    let mut core = Membership::new(clock.now(), options, seed);
+    if address.status() != AddressStatus::Known {
+        let first = EnvironmentChange::AdvertisedAddr(address.addr(), address.status());
+        core.handle_environment_change(clock.now(), first);
+    }
     let (reloads, requests) = mpsc::channel(REQUESTS_MAX);
     let mut shared = NodeState::new(
         clock.clone(),
@@ -262,6 +265,7 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundResources) -> (Node,
         late_threshold,
         cluster_size,
         reloader,
+        address,
         background,
         reload_interval,
     });
@@ -344,43 +348,16 @@ fn warn_if_identity_mismatch(tls: &TlsContext, config: &NodeConfig, advertised: 
     tracing::warn!("nodes with the same settings refuse this one: {error}; {remedy}");
 }
 
-async fn resolve(
-    runtime: &dyn NodeRuntime,
-    field: ConfigField,
-    host: &str,
-    port: u16,
-    same_family_as: Option<IpAddr>,
-) -> Result<SocketAddr, StartError> {
-    let resolved = advertise::resolve_one(runtime, host, port, same_family_as).await;
-    resolved.map_err(|source| StartError::Resolve {
-        field,
-        host: host.to_owned(),
-        source,
-    })
-}
-
-async fn advertised(
+async fn resolve_bind(
     runtime: &dyn NodeRuntime,
     config: &NodeConfig,
-    bound: SocketAddr,
 ) -> Result<SocketAddr, StartError> {
-    let port = config.advertised_port.unwrap_or_else(|| bound.port());
-    match &config.advertised_host {
-        Some(host) => {
-            let field = ConfigField::AdvertisedHost;
-            let same_family_as = Some(bound.ip());
-            let addr = resolve(runtime, field, host, port, same_family_as).await?;
-            let ip = addr.ip();
-            let bound = bound.ip();
-            if bound.is_ipv4() != ip.is_ipv4() && bound != Ipv6Addr::UNSPECIFIED {
-                let mismatch = ConfigFieldError::AddressFamilyMismatch { ip, bound };
-                return Err(ConfigField::AdvertisedHost.invalid()(mismatch));
-            }
-            Ok(addr)
-        }
-        None => {
-            let ip = advertise::detect(bound.ip(), &config.contact_points).await;
-            Ok(SocketAddr::new(ip, port))
-        }
-    }
+    let resolved = runtime.resolve(&config.bind_host, config.bind_port).await;
+    resolved
+        .map(|addrs| addrs[0])
+        .map_err(|source| StartError::Resolve {
+            field: ConfigField::Bind,
+            host: config.bind_host.clone(),
+            source,
+        })
 }

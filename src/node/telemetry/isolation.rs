@@ -2,6 +2,7 @@
 //! members.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -12,6 +13,8 @@ use phalanx_time::Timestamp;
 /// The time that a node may be alone before the first warning, because members that start together
 /// need some time.
 const FIRST_WARNING_DELAY: Duration = Duration::from_secs(15);
+/// The time for which a wrong or missing DNS answer is normal, because caches keep old answers.
+pub(crate) const DNS_GRACE_PERIOD: Duration = Duration::from_secs(60);
 /// The time between two warnings.
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
@@ -19,7 +22,10 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 #[derive(Debug)]
 pub(crate) struct IsolationWarning {
     expected: usize,
-    next_at: Option<Timestamp>,
+    alone_since: Option<Timestamp>,
+    warned_at: Option<Timestamp>,
+    /// The contact points that cannot be resolved, each with the time of its next warning.
+    unresolved: BTreeMap<ContactPoint, Timestamp>,
     /// The last contact point that refused this node, and the code.
     refusal: Option<(SocketAddr, RefusalCode)>,
 }
@@ -29,8 +35,36 @@ impl IsolationWarning {
     pub(crate) const fn new(expected: usize) -> Self {
         Self {
             expected,
-            next_at: None,
+            alone_since: None,
+            warned_at: None,
+            unresolved: BTreeMap::new(),
             refusal: None,
+        }
+    }
+
+    /// Expects at least one other member, because the node has a contact point other than itself.
+    pub(crate) fn expect_peer(&mut self) {
+        self.expected = self.expected.max(2);
+    }
+
+    /// Records the result of a lookup. A failure becomes a warning after [`DNS_GRACE_PERIOD`].
+    pub(crate) fn record_lookup(
+        &mut self,
+        now: Timestamp,
+        contact: &ContactPoint,
+        error: Option<&io::Error>,
+    ) {
+        let Some(error) = error else {
+            self.unresolved.remove(contact);
+            return;
+        };
+        let warn_at = self.unresolved.entry(contact.clone()).or_insert_with(|| {
+            tracing::info!(%contact, %error, "waiting for the address of a contact point");
+            now + DNS_GRACE_PERIOD
+        });
+        if *warn_at <= now {
+            *warn_at = now + WARNING_INTERVAL;
+            tracing::warn!(%contact, %error, "a contact point cannot be resolved");
         }
     }
 
@@ -47,12 +81,14 @@ impl IsolationWarning {
         live: usize,
         names: &BTreeMap<ContactPoint, Vec<SocketAddr>>,
     ) {
-        if !self.poll_due(now, live) {
+        if !self.poll_due(now, live, !names.is_empty()) {
             return;
         }
         let expected = self.expected;
         let remedy = self.remedy(names);
-        tracing::warn!("this node is alone, but {expected} members are expected; {remedy}");
+        tracing::warn!(
+            "this node has found no other member, but {expected} members are expected; {remedy}"
+        );
     }
 
     fn remedy(&self, names: &BTreeMap<ContactPoint, Vec<SocketAddr>>) -> String {
@@ -62,7 +98,7 @@ impl IsolationWarning {
             .map(|(name, _)| name.to_string())
             .collect();
         match (&unresolved[..], self.refusal) {
-            ([], None) => "no node of this cluster answers at initialContactPoints".to_owned(),
+            ([], None) => "no node of this cluster answers at initialContactPoints. `phalanx doctor` tests each of them".to_owned(),
             ([], Some((addr, code))) => {
                 format!("{addr} refuses it ({code}): {}", code.help().line())
             }
@@ -73,16 +109,22 @@ impl IsolationWarning {
         }
     }
 
-    fn poll_due(&mut self, now: Timestamp, live: usize) -> bool {
+    fn poll_due(&mut self, now: Timestamp, live: usize, uses_dns: bool) -> bool {
         if live > 1 || self.expected <= 1 {
-            self.next_at = None;
+            self.alone_since = None;
+            self.warned_at = None;
             self.refusal = None;
             return false;
         }
-        let next_at = *self.next_at.get_or_insert(now + FIRST_WARNING_DELAY);
+        let since = *self.alone_since.get_or_insert(now);
+        let next_at = match self.warned_at {
+            Some(at) => at + WARNING_INTERVAL,
+            None if uses_dns && self.refusal.is_none() => since + DNS_GRACE_PERIOD,
+            None => since + FIRST_WARNING_DELAY,
+        };
         let is_due = next_at <= now;
         if is_due {
-            self.next_at = Some(now + WARNING_INTERVAL);
+            self.warned_at = Some(now);
         }
         is_due
     }
@@ -109,12 +151,20 @@ mod tests {
         for (secs, live, expected) in rows {
             let now = Timestamp::from_secs(1_000 + secs);
             assert_eq!(
-                expects_three.poll_due(now, live),
+                expects_three.poll_due(now, live, false),
                 expected,
                 "after {secs} s"
             );
-            assert!(!expects_none.poll_due(now, live));
+            assert!(!expects_none.poll_due(now, live, false));
         }
+    }
+
+    #[test]
+    fn isolation_warning_waits_for_dns_caches() {
+        let mut warning = IsolationWarning::new(1);
+        warning.expect_peer();
+        let due = [0, 15, 59, 60].map(|secs| warning.poll_due(Timestamp::from_secs(secs), 1, true));
+        assert_eq!(due, [false, false, false, true]);
     }
 
     #[test]
@@ -142,7 +192,7 @@ mod tests {
         };
         names.insert(contact, Vec::new());
         assert!(warning.remedy(&names).contains("a.invalid"));
-        warning.poll_due(Timestamp::from_secs(1), 2);
+        warning.poll_due(Timestamp::from_secs(1), 2, false);
         assert_eq!(warning.refusal, None, "it was let in");
     }
 }

@@ -21,7 +21,6 @@ use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::runtime::traits::NodeRuntime;
 use phalanx_protocol::membership::ContactPoint;
 
 /// The timeout for resolving a name.
@@ -58,60 +57,74 @@ pub(crate) async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>
     }
 }
 
-/// Returns the address of `host` to bind or to advertise. If the host has several, an address of
-/// the same family as `same_family_as` is preferred.
-///
-/// # Errors
-///
-/// As [`resolve`].
-pub(crate) async fn resolve_one(
-    runtime: &dyn NodeRuntime,
-    host: &str,
-    port: u16,
-    same_family_as: Option<IpAddr>,
-) -> io::Result<SocketAddr> {
-    let addrs = runtime.resolve(host, port).await?;
-    let wanted = |addr: &&SocketAddr| {
-        same_family_as.is_none_or(|same_family_as| same_family_as.is_ipv4() == addr.is_ipv4())
-    };
-    let chosen = addrs.iter().find(wanted).or_else(|| addrs.first());
-    Ok(*chosen.expect("never an empty list"))
+/// The result of [`detect`].
+#[derive(Debug)]
+pub(crate) struct DetectedAddr {
+    pub(crate) ip: IpAddr,
+    /// True if packets to a contact point leave from this address.
+    pub(crate) is_routed: bool,
+    /// True if `ip` is loopback, although the contact points may be on other machines.
+    pub(crate) is_unreachable: bool,
+    /// The reason why `ip` is loopback, if a setting can change that.
+    pub(crate) warning: Option<String>,
 }
 
 /// Returns the address to advertise for a socket that is bound to `bound`, if none is configured.
-pub(crate) async fn detect(bound: IpAddr, contacts: &[ContactPoint]) -> IpAddr {
+pub(crate) async fn detect(bound: IpAddr, contacts: &[ContactPoint]) -> DetectedAddr {
+    let found = |ip, is_routed| DetectedAddr {
+        ip,
+        is_routed,
+        is_unreachable: false,
+        warning: None,
+    };
     if !bound.is_unspecified() {
-        return bound;
+        return found(bound, true);
     }
-    let (contacts, hostname_addrs) = tokio::join!(resolve_all(contacts), machine_addrs());
-    let towards_contacts = contacts.into_iter().filter_map(source_addr_for);
+    let (resolved, hostname_addrs) = tokio::join!(resolve_all(contacts), machine_addrs());
+    let towards_contacts = resolved.iter().copied().filter_map(source_addr_for);
+    if let Some(ip) = choose(bound, towards_contacts) {
+        return found(ip, true);
+    }
     let probe_addrs = ROUTE_PROBE_ADDRS.map(|ip| SocketAddr::new(ip, 9));
+    // The name of the machine may still have an address that the machine has lost.
     let local_candidates = hostname_addrs
         .into_iter()
+        .filter(|ip| is_local_ip(*ip))
         .chain(probe_addrs.into_iter().filter_map(source_addr_for));
-    if let Some(ip) = choose(bound, towards_contacts).or_else(|| choose(bound, local_candidates)) {
-        return ip;
+    if let Some(ip) = choose(bound, local_candidates) {
+        return found(ip, false);
     }
     let all: Vec<_> = interface_addrs().collect();
     let own = usable_addrs(bound, all.iter().copied());
     if let Some(ip) = unambiguous_addr(&own) {
-        return ip;
+        return found(ip, false);
     }
-    let loopback = match bound {
-        IpAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
-        IpAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
-    };
-    if own.is_empty() && !usable_addrs(Ipv6Addr::UNSPECIFIED.into(), all.into_iter()).is_empty() {
-        tracing::warn!(
-            "other machines cannot reach this node, because this machine has only IPv6 addresses, but the node listens on {bound}, which is only for IPv4. Set host to `::`"
-        );
-    } else if !own.is_empty() {
-        tracing::warn!(
-            advertised = %loopback,
+    let warning = if !own.is_empty() {
+        Some(format!(
             "other machines cannot reach this node, because it has several addresses and does not know which one they can reach. Set advertisedHost to one of {own:?}"
-        );
+        ))
+    } else if !usable_addrs(Ipv6Addr::UNSPECIFIED.into(), all.into_iter()).is_empty() {
+        Some(format!(
+            "other machines cannot reach this node, because this machine has only IPv6 addresses, but the node listens on {bound}, which is only for IPv4. Set host to `::`"
+        ))
+    } else {
+        None
+    };
+    let has_local_contact = resolved.iter().any(|addr| addr.ip().is_loopback());
+    DetectedAddr {
+        ip: match bound {
+            IpAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
+            IpAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
+        },
+        is_routed: false,
+        is_unreachable: !contacts.is_empty() && !has_local_contact,
+        warning,
     }
-    loopback
+}
+
+/// Returns whether an address belongs to this machine. Only such an address can be bound.
+pub(crate) fn is_local_ip(ip: IpAddr) -> bool {
+    UdpSocket::bind((ip, 0)).is_ok()
 }
 
 /// Returns the usable addresses, each once, IPv4 first, because a dual-stack socket listens on
@@ -158,7 +171,7 @@ async fn resolve_all(contacts: &[ContactPoint]) -> Vec<SocketAddr> {
 
 /// Returns the address from which packets to `target` leave. Connecting a datagram socket looks up
 /// the route and sends nothing.
-fn source_addr_for(target: SocketAddr) -> Option<IpAddr> {
+pub(crate) fn source_addr_for(target: SocketAddr) -> Option<IpAddr> {
     let any: IpAddr = match target {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
@@ -242,18 +255,8 @@ mod tests {
     #[tokio::test]
     async fn specific_bind_address_is_advertised() {
         let bound = "127.0.0.9".parse().unwrap();
-        assert_eq!(detect(bound, &[]).await, bound);
+        assert_eq!(detect(bound, &[]).await.ip, bound);
         let any = Ipv4Addr::UNSPECIFIED.into();
-        assert!(!detect(any, &[]).await.is_unspecified());
-    }
-
-    #[tokio::test]
-    async fn resolve_prefers_requested_address_family() {
-        let like = Some(Ipv4Addr::UNSPECIFIED.into());
-        let system = &crate::transport::tcp::SocketOptions::default();
-        let addr = resolve_one(system, "localhost", 7, like).await.unwrap();
-        assert_eq!(addr, "127.0.0.1:7".parse().unwrap());
-        let addr = resolve_one(system, "::1", 7, like).await.unwrap();
-        assert_eq!(addr, "[::1]:7".parse().unwrap(), "an address is what it is");
+        assert!(!detect(any, &[]).await.ip.is_unspecified());
     }
 }

@@ -37,6 +37,7 @@ pub struct VerifiedIdentity {
     key: [u8; 32],
     is_id_bound: bool,
     not_after: Timestamp,
+    renew_by: Timestamp,
 }
 
 impl VerifiedIdentity {
@@ -54,6 +55,7 @@ impl VerifiedIdentity {
             key: *peer.key_sha256().as_bytes(),
             is_id_bound: proof.is_id_bound(),
             not_after: peer.path_not_after(),
+            renew_by: peer.renew_by(),
             signed,
         })
     }
@@ -92,6 +94,12 @@ impl VerifiedIdentity {
     #[must_use]
     pub const fn not_after(&self) -> Timestamp {
         self.not_after
+    }
+
+    /// Returns the time by which one of its certificates should be renewed.
+    #[must_use]
+    pub const fn renew_by(&self) -> Timestamp {
+        self.renew_by
     }
 }
 
@@ -356,6 +364,7 @@ mod tests {
             key: [0; 32],
             is_id_bound: false,
             not_after: Timestamp::from_secs(not_after),
+            renew_by: Timestamp::ZERO,
         }
     }
 

@@ -1,5 +1,7 @@
 //! [`LocalIdentity`] creates this node's hellos and proofs, and checks those of each peer.
 
+use std::net::SocketAddr;
+
 use super::action::PeerInfo;
 use super::identities::IdentityCache;
 use super::options::{AdmissionOptions, GossipCredentials, NodeIdentity};
@@ -76,6 +78,10 @@ impl LocalIdentity {
     /// Uses this join token from now on.
     pub(super) fn set_token(&mut self, token: JoinToken) {
         self.options.token = Some(token);
+    }
+
+    pub(super) const fn set_advertised(&mut self, addr: SocketAddr) {
+        self.options.advertised = addr;
     }
 
     /// Refuses all hellos from now on.

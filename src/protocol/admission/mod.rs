@@ -353,6 +353,11 @@ impl Admission {
         self.state.local.set_token(token);
     }
 
+    /// Sets the address that this node advertises.
+    pub const fn set_advertised(&mut self, addr: SocketAddr) {
+        self.state.local.set_advertised(addr);
+    }
+
     /// Compares certificate dates with this clock from now on.
     pub const fn set_wall_clock(&mut self, wall_clock: WallClock) {
         self.identities.set_wall_clock(wall_clock);

@@ -14,10 +14,26 @@ use phalanx_gossip::member::{MemberId, MemberRecord, MetadataError};
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_time::{Timestamp, WallClock};
 
+/// What the driver knows about the advertised address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AddressStatus {
+    /// It is configured as an IP address, or it belongs to this machine.
+    Known,
+    /// It comes from DNS and belongs to another machine, which presumably forwards to this one. A
+    /// failed dial-back does not stop the node, because DNS may still change.
+    Forwarded,
+    /// It may be wrong. A failed dial-back does not stop the node, and the node becomes ready only
+    /// after a contact point has accepted the address.
+    Unverified,
+}
+
 /// A change in the environment of a running node.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum EnvironmentChange {
+    /// The node advertises this address from now on. If it differs from the previous one, the node
+    /// starts a new generation and joins again.
+    AdvertisedAddr(SocketAddr, AddressStatus),
     /// There is a new join token.
     JoinToken(JoinToken),
     /// The application wants to know the quorum status.
@@ -141,6 +157,19 @@ impl Membership {
     pub fn handle_environment_change(&mut self, now: Timestamp, change: EnvironmentChange) {
         self.now = now;
         match change {
+            EnvironmentChange::AdvertisedAddr(addr, status) => {
+                self.parts.joining.set_address_status(status);
+                if addr != self.options.local.advertised
+                    && !self.parts.local.is_leaving_or_stopped()
+                {
+                    self.options.local.advertised = addr;
+                    self.admission.set_advertised(addr);
+                    let (mut context, parts) = self.split();
+                    parts
+                        .joining
+                        .handle_address_change(&mut context, &mut parts.local);
+                }
+            }
             EnvironmentChange::JoinToken(token) => self.admission.set_token(token),
             EnvironmentChange::QuorumNeeded => self.parts.quorum.begin(now),
             EnvironmentChange::WallClock(wall_clock) => {

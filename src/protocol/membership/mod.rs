@@ -73,7 +73,7 @@ use rand_pcg::Pcg64;
 #[cfg(any(test, feature = "fault-injection"))]
 #[doc(hidden)]
 pub use byzantine::{ByzantineNode, SybilMember, sign_identity, signed_identity_of};
-pub use commands::EnvironmentChange;
+pub use commands::{AddressStatus, EnvironmentChange};
 pub use connections::connectivity::ConnectivityCheckError;
 pub use connections::{
     ConnectError, FailedHandshake, MESSAGE_LINKS_MAX, PeerConnections, RefusalStats, SyncStats,

@@ -3,7 +3,7 @@
 pub(crate) mod previous_anchors;
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use rustls::crypto::SecureRandom;
 use rustls::pki_types::CertificateDer;
@@ -29,7 +29,7 @@ use crate::verify::revocation::RevokedKeys;
 use crate::verify::signature_cache::SignatureCache;
 use crate::verify::truststore::Truststore;
 use crate::verify::verified_peer::{PeerVerdict, VerifiedPeer};
-use crate::x509::certificate::ParsedCertificate;
+use crate::x509::certificate::{ParsedCertificate, ValidityPeriod};
 use crate::x509::fingerprint::Fingerprint;
 use crate::x509::names::{CertNames, server_name};
 use crate::x509::peer_role::PeerRole;
@@ -49,6 +49,8 @@ pub struct TlsContext {
 struct TlsContextInner {
     credentials: NodeCredentials,
     truststore: Arc<Truststore>,
+    /// The validity of each certificate on the node's own path. It is computed on first use.
+    own_path: OnceLock<Vec<ValidityPeriod>>,
     client_auth: ClientAuth,
     requires_post_quantum: bool,
     /// The clock with which handshakes check the dates of certificates.
@@ -175,6 +177,7 @@ impl TlsContext {
         let inner = Arc::new(TlsContextInner {
             credentials,
             truststore: Arc::new(truststore),
+            own_path: OnceLock::new(),
             client_auth: options.client_auth,
             requires_post_quantum: options.require_post_quantum,
             clock: Arc::new(DefaultTimeProvider),
@@ -278,6 +281,43 @@ impl TlsContext {
     #[must_use]
     pub fn not_after(&self) -> Timestamp {
         self.inner.credentials.leaf().validity().not_after
+    }
+
+    /// Returns when the node's own path expires. This is the earliest end of its certificate and of
+    /// the CAs above it, as far as they are known here.
+    #[must_use]
+    pub fn path_not_after(&self) -> Timestamp {
+        let ends = self.own_path().map(|validity| validity.not_after);
+        ends.min().unwrap_or_default()
+    }
+
+    /// Returns the time by which a certificate on the node's own path should be renewed. That is
+    /// when a quarter of its lifetime is left, but at most 30 days. All warnings about expiry use
+    /// this time.
+    #[must_use]
+    pub fn renew_by(&self) -> Timestamp {
+        let times = self.own_path().map(ValidityPeriod::renew_by);
+        times.min().unwrap_or_default()
+    }
+
+    /// Returns whether nodes with the same CAs refuse this one, because its CA has expired.
+    #[must_use]
+    pub fn has_expired_issuer(&self, now: Timestamp) -> bool {
+        let leaf = self.inner.credentials.leaf();
+        now > self.path_not_after()
+            && matches!(
+                path::check_issuer(&self.inner.truststore, leaf, now),
+                Err(VerifyError::Expired { .. })
+            )
+    }
+
+    fn own_path(&self) -> impl Iterator<Item = ValidityPeriod> {
+        let inner = &*self.inner;
+        let periods = inner.own_path.get_or_init(|| {
+            let path = lint::own_path(&inner.credentials, &inner.truststore);
+            path.iter().map(ParsedCertificate::validity).collect()
+        });
+        periods.iter().copied()
     }
 
     /// Returns the certificates that the node presents. Its own is the first. The others are the

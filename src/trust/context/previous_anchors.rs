@@ -1,17 +1,16 @@
 //! Certificate rotation. The [`TlsContext`] of the new files also has the trusted certificates of
 //! the previous files.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use rustls::pki_types::CertificateDer;
 
 use super::{TlsContext, TlsContextInner};
 use crate::store::lint;
-use crate::verify::truststore::check_v3_ca;
+use crate::verify::truststore::{check_v3_ca, is_self_signed};
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::fingerprint::Fingerprint;
 use crate::x509::peer_role::PeerRole;
-use crate::x509::signature;
 use phalanx_time::Timestamp;
 
 /// The number of presented certificates that are searched for the next one.
@@ -24,6 +23,8 @@ pub struct PreviousAnchor {
     pub subject: String,
     /// The fingerprint of the certificate.
     pub fingerprint: Fingerprint,
+    /// False if it is the certificate of a node, such as this node's own previous one.
+    pub is_ca: bool,
 }
 
 impl TlsContext {
@@ -38,6 +39,7 @@ impl TlsContext {
         Self {
             inner: Arc::new(TlsContextInner {
                 truststore: Arc::new(truststore),
+                own_path: OnceLock::new(),
                 ..TlsContextInner::clone(&self.inner)
             }),
         }
@@ -52,6 +54,7 @@ impl TlsContext {
         Self {
             inner: Arc::new(TlsContextInner {
                 credentials: other.inner.credentials.with_next(next),
+                own_path: OnceLock::new(),
                 ..TlsContextInner::clone(&self.inner)
             }),
         }
@@ -114,27 +117,9 @@ impl TlsContext {
             .map(|anchor| PreviousAnchor {
                 subject: anchor.certificate().subject().to_string(),
                 fingerprint: Fingerprint::of(anchor.certificate().der()),
+                is_ca: check_v3_ca(anchor.certificate()).is_ok()
+                    || is_self_signed(anchor.certificate()),
             })
-    }
-
-    /// Returns when the presented path expires. This is the earliest end of the node's own
-    /// certificate, the CAs on the path, and the trusted certificate if it is known here.
-    #[must_use]
-    pub fn path_not_after(&self) -> Timestamp {
-        let read = |der: &CertificateDer<'_>| ParsedCertificate::from_der(der).ok();
-        let path: Vec<ParsedCertificate> = self.chain().iter().filter_map(read).collect();
-        let issuers = path.last().into_iter().flat_map(|last| {
-            self.inner
-                .truststore
-                .find_by_subject(last.issuer())
-                .map(|anchor| anchor.certificate())
-                .filter(|issuer| signature::verify_issued(last, issuer).is_ok())
-        });
-        let ends = path
-            .iter()
-            .map(|certificate| certificate.validity().not_after);
-        let issuer = issuers.map(|issuer| issuer.validity().not_after).max();
-        ends.chain(issuer).min().unwrap_or_default()
     }
 }
 
@@ -166,6 +151,8 @@ mod tests {
         assert!(!trusts(&new, &old), "what is in force does not change");
         let previous: Vec<_> = both.previous_anchors().map(|one| one.subject).collect();
         assert_eq!(previous, ["CN=a", "CN=old"]);
+        let is_ca: Vec<_> = both.previous_anchors().map(|one| one.is_ca).collect();
+        assert_eq!(is_ca, [false, true]);
         assert_eq!(both.with_previous(&old).anchor_count(), both.anchor_count());
         assert_eq!(new.previous_anchors().count(), 0);
     }
@@ -197,5 +184,8 @@ mod tests {
         let leaf = CertBuilder::v3("a", "old").sign(&key, &ca_key);
         let context = node(&[&leaf, &ca], &key);
         assert!(context.path_not_after() < context.not_after());
+        assert!(context.renew_by() < context.path_not_after());
+        let after_ca = context.path_not_after() + std::time::Duration::from_secs(1);
+        assert!(context.has_expired_issuer(after_ca) && !context.has_expired_issuer(NOW));
     }
 }

@@ -1,7 +1,5 @@
 //! Checks of loaded certificates and rules that produce a [`TlsWarning`].
 
-use std::time::Duration;
-
 use super::credentials::NodeCredentials;
 use super::warning::TlsWarning;
 use crate::verify::anchor_origin::AnchorOrigin;
@@ -10,6 +8,7 @@ use crate::verify::identity::IdentityRules;
 use crate::verify::path::check_issuer;
 use crate::verify::truststore::{Truststore, is_self_signed};
 use crate::x509::certificate::ParsedCertificate;
+use crate::x509::signature;
 use phalanx_time::Timestamp;
 
 /// Returns whether the truststore has a CA for the node's own certificate, if it needs one.
@@ -70,41 +69,58 @@ pub(crate) fn development_warning(truststore: &Truststore) -> Option<TlsWarning>
     })
 }
 
-/// Returns the warnings about dates, first for the node's own certificate and then for the trusted
-/// ones.
+/// Returns the node's own certificate and the known CAs above it. If a CA has several certificates,
+/// the one that expires last counts.
+pub(crate) fn own_path(
+    credentials: &NodeCredentials,
+    truststore: &Truststore,
+) -> Vec<ParsedCertificate> {
+    let chain = credentials.chain().iter().skip(1);
+    let presented: Vec<_> = chain
+        .flat_map(|der| ParsedCertificate::from_der(der))
+        .collect();
+    let mut path = vec![credentials.leaf().clone()];
+    while let Some(last) = path.last().filter(|last| !is_self_signed(last)) {
+        let trusted = truststore.find_by_subject(last.issuer());
+        let issuer = trusted
+            .map(|anchor| anchor.certificate())
+            .chain(presented.iter().filter(|ca| ca.subject() == last.issuer()))
+            .filter(|ca| path.iter().all(|below| below.der() != ca.der()))
+            .filter(|ca| signature::verify_issued(last, ca).is_ok())
+            .max_by_key(|ca| ca.validity().not_after)
+            .cloned();
+        let Some(issuer) = issuer else { break };
+        path.push(issuer);
+    }
+    path
+}
+
+/// Returns the warnings about dates, first for the node's own path and then for the trusted
+/// certificates.
 pub(crate) fn expiry_warnings(
     credentials: &NodeCredentials,
     truststore: &Truststore,
     now: Timestamp,
 ) -> Vec<TlsWarning> {
-    let own_path = credentials.chain();
     let mut warnings = Vec::new();
+    for certificate in own_path(credentials, truststore) {
+        let validity = certificate.validity();
+        if (validity.renew_by()..=validity.not_after).contains(&now) {
+            warnings.push(TlsWarning::ExpiresSoon {
+                subject: certificate.subject().to_string(),
+                not_after: validity.not_after,
+            });
+        }
+    }
     for anchor in truststore.anchors() {
         let certificate = anchor.certificate();
-        let subject = certificate.subject().to_string();
-        let not_after = certificate.validity().not_after;
-        if own_path.contains(certificate.der()) && expires_soon(certificate, now) {
-            warnings.push(TlsWarning::ExpiresSoon { subject, not_after });
-        } else if anchor.origin() != AnchorOrigin::SystemRoots
-            && !certificate.validity().contains(now)
-        {
+        if anchor.origin() != AnchorOrigin::SystemRoots && !certificate.validity().contains(now) {
             warnings.push(TlsWarning::AnchorNotValid {
-                subject,
+                subject: certificate.subject().to_string(),
                 origin: anchor.origin(),
-                not_after,
+                not_after: certificate.validity().not_after,
             });
         }
     }
     warnings
 }
-
-/// Returns whether a certificate expires within 30 days. If its lifetime is shorter than 90 days,
-/// the last third of its lifetime counts instead.
-fn expires_soon(certificate: &ParsedCertificate, now: Timestamp) -> bool {
-    let validity = certificate.validity();
-    let lifetime = validity.not_after.saturating_since(validity.not_before);
-    validity.contains(now)
-        && validity.not_after.saturating_since(now) <= EXPIRY_WARNING_PERIOD.min(lifetime / 3)
-}
-
-const EXPIRY_WARNING_PERIOD: Duration = Duration::from_secs(30 * 86_400);

@@ -24,6 +24,7 @@ struct VerifiedPeerInner {
     names: CertNames,
     not_after: Timestamp,
     path_not_after: Timestamp,
+    renew_by: Timestamp,
     anchor: MatchedAnchor,
 }
 
@@ -59,6 +60,11 @@ impl VerifiedPeer {
             subject: leaf.subject().to_string(),
             names,
             not_after: leaf.validity().not_after,
+            renew_by: path
+                .clone()
+                .map(|certificate| certificate.validity().renew_by())
+                .min()
+                .unwrap_or_default(),
             path_not_after: path
                 .map(|certificate| certificate.validity().not_after)
                 .min()
@@ -107,6 +113,13 @@ impl VerifiedPeer {
     #[must_use]
     pub fn path_not_after(&self) -> Timestamp {
         self.0.path_not_after
+    }
+
+    /// Returns the earliest renew-by time on the path. See
+    /// [`TlsContext::renew_by`](crate::TlsContext::renew_by).
+    #[must_use]
+    pub fn renew_by(&self) -> Timestamp {
+        self.0.renew_by
     }
 
     /// Returns the trusted certificate at the end of the path.

@@ -8,6 +8,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer};
@@ -141,7 +142,18 @@ pub enum CertificateError {
     },
 }
 
+/// The longest time between the renew-by time of a certificate and its expiry.
+const RENEWAL_MARGIN_MAX: Duration = Duration::from_secs(30 * 86_400);
+
 impl ValidityPeriod {
+    /// Returns the time by which the certificate should be renewed. That is when a quarter of its
+    /// lifetime is left, but at most 30 days. Automatic issuers renew when a third is left, so they
+    /// come first.
+    pub(crate) fn renew_by(self) -> Timestamp {
+        let lifetime = self.not_after.saturating_since(self.not_before);
+        self.not_after - RENEWAL_MARGIN_MAX.min(lifetime / 4)
+    }
+
     /// Returns whether `now` is in this time.
     pub(crate) fn contains(self, now: Timestamp) -> bool {
         self.not_before <= now && now <= self.not_after

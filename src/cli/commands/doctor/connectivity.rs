@@ -6,7 +6,7 @@ use std::iter::once;
 use hyper::Uri;
 use serde_json::{Value, json};
 
-use super::shared_key_warning;
+use super::shared_key_note;
 use crate::cli::client::{self, ClientError};
 use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::{OutputFormat, columns, print, print_json};
@@ -25,7 +25,7 @@ pub(super) async fn run(admin: &Uri, format: OutputFormat) -> Result<ExitStatus,
             members.push(&certificate.member);
         }
         for members in by_key.values().filter(|members| members.len() > 1) {
-            eprintln!("warning: {}", shared_key_warning(members));
+            eprintln!("note: {}", shared_key_note(members));
         }
         if let Some(text) = previous_anchor_warning(&certificates) {
             eprintln!("warning: {text}");

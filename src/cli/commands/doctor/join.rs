@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use super::shared_key_warning;
+use super::shared_key_note;
 use crate::cli::daemon::start_failure;
 use crate::cli::settings::SettingArgs;
 use crate::cli::term::escape;
@@ -52,7 +52,7 @@ pub(super) async fn run(role: Role, settings: &SettingArgs, format: OutputFormat
     shared.dedup();
     for id in shared {
         let members = [report.id.as_str(), id.as_str()];
-        eprintln!("warning: {}", shared_key_warning(&members));
+        eprintln!("note: {}", shared_key_note(&members));
     }
     let printed = match format {
         // The report has texts of the contact points and of their certificates.

@@ -70,10 +70,10 @@ impl DoctorArgs {
     }
 }
 
-/// Warns that several members have the same key.
-fn shared_key_warning(members: &[&str]) -> String {
+/// Explains what it means that several members have the same key. That may be intended.
+fn shared_key_note(members: &[&str]) -> String {
     format!(
-        "members {} have the same key, so each of them can act as the others. Make a CA with `phalanx certs ca new-ca`, and a key for each node with \
+        "members {} have the same key, so each of them can act as the others. This is expected if they mount one Secret. To separate them, make a CA with `phalanx certs ca new-ca`, and a key for each node with \
          `phalanx certs node nodes --ca new-ca/ca.pem --id 0,1,2`",
         members.join(" and ")
     )

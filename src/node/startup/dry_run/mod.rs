@@ -33,7 +33,9 @@ const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(5);
 /// [`StartError`] if the node could not start. A node that is already running is not an error.
 pub async fn dry_run_joins(mut config: NodeConfig) -> Result<DryRunReport, StartError> {
     config.handshake_timeout = config.handshake_timeout.min(DRY_RUN_TIMEOUT);
-    let (resources, in_use) = prepare_with_fallback_port(&config).await?;
+    let (mut resources, in_use) = prepare_with_fallback_port(&config).await?;
+    // A node waits for its name, but an operator wants to know about it.
+    resources.address.take_resolve_error()?;
     let mut contacts = Vec::new();
     for point in &config.contact_points {
         let runtime = &resources.dial_config.runtime;

@@ -3,13 +3,14 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use crate::config::NodeConfig;
 use crate::driver::dry_run::report::DryRunAttempt;
 use crate::error::StartError;
 use crate::startup::start::{BoundResources, prepare};
 use crate::transport::Transport;
+use crate::transport::advertise::is_local_ip;
 use crate::transport::tcp::BindError;
 use phalanx_gossip::wire::refusal::RefusalCode;
 
@@ -68,9 +69,4 @@ pub(super) fn recognize_running_node(
         }
     }
     true
-}
-
-/// Returns whether an address belongs to this machine. Only such an address can be bound.
-fn is_local_ip(ip: IpAddr) -> bool {
-    UdpSocket::bind((ip, 0)).is_ok()
 }

@@ -9,6 +9,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::{fmt, io};
 
+use super::isolation::DNS_GRACE_PERIOD;
 use super::log_limiter::LogLimiter;
 use crate::transport::LinkError;
 use crate::transport::tcp::resource_limit_remedy;
@@ -162,7 +163,13 @@ impl NodeLog {
     /// is not logged, and must not be reported.
     pub(crate) fn event(&mut self, now: Timestamp, event: &Event) -> bool {
         self.record_refusal(event);
-        let details = event.details();
+        let mut details = event.details();
+        // Nodes that start together can form several clusters until DNS has all their addresses.
+        if let Event::ClustersMerged { older, .. } = event
+            && now < older.formed_at() + DNS_GRACE_PERIOD
+        {
+            details.severity = Severity::Info;
+        }
         let is_allowed = match event {
             Event::MemberSuspected { record, .. } => {
                 self.report_suppressed(now);

@@ -25,6 +25,8 @@ pub struct SoonestExpiry {
     pub member: MemberId,
     /// The time at which its certificate expires, or a CA above it if that is earlier.
     pub not_after: Timestamp,
+    /// The time by which it should be renewed.
+    pub renew_by: Timestamp,
 }
 
 /// A member that other nodes trust and this node does not.
@@ -91,6 +93,7 @@ impl<'a> MemberCertificates<'a> {
         Some(SoonestExpiry {
             member: first.claims().id.clone(),
             not_after: first.not_after(),
+            renew_by: first.renew_by(),
         })
     }
 

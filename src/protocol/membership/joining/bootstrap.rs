@@ -4,6 +4,9 @@
 //!
 //! A round resolves every contact point again, and tries each address once. It ends when each
 //! address has a result. Between rounds, the node backs off exponentially.
+//!
+//! DNS caches can hide the right addresses for a while. Therefore host names are also resolved at
+//! a fixed interval, and a new address starts a round at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -21,6 +24,10 @@ use phalanx_time::Timestamp;
 const BACKOFF_MIN: Duration = Duration::from_millis(500);
 /// The maximum delay between rounds.
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
+/// The interval at which host names are resolved while the rounds run.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+/// The maximum number of remembered addresses. Further ones wait for the next round.
+const SEEN_MAX: usize = 1_024;
 /// The maximum number of addresses that are tried concurrently.
 const DIALS_MAX: usize = 3;
 
@@ -84,6 +91,11 @@ pub(super) struct Bootstrap {
     addrs: BTreeMap<SocketAddr, AddressState>,
     next_round: Option<Timestamp>,
     backoff: Duration,
+    /// The host names whose periodic lookup has not returned yet.
+    refreshing: BTreeSet<ContactPoint>,
+    refresh_at: Option<Timestamp>,
+    /// All addresses that the contact points have had since the rounds began.
+    seen: BTreeSet<SocketAddr>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,7 +117,17 @@ impl Bootstrap {
             addrs: BTreeMap::new(),
             next_round: None,
             backoff: BACKOFF_MIN,
+            refreshing: BTreeSet::new(),
+            refresh_at: None,
+            seen: BTreeSet::new(),
         }
+    }
+
+    /// Sets the advertised address of this node, and starts the rounds again at `now`.
+    pub(super) fn set_own(&mut self, now: Timestamp, own: SocketAddr) {
+        self.own = own;
+        self.stop();
+        self.resume(now);
     }
 
     /// Sets the contact points and starts the first round at `now`.
@@ -123,6 +145,8 @@ impl Bootstrap {
         }
         self.next_round = None;
         self.is_in_round = true;
+        let has_names = self.names().next().is_some();
+        self.refresh_at = has_names.then(|| now + REFRESH_INTERVAL);
         self.addrs.clear();
         self.unresolved = false;
         self.resolving = self.points.iter().cloned().collect();
@@ -135,9 +159,55 @@ impl Bootstrap {
             return;
         }
         self.unresolved |= addrs.is_empty();
-        for addr in addrs.iter().map(canonical).filter(|addr| *addr != self.own) {
+        let own = self.own;
+        for addr in addrs.iter().map(canonical).filter(|addr| *addr != own) {
             self.addrs.entry(addr).or_insert(AddressState::Waiting);
+            self.remember(addr);
         }
+    }
+
+    /// Returns the host names whose periodic lookup is due.
+    pub(super) fn start_refresh(&mut self, now: Timestamp) -> Vec<ContactPoint> {
+        if self.refresh_at.is_none_or(|at| at > now) {
+            return Vec::new();
+        }
+        self.refresh_at = Some(now + REFRESH_INTERVAL);
+        let is_idle = |point: &&ContactPoint| {
+            !self.resolving.contains(point) && !self.refreshing.contains(point)
+        };
+        let due: Vec<_> = self.names().filter(is_idle).cloned().collect();
+        self.refreshing.extend(due.iter().cloned());
+        due
+    }
+
+    /// Handles the result of a periodic lookup. A new address starts a new round, which does not
+    /// wait for dials to the old addresses.
+    pub(super) fn handle_refreshed(
+        &mut self,
+        now: Timestamp,
+        point: &ContactPoint,
+        addrs: &[SocketAddr],
+    ) {
+        if !self.refreshing.remove(point) {
+            return;
+        }
+        for addr in addrs {
+            if self.remember(*addr) && *addr != self.own {
+                self.backoff = BACKOFF_MIN;
+                self.next_round = Some(now);
+            }
+        }
+    }
+
+    /// Returns whether the address is new.
+    fn remember(&mut self, addr: SocketAddr) -> bool {
+        self.seen.len() < SEEN_MAX && self.seen.insert(addr)
+    }
+
+    /// Returns the contact points that are not IP addresses.
+    fn names(&self) -> impl Iterator<Item = &ContactPoint> {
+        let is_name = |point: &&ContactPoint| point.host.parse::<IpAddr>().is_err();
+        self.points.iter().filter(is_name)
     }
 
     /// Returns the next addresses to dial in random order, so that at most [`DIALS_MAX`] dials are
@@ -195,6 +265,9 @@ impl Bootstrap {
         self.next_round = None;
         self.is_in_round = false;
         self.resolving.clear();
+        self.refreshing.clear();
+        self.refresh_at = None;
+        self.seen.clear();
         self.addrs.clear();
     }
 
@@ -212,6 +285,10 @@ impl Bootstrap {
 
     pub(super) fn next_timeout(&self) -> Option<Timestamp> {
         self.next_round
+    }
+
+    pub(super) const fn next_refresh(&self) -> Option<Timestamp> {
+        self.refresh_at
     }
 
     pub(super) fn points(&self) -> &[ContactPoint] {

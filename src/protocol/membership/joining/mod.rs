@@ -40,7 +40,6 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use super::JoinDeps;
 use super::connections::{
     JoinProgress, JoinStage, MESSAGE_LINKS_MAX, PageCorrections, PeerConnections, send_pages,
 };
@@ -49,6 +48,7 @@ use super::identities::Identities;
 use super::local_member::LocalNode;
 use super::options::MembershipOptions;
 use super::output::{Event, Output};
+use super::{AddressStatus, JoinDeps};
 use crate::admission::{AcceptedJoin, JoinOutcome, LinkId, PeerInfo};
 use phalanx_gossip::member::{ClusterInfo, ContactPoint, Generation, MemberId, MemberState};
 use phalanx_gossip::wire::correlation_id::CorrelationId;
@@ -69,6 +69,9 @@ use tls_mode::TlsModeSplit;
 /// The longest time in which nodes that start concurrently find each other.
 const STARTUP_WINDOW: Duration = Duration::from_secs(30);
 
+/// The number of members through which a node joins again after its address has changed.
+const REJOINS_AFTER_ADDRESS_CHANGE: usize = 3;
+
 /// Finds the cluster of this node, and lets other nodes join.
 #[derive(Debug)]
 pub struct JoinCoordinator {
@@ -83,6 +86,13 @@ pub struct JoinCoordinator {
     /// The live members at whose address a node of another cluster answers.
     reused_addresses: BTreeMap<SocketAddr, MemberId>,
     is_ready: bool,
+    /// True if the node is not ready until one of its contact points has led to a member or to
+    /// itself. Members may dial a node whose own contact points are wrong, so their number does
+    /// not show that it could join again.
+    awaits_contact: bool,
+    address_status: AddressStatus,
+    /// True if a contact point has accepted the advertised address.
+    is_address_accepted: bool,
     /// True if this node has known another member, in any of its generations.
     has_known_peer: bool,
     /// When the node first found no other node.
@@ -116,6 +126,9 @@ impl JoinCoordinator {
             in_flight: BTreeMap::new(),
             reused_addresses: BTreeMap::new(),
             is_ready: false,
+            awaits_contact: options.ready_members > 1,
+            address_status: AddressStatus::Known,
+            is_address_accepted: false,
             has_known_peer: false,
             alone_since: None,
             retry: Vec::new(),
@@ -129,6 +142,13 @@ impl JoinCoordinator {
         self.is_ready
     }
 
+    /// Returns whether the node is not ready, because none of its contact points has led to a
+    /// member or to itself.
+    #[must_use]
+    pub const fn awaits_contact(&self) -> bool {
+        self.awaits_contact && !self.is_ready
+    }
+
     /// Returns the cluster of this node.
     #[must_use]
     pub fn cluster(&self) -> ClusterInfo {
@@ -138,7 +158,9 @@ impl JoinCoordinator {
     /// Returns when the next round over the contact points begins, and when this node next looks
     /// for members on the other side of a partition.
     pub(super) fn next_timeouts(&self) -> (Option<Timestamp>, Timestamp) {
-        (self.bootstrap.next_timeout(), self.healer.next_timeout())
+        let bootstrap = [self.bootstrap.next_timeout(), self.bootstrap.next_refresh()];
+        let bootstrap = bootstrap.into_iter().flatten().min();
+        (bootstrap, self.healer.next_timeout())
     }
 }
 
@@ -153,7 +175,33 @@ impl JoinCoordinator {
         self.bootstrap.set(context.now, contacts);
         if contacts.is_empty() {
             self.has_found_cluster = true;
+            self.awaits_contact = false;
         }
+    }
+
+    pub(super) const fn set_address_status(&mut self, status: AddressStatus) {
+        self.address_status = status;
+    }
+
+    /// Starts a new generation at the new address. It joins through the contact points and through
+    /// some members, as it would after a restart.
+    pub(super) fn handle_address_change(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        local: &mut LocalNode,
+    ) {
+        self.is_address_accepted = false;
+        self.bootstrap
+            .set_own(context.now, context.options.local.advertised);
+        let members = context.random_live(REJOINS_AFTER_ADDRESS_CHANGE);
+        let members = members
+            .iter()
+            .filter_map(|id| context.swim.member(id.as_str()));
+        self.retry
+            .extend(members.map(|member| member.record().addr));
+        let next = local.generation().get().saturating_add(1);
+        let generation = Generation::new(next.max(context.now.as_millis()));
+        local.begin(context, generation);
     }
 
     /// Stops the rounds over the contact points.
@@ -172,6 +220,9 @@ impl JoinCoordinator {
         }
         for point in self.bootstrap.start_round(context.now) {
             self.resolve(context, &point);
+        }
+        for point in self.bootstrap.start_refresh(context.now) {
+            context.emit(Output::Resolve(point));
         }
         for addr in self.bootstrap.next_dials(context.rng) {
             if context.is_member_address(addr) {
@@ -206,7 +257,13 @@ impl JoinCoordinator {
                 *reason = JoinReason::Contact;
             }
         }
+        let own = context.options.local.advertised;
+        let is_in_cluster = |addr: &SocketAddr| *addr == own || context.is_member_address(*addr);
+        if self.awaits_contact && addrs.iter().any(is_in_cluster) {
+            self.awaits_contact = false;
+        }
         self.bootstrap.handle_resolved(point, &addrs);
+        self.bootstrap.handle_refreshed(context.now, point, &addrs);
         match self.healer.handle_resolved(context, point, &addrs) {
             Some(RejoinTarget::Contact(addr)) => self.join_contact(context, addr),
             Some(RejoinTarget::PreviousContact(addr)) => {
@@ -233,6 +290,10 @@ impl JoinCoordinator {
             _ => self.in_flight.remove(&addr),
         };
         let is_contact = matches!(reason, Some(JoinReason::Contact));
+        if is_contact && matches!(outcome, JoinOutcome::Joined | JoinOutcome::OwnAddress) {
+            self.awaits_contact = false;
+        }
+        self.is_address_accepted |= matches!(outcome, JoinOutcome::Joined);
         let outcome = match outcome {
             // `DryRun` cannot happen here.
             JoinOutcome::Joined | JoinOutcome::DryRun { .. } => ContactOutcome::Done,
@@ -274,9 +335,13 @@ impl JoinCoordinator {
                         correlation,
                     });
                 }
+                let may_change_address =
+                    dialed_back.is_some() && self.address_status != AddressStatus::Known;
                 ContactOutcome::Refused {
                     code,
-                    is_permanent: is_permanent && !is_transient_expiry(context, code),
+                    is_permanent: is_permanent
+                        && !may_change_address
+                        && !is_transient_expiry(context, code),
                     correlation,
                 }
             }
@@ -325,6 +390,7 @@ impl JoinCoordinator {
             BootstrapResult::Joined => {
                 self.bootstrap.stop();
                 self.has_found_cluster = true;
+                self.awaits_contact = false;
             }
             BootstrapResult::Unreachable => {
                 if is_alone && self.alone_since.is_none() {
@@ -350,7 +416,7 @@ impl JoinCoordinator {
             }
             BootstrapResult::Refused | BootstrapResult::RefusedPermanently { .. } => {}
         }
-        if !is_alone {
+        if !is_alone && !self.awaits_contact() {
             self.bootstrap.stop();
         }
     }
@@ -376,9 +442,11 @@ impl JoinCoordinator {
     pub(super) fn report_ready(&mut self, context: &mut MembershipContext<'_>) {
         // Only validated members count, because others may be Sybil members. If contact points have
         // the other TLS mode, the node is ready without further members.
-        let has_members = context.swim.view().validated_len() >= context.options.ready_members
-            || self.tls_mode_split.is_detected();
-        if self.has_found_cluster && has_members && !self.is_ready {
+        let has_enough = context.swim.view().validated_len() >= context.options.ready_members;
+        let has_members = (has_enough && !self.awaits_contact) || self.tls_mode_split.is_detected();
+        let has_address =
+            self.address_status != AddressStatus::Unverified || self.is_address_accepted;
+        if self.has_found_cluster && has_members && has_address && !self.is_ready {
             self.is_ready = true;
             context.report(Event::Ready);
         }

@@ -3,6 +3,7 @@
 
 mod attack;
 mod cluster_origin;
+mod host_changes;
 mod messages;
 
 use std::net::SocketAddr;

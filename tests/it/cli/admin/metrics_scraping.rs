@@ -144,7 +144,7 @@ fn metrics_without_token_require_client_certificate() {
 
 /// The rest of the management port stays on loopback, or is off.
 #[test]
-fn metrics_port_serves_only_metrics() {
+fn metrics_port_serves_only_metrics_and_probes() {
     let fixture = BrokerFixture::new(1);
     let port = *free_ports(1).start();
     let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
@@ -172,7 +172,13 @@ fn metrics_port_serves_only_metrics() {
             (status == "200").then_some(()).ok_or(status)
         });
         assert_eq!(status(port, "GET", "/actuator/prometheus").unwrap(), "200");
-        for path in ["/", "/config", "/members", "/openapi.json", "/ready"] {
+        for path in ["/startup", "/health", "/ready"] {
+            wait_until(path, TIMEOUT, || {
+                let status = status(port, "GET", path)?;
+                (status == "204").then_some(()).ok_or(status)
+            });
+        }
+        for path in ["/", "/config", "/members", "/openapi.json"] {
             assert_eq!(status(port, "GET", path).unwrap(), "404", "{path}");
         }
         assert_eq!(status(port, "POST", "/leave").unwrap(), "404");

@@ -9,5 +9,7 @@ mod log_output;
 mod network_namespaces;
 mod restarts;
 mod start_failures;
+#[cfg(unix)]
+mod supervision;
 #[cfg(target_os = "linux")]
 mod systemd;

@@ -2,6 +2,7 @@
 //! a path that drops long packets. Each node has its own network namespace. This needs root, `ip`
 //! and `nft`. Without them, a test reports that it is skipped.
 
+use std::fs;
 use std::io::Write;
 use std::pin::pin;
 use std::process::{Command, Stdio};
@@ -121,6 +122,61 @@ impl NamespaceNetwork {
         brokers
     }
 
+    /// Starts a broker on the wildcard address, with the first node as its contact point. If it
+    /// advertises a name, the file `hosts` of the fixture replaces DNS.
+    fn start_pod(
+        &self,
+        fixture: &BrokerFixture,
+        number: u32,
+        security: &[BrokerSecurity],
+        name: Option<&str>,
+    ) -> ChildProcess {
+        let id = number as usize - 1;
+        let mut variables = fixture.variables(id, &security[id], &[]);
+        variables.retain(|(name, _)| !name.ends_with("_PORT") && !name.ends_with("_HOST"));
+        variables.push((
+            "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS",
+            "10.77.0.1:26502".to_owned(),
+        ));
+        let mut script = "exec \"$0\" broker".to_owned();
+        if let Some(name) = name {
+            variables.push(("ZEEBE_BROKER_NETWORK_ADVERTISEDHOST", name.to_owned()));
+            // `ip netns exec` has a mount namespace of its own.
+            script.insert_str(0, "mount --bind hosts /etc/hosts && ");
+        }
+        let mut command = Command::new("ip");
+        command
+            .args([
+                "netns",
+                "exec",
+                &self.namespace(number),
+                "sh",
+                "-c",
+                &script,
+            ])
+            .arg(phalanx(&[]).get_program())
+            .envs(variables)
+            .current_dir(fixture.directory());
+        ChildProcess::spawn(&format!("node{number}"), &mut command, fixture.directory())
+    }
+
+    fn is_ready(&self, number: u32) -> bool {
+        let output = self.phalanx(number, &["ready"], &[]).output();
+        output.unwrap().status.success()
+    }
+
+    /// Waits until the second node is ready, and the first one sees it alive at this address.
+    fn wait_for_second_node_at(&self, ip: &str) {
+        wait_until(&format!("node 2 is a member at {ip}"), TIMEOUT, || {
+            let output = self.phalanx(1, &["members"], &[]).output().unwrap();
+            let text = String::from_utf8_lossy(&output.stdout).into_owned();
+            let is_there = |line: &str| line.contains(ip) && line.contains("alive");
+            (text.lines().any(is_there) && self.is_ready(2))
+                .then_some(())
+                .ok_or(text)
+        });
+    }
+
     /// Waits until a node sees each of these members in its state.
     fn wait_until_seen(&self, number: u32, states: &[&str]) {
         let until = states.iter().flat_map(|state| ["--until", state]);
@@ -192,6 +248,68 @@ fn ipv6_only_cluster_needs_no_advertised_host() {
         let plain = [const { BrokerSecurity::Plain }; NODES as usize];
         network.start_cluster(&BrokerFixture::new(3), &plain, "::", "[fd77::1]:26502");
     }
+}
+
+/// One node gets its address after its start, and another address later.
+#[test]
+fn node_follows_address_of_its_interface() {
+    let Some(network) = NamespaceNetwork::new(2, &[]) else {
+        return;
+    };
+    let fixture = BrokerFixture::new(2);
+    let ip = |number, text| network.exec(number, &["ip", "-batch", "-"], text);
+    ip(1, "addr add 10.77.0.1/24 dev eth0\n");
+    let security = fixture.certificates();
+    let brokers = [1, 2].map(|number| network.start_pod(&fixture, number, &security, None));
+    wait_for_log(&brokers[1], "no contact point answers");
+    assert!(!network.is_ready(2), "it advertises loopback");
+    ip(2, "addr add 10.77.0.2/24 dev eth0\n");
+    network.wait_for_second_node_at("10.77.0.2");
+    ip(2, "addr flush dev eth0\naddr add 10.77.0.9/24 dev eth0\n");
+    network.wait_for_second_node_at("10.77.0.9");
+}
+
+/// Camunda's charts advertise the name of the pod. DNS may not have it yet, or may have the address
+/// of the previous pod.
+#[test]
+fn node_follows_address_of_its_name() {
+    // The last answer is from another network, so it could be a forwarded address.
+    let rows = [
+        (true, ""),
+        (true, "10.77.0.9 pod"),
+        (false, "10.99.0.9 pod"),
+    ];
+    for (has_tls, first_answer) in rows {
+        let Some(network) = NamespaceNetwork::new(2, &["10.77.0.N/24 dev eth0"]) else {
+            return;
+        };
+        let fixture = BrokerFixture::new(2);
+        let security = if has_tls {
+            fixture.certificates()
+        } else {
+            vec![BrokerSecurity::Plain; 2]
+        };
+        let hosts = fixture.directory().join("hosts");
+        fs::write(&hosts, format!("{first_answer}\n")).unwrap();
+        let second = network.start_pod(&fixture, 2, &security, Some("pod"));
+        wait_for_log(&second, "no contact point answers");
+        assert!(!network.is_ready(2), "{first_answer}");
+        let _first = network.start_pod(&fixture, 1, &security, None);
+        if first_answer.contains("10.99") {
+            wait_for_log(&second, "refused the join");
+        } else {
+            network.wait_for_second_node_at("10.77.0.2");
+        }
+        fs::write(&hosts, "10.77.0.2 pod\n").unwrap();
+        network.wait_for_second_node_at("10.77.0.2");
+    }
+}
+
+fn wait_for_log(process: &ChildProcess, words: &str) {
+    wait_until(words, TIMEOUT, || {
+        let log = process.stderr();
+        log.contains(words).then_some(()).ok_or(log)
+    });
 }
 
 /// The network is like that of a pod in a cluster that has only IPv6, with no host in the settings.

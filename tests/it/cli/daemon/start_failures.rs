@@ -209,8 +209,10 @@ fn startup_errors_name_setting_and_remedy() {
         variables.retain(|(name, _)| *name != variable);
         variables.push((&variable, value.clone()));
         let words = words.iter().copied().chain([setting, &variable, &value]);
+        // A node waits until its advertised name resolves, but `doctor` reports it.
+        let is_awaited = setting.ends_with("advertisedHost") && value.ends_with(".invalid");
         let output = phalanx(&variables)
-            .arg("broker")
+            .arg(if is_awaited { "doctor" } else { "broker" })
             .current_dir(fixture.directory())
             .output()
             .unwrap();
@@ -239,6 +241,28 @@ fn gateway_startup_error_names_gateway_setting() {
         "/none.pem",
     ];
     expect_line("missing", &output, 3, words);
+}
+
+/// The limit does not apply to root, so root runs the broker as a user that has no other process.
+#[test]
+#[cfg(target_os = "linux")]
+fn task_limit_error_names_limit() {
+    let output = |args: &[&str]| {
+        std::process::Command::new(args[0])
+            .args(&args[1..])
+            .output()
+    };
+    if output(&["prlimit", "--version"]).is_err() {
+        return println!("skipped, because prlimit is not installed");
+    }
+    let mut args = vec!["prlimit", "--nproc=3"];
+    if output(&["id", "-u"]).unwrap().stdout == b"0\n" {
+        // The capability lets that user reach the binary.
+        args.extend(["setpriv", "--reuid=61937", "--inh-caps=+dac_override"]);
+        args.push("--ambient-caps=+dac_override");
+    }
+    args.extend([env!("CARGO_BIN_EXE_phalanx"), "broker"]);
+    expect_line("3 tasks", &output(&args).unwrap(), 3, ["limit on tasks"]);
 }
 
 /// One variable has a typing error, one switch lacks its files, and one file does not exist.
