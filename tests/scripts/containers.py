@@ -25,6 +25,7 @@ DOCKER = ROOT / "docs/deploy/docker"
 PROJECT = "phalanxtest"
 IMAGE = "localhost/phalanx:test"
 BASE = "localhost/phalanx-base:bookworm"
+BUILDER = "localhost/phalanx-builder:test"
 TIMEOUT = 60
 TOKEN = "8d6bff1b2c0e4a7f93"
 
@@ -150,15 +151,28 @@ class Engine:
         self.compose_command = compose
 
     def build(self, binary, work):
-        context = work / "context"
-        context.mkdir()
-        run(["strip", "-o", context / "phalanx", binary])
+        """Builds the Dockerfile. It compiles the source only if PHALANX_BUILDER names an image with Rust."""
+        base = self.base(work)
+        builder = os.environ.get("PHALANX_BUILDER") or self.prebuilt_builder(binary, base, work)
         # The image format of podman has no health checks.
         form = ["--format", "docker"] if self.command == "podman" else []
         run(
-            [self.command, "build", "-q", *form, "-f", DOCKER / "Dockerfile"]
-            + ["--build-arg", f"BASE={self.base(work)}", "-t", IMAGE, context]
+            [self.command, "build", "-q", *form, "-f", DOCKER / "Dockerfile", "-t", IMAGE]
+            + ["--build-arg", f"BUILDER={builder}", "--build-arg", f"BASE={base}", ROOT]
         )
+
+    def prebuilt_builder(self, binary, base, work):
+        """Returns an image whose `cargo` copies the given binary, because a second build takes long."""
+        context = work / "context"
+        context.mkdir()
+        run(["strip", "-o", context / "phalanx", binary])
+        (context / "cargo").write_text(
+            "#!/bin/sh\ntest -f Cargo.lock && install -D /usr/local/bin/phalanx target/dist/phalanx\n"
+        )
+        (context / "cargo").chmod(0o755)
+        (context / "Dockerfile").write_text(f"FROM {base}\nCOPY cargo phalanx /usr/local/bin/\n")
+        run([self.command, "build", "-q", "-t", BUILDER, context])
+        return BUILDER
 
     def base(self, work):
         """Returns the base image of the Dockerfile, or makes one if no registry has it."""

@@ -1,8 +1,15 @@
-# An image with a binary that you have built. docs/howto/docker.md has the commands.
-# The C library of the base must be as new as that of the machine that built the binary.
+# Builds Phalanx from source. The context is the top folder of the repository. docs/howto/docker.md has the commands.
+# The C library of BASE must be as new as that of BUILDER.
+ARG BUILDER=rust:1-bookworm
 ARG BASE=debian:bookworm-slim
+
+FROM ${BUILDER} AS build
+WORKDIR /src
+COPY . .
+RUN cargo build --locked --profile dist --bin phalanx
+
 FROM ${BASE}
-COPY phalanx /usr/local/bin/phalanx
+COPY --from=build /src/target/dist/phalanx /usr/local/bin/phalanx
 # The cluster port (TCP and UDP) and the management port.
 EXPOSE 26502/tcp 26502/udp 9600/tcp
 # A number, because the base has no user for Phalanx.

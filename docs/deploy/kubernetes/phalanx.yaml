@@ -45,7 +45,8 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: phalanx
-          image: phalanx:latest
+          image: phalanx:0.1.0
+          imagePullPolicy: IfNotPresent
           args: [broker, --log-format, json]
           ports:
             - {name: cluster-tcp, containerPort: 26502, protocol: TCP}
@@ -63,14 +64,14 @@ spec:
             - {name: ZEEBE_BROKER_CLUSTER_CLUSTERNAME, value: phalanx}
             - {name: ZEEBE_BROKER_CLUSTER_CLUSTERSIZE, value: "3"}
             - {name: ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS, value: "phalanx:26502"}
-            # A pod that finds no other one is not ready. So a wrong name above stops a rolling update at its first pod.
+            # A pod is ready only if the name above leads to the cluster. So a wrong one stops a rolling update at its first pod.
             - {name: ZEEBE_BROKER_CLUSTER_READYMEMBERS, value: "2"}
             - {name: ZEEBE_BROKER_NETWORK_SECURITY_ENABLED, value: "true"}
             - {name: ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH, value: /certificates/tls.crt}
             - {name: ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH, value: /certificates/tls.key}
             # cert-manager writes the CA to its own file.
             - {name: ZEEBE_BROKER_NETWORK_SECURITY_TRUSTEDCERTIFICATESPATH, value: /certificates/ca.crt}
-            # Scrapers outside the pod get the metrics only. The rest of the management port needs no token, because only
+            # This port has only the metrics and the probes. The rest of the management port needs no token, because only
             # commands within the container reach it.
             - {name: MANAGEMENT_SERVER_METRICS_PORT, value: "9601"}
             - name: MANAGEMENT_SERVER_METRICS_ADDRESS
@@ -78,17 +79,21 @@ spec:
                 fieldRef: {fieldPath: status.podIP}
             - {name: MANAGEMENT_SERVER_METRICSPUBLIC, value: "true"}
           startupProbe:
-            tcpSocket: {port: metrics}
+            httpGet: {path: /startup, port: metrics}
             periodSeconds: 2
             failureThreshold: 60
           readinessProbe:
-            exec: {command: [phalanx, ready]}
-            periodSeconds: 5
+            httpGet: {path: /ready, port: metrics}
+            periodSeconds: 2
             timeoutSeconds: 5
+          # This fails if the process hangs or its certificate has expired, but not in a partition.
           livenessProbe:
-            tcpSocket: {port: metrics}
+            httpGet: {path: /health, port: metrics}
             periodSeconds: 10
-            failureThreshold: 6
+            timeoutSeconds: 5
+            failureThreshold: 3
+            # A process that hangs does not react to SIGTERM.
+            terminationGracePeriodSeconds: 6
           resources:
             requests: {cpu: 50m, memory: 32Mi}
             limits: {memory: 128Mi}
