@@ -1,22 +1,16 @@
 //! Requests of this node: their connections, and their retries.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
 
 use super::MessagingState;
+use super::fanout::DialLimit;
 use super::pool::ChannelPool;
 use crate::transport::messages::MessageChannel;
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::MessageError;
 use phalanx_time::Timestamp;
-
-/// The maximum number of concurrent dials of one `request_all`. A thousand handshakes at once would
-/// delay the acks of probes.
-const CONCURRENT_DIALS_MAX: usize = 64;
 
 impl MessagingState {
     pub(super) fn attempts<'a>(&'a self, to: &'a MemberId, timeout: Duration) -> CallAttempts<'a> {
@@ -54,34 +48,6 @@ impl MessagingState {
         self.recorder.record(elapsed, &outcome);
         outcome
     }
-
-    /// Calls the handlers of many members at the same time. Returns the replies in the order of the
-    /// members.
-    pub(super) async fn call_all(
-        self: &Arc<Self>,
-        to: Vec<MemberId>,
-        subject: &str,
-        payload: Bytes,
-    ) -> Vec<(MemberId, Result<Bytes, MessageError>)> {
-        let dials = Arc::new(Semaphore::new(CONCURRENT_DIALS_MAX));
-        let subject: Arc<str> = subject.into();
-        let mut calls = JoinSet::new();
-        for (index, member) in to.into_iter().enumerate() {
-            let messaging = Arc::clone(self);
-            let dials = Arc::clone(&dials);
-            let subject = Arc::clone(&subject);
-            let payload = payload.clone();
-            calls.spawn(async move {
-                let mut attempts = messaging.attempts(&member, messaging.options.request_timeout);
-                attempts.dials = Some(&dials);
-                let reply = messaging.call(attempts, &subject, payload, true).await;
-                (index, (member, reply))
-            });
-        }
-        let mut replies = calls.join_all().await;
-        replies.sort_unstable_by_key(|(index, _)| *index);
-        replies.into_iter().map(|(_, reply)| reply).collect()
-    }
 }
 
 /// Attempts to call one member, or to open one stream to it.
@@ -91,7 +57,7 @@ pub(super) struct CallAttempts<'a> {
     started: Timestamp,
     deadline: Timestamp,
     /// Limits how many members are dialed at a time.
-    dials: Option<&'a Semaphore>,
+    pub(super) dials: Option<&'a DialLimit>,
     retries: u32,
 }
 

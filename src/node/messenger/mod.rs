@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `blocking` | the warning about handlers that block their thread |
 //! | `calls` | requests of this node: their connections, and their retries |
+//! | `fanout` | calls to many members: their dials, their backlog and their outcomes |
 //! | `http` | servers and clients of HTTP and gRPC over streams |
 //! | `pool` | the open connections, and the callers that wait for one |
 //! | `registry` | the handler of each subject |
@@ -25,6 +26,7 @@
 mod blocking;
 mod calls;
 mod config;
+mod fanout;
 mod handler_queue;
 #[cfg(feature = "http")]
 pub mod http;
@@ -43,6 +45,7 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
 
 pub use config::{MESSAGE_LEN_MAX, MessagingConfig};
+pub use fanout::Outcomes;
 pub use pool::MessagingStats;
 pub use registry::HandlerGuard;
 pub use request::{HandlerError, IncomingStream, IntoReply, Request};
@@ -301,7 +304,6 @@ impl Messenger {
     /// }
     /// # }
     /// ```
-    #[doc(alias = "broadcast")]
     #[doc(alias = "query")]
     pub async fn request_all(
         &self,
@@ -309,8 +311,83 @@ impl Messenger {
         subject: &str,
         payload: impl Into<Bytes>,
     ) -> Vec<(MemberId, Result<Bytes, MessageError>)> {
+        let replies = self.request_each(to, subject, payload);
+        replies.join_all().await
+    }
+
+    /// Like [`Messenger::request_all`], but yields each reply as soon as it arrives. The requests
+    /// start immediately. Dropping the result cancels those that are still open.
+    ///
+    /// ```no_run
+    /// # async fn example(node: phalanx_node::Node) {
+    /// let mut replies = node.messenger().request_each(&*node.live(), "lookup", "apple");
+    /// while let Some((member, reply)) = replies.next().await {
+    ///     if let Ok(value) = reply {
+    ///         println!("{member} was first: {value:?}");
+    ///         break;
+    ///     }
+    /// }
+    /// # }
+    /// ```
+    ///
+    /// # Panics
+    ///
+    /// If it is called outside of a tokio runtime.
+    #[must_use = "dropping it cancels the requests"]
+    pub fn request_each(
+        &self,
+        to: impl IntoIterator<Item = impl AsRef<MemberId>>,
+        subject: &str,
+        payload: impl Into<Bytes>,
+    ) -> Outcomes<Bytes> {
         let to = to.into_iter().map(|member| member.as_ref().clone());
-        self.0.call_all(to.collect(), subject, payload.into()).await
+        let payload = payload.into();
+        self.0
+            .call_each(to.collect(), subject, &payload, true, |reply| reply)
+    }
+
+    /// Sends a one-way message to many members, and returns immediately. `to` is usually a
+    /// [live view](crate::Node::live), which includes this node, or a part of one.
+    ///
+    /// Each member gets the message as with [`Messenger::send`], on the connection that other
+    /// messages use too. A slow member delays no other. The result yields the outcome for each
+    /// member. If you drop it, the messages are still sent.
+    ///
+    /// ```no_run
+    /// # async fn example(node: phalanx_node::Node) {
+    /// let (live, messenger) = (node.live(), node.messenger());
+    /// messenger.broadcast(&*live, "invalidate", "apple");
+    ///
+    /// let outcomes = messenger.broadcast(live.with("role", "api"), "invalidate", "pear");
+    /// for (member, outcome) in outcomes.join_all().await {
+    ///     println!("{member}: {outcome:?}");
+    /// }
+    /// # }
+    /// ```
+    ///
+    /// A broadcast is not atomic, not ordered and not repeated. Some members may get it and others
+    /// not, two broadcasts may arrive in either order, and a member that joins later never gets it.
+    ///
+    /// At most 1,024 broadcasts with 16 MiB in total wait for one member, each for
+    /// [`MessagingConfig::request_timeout`] at most. Above that, the outcome for this member is
+    /// [`MessageError::Refused`] with the code `Busy`, and it does not get the message. So a
+    /// sender of large bursts must wait for outcomes in between.
+    ///
+    /// # Panics
+    ///
+    /// If it is called outside of a tokio runtime.
+    #[doc(alias = "publish")]
+    #[doc(alias = "multicast")]
+    pub fn broadcast(
+        &self,
+        to: impl IntoIterator<Item = impl AsRef<MemberId>>,
+        subject: &str,
+        payload: impl Into<Bytes>,
+    ) -> Outcomes<()> {
+        let to = to.into_iter().map(|member| member.as_ref().clone());
+        let payload = payload.into();
+        self.0
+            .call_each(to.collect(), subject, &payload, false, drop)
     }
 
     /// Sends a one-way message to a member, and waits until it is accepted. The message is then
@@ -428,6 +505,7 @@ pub(super) struct MessagingState {
     pub(super) pool: ChannelPool,
     registry: Arc<HandlerRegistry>,
     recorder: RequestRecorder,
+    backlog: Arc<fanout::BroadcastBacklog>,
     local: MemberId,
     /// True after the node has begun to leave, or has stopped.
     leaving: watch::Sender<bool>,
@@ -451,6 +529,7 @@ impl MessagingState {
             pool: ChannelPool::new(ConnectionPool::new(local, certificate), clock, sender),
             registry: Arc::new(HandlerRegistry::new(options)),
             recorder: RequestRecorder::default(),
+            backlog: Arc::default(),
             leaving: watch::Sender::default(),
             is_closed: watch::Sender::default(),
         };

@@ -7,9 +7,10 @@
 use std::collections::BTreeMap;
 
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::timeout;
 
+use super::fanout::DialLimit;
 use super::stats::RequestStats;
 use crate::runtime::clock::NodeClock;
 use crate::transport::messages::MessageChannel;
@@ -110,20 +111,15 @@ impl ChannelPool {
         &self,
         to: &MemberId,
         deadline: Timestamp,
-        dials: Option<&Semaphore>,
+        dials: Option<&DialLimit>,
     ) -> Result<MessageChannel, MessageError> {
         loop {
             let known = self.lock().routes.get(to).cloned();
-            let route = match known {
-                Some(route) => route,
-                None => {
-                    let permit = dials.map(Semaphore::acquire);
-                    let _permit = match permit {
-                        Some(permit) => permit.await.ok(),
-                        None => None,
-                    };
-                    self.route(to, deadline).await?
-                }
+            let route = match (known, dials) {
+                (Some(route), _) => route,
+                // The box keeps the future of each single request small.
+                (None, Some(dials)) => Box::pin(dials.run(self.route(to, deadline))).await?,
+                (None, None) => self.route(to, deadline).await?,
             };
             if route.channel.is_open() {
                 return Ok(route.channel);

@@ -1,0 +1,213 @@
+//! Calls to many members at once, and their [`Outcomes`].
+
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_core::Stream;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+
+use super::{MessageError, MessagingState};
+use phalanx_gossip::member::MemberId;
+use phalanx_gossip::wire::refusal::RefusalCode;
+
+/// The number of dials that one call to many members starts together. A thousand handshakes at once
+/// would delay the acks of probes.
+const CONCURRENT_DIALS_MAX: usize = 64;
+/// The longest time for which a dial holds its permit. After that, it waits for the network.
+const DIAL_PERMIT_TIMEOUT: Duration = Duration::from_millis(250);
+/// The most broadcasts that wait for one member.
+const BACKLOG_MESSAGES_MAX: usize = 1_024;
+/// The most bytes of broadcasts that wait for one member, unless there is only one.
+const BACKLOG_LEN_MAX: usize = 16 << 20;
+
+/// The position of a member in the caller's list, the member, and its result.
+type Outcome<T> = (usize, MemberId, Result<T, MessageError>);
+
+/// The result for each member of [`Messenger::broadcast`](super::Messenger::broadcast) or
+/// [`Messenger::request_each`](super::Messenger::request_each), in the order of completion. It is
+/// also a [`Stream`].
+#[derive(Debug)]
+pub struct Outcomes<T: 'static> {
+    calls: JoinSet<Outcome<T>>,
+    /// The calls that have failed without a task, because their member's backlog was full.
+    rejected: Vec<Outcome<T>>,
+    /// True if the calls continue after a drop.
+    is_detached: bool,
+}
+
+impl<T: 'static> Outcomes<T> {
+    /// Waits for the next result. Returns `None` after the last one. This method is cancel-safe.
+    pub async fn next(&mut self) -> Option<(MemberId, Result<T, MessageError>)> {
+        std::future::poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
+    }
+
+    /// Waits for all remaining results. Returns them in the order in which the members were given.
+    pub async fn join_all(mut self) -> Vec<(MemberId, Result<T, MessageError>)> {
+        let mut all = Vec::with_capacity(self.calls.len());
+        while let Some(outcome) = std::future::poll_fn(|cx| self.poll_outcome(cx)).await {
+            all.push(outcome);
+        }
+        all.sort_unstable_by_key(|(index, ..)| *index);
+        all.into_iter().map(|(_, id, it)| (id, it)).collect()
+    }
+
+    fn poll_outcome(&mut self, cx: &mut Context<'_>) -> Poll<Option<Outcome<T>>> {
+        if let Some(rejected) = self.rejected.pop() {
+            return Poll::Ready(Some(rejected));
+        }
+        loop {
+            match ready!(self.calls.poll_join_next(cx)).transpose() {
+                Ok(outcome) => return Poll::Ready(outcome),
+                Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                // The runtime is shutting down.
+                Err(_) => {}
+            }
+        }
+    }
+}
+
+impl<T: 'static> Stream for Outcomes<T> {
+    type Item = (MemberId, Result<T, MessageError>);
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let outcome = ready!(self.get_mut().poll_outcome(cx));
+        Poll::Ready(outcome.map(|(_, member, result)| (member, result)))
+    }
+}
+
+// No result is ever pinned.
+impl<T: 'static> Unpin for Outcomes<T> {}
+
+impl<T: 'static> Drop for Outcomes<T> {
+    fn drop(&mut self) {
+        if self.is_detached {
+            self.calls.detach_all();
+        }
+    }
+}
+
+/// Paces the dials of one call to many members.
+pub(super) struct DialLimit {
+    permits: Semaphore,
+    permit_timeout: Duration,
+}
+
+impl DialLimit {
+    /// Creates a limit with which all dials start in the first half of `timeout`, even if no member
+    /// answers.
+    fn new(members: usize, timeout: Duration) -> Self {
+        let rounds = members.div_ceil(CONCURRENT_DIALS_MAX).max(1);
+        let rounds = u32::try_from(rounds).unwrap_or(u32::MAX);
+        Self {
+            permits: Semaphore::new(CONCURRENT_DIALS_MAX),
+            permit_timeout: DIAL_PERMIT_TIMEOUT.min(timeout / 2 / rounds),
+        }
+    }
+
+    /// Runs a dial as soon as there is a permit. A slow dial continues without its permit.
+    pub(super) async fn run<T>(&self, dial: impl Future<Output = T>) -> T {
+        let permit = self.permits.acquire().await;
+        let mut dial = std::pin::pin!(dial);
+        if let Ok(result) = tokio::time::timeout(self.permit_timeout, &mut dial).await {
+            return result;
+        }
+        drop(permit);
+        dial.await
+    }
+}
+
+/// The number and the bytes of the broadcasts that each member has not accepted yet.
+#[derive(Default)]
+pub(super) struct BroadcastBacklog(Mutex<BTreeMap<MemberId, (usize, usize)>>);
+
+/// One message in the backlog of a member.
+struct BacklogGuard {
+    backlog: Arc<BroadcastBacklog>,
+    to: MemberId,
+    len: usize,
+}
+
+impl BroadcastBacklog {
+    fn reserve(self: &Arc<Self>, to: &MemberId, len: usize) -> Result<BacklogGuard, MessageError> {
+        let mut members = self.lock();
+        let (messages, bytes) = members.entry(to.clone()).or_default();
+        if *messages == BACKLOG_MESSAGES_MAX || (*messages > 0 && *bytes + len > BACKLOG_LEN_MAX) {
+            let code = RefusalCode::Busy;
+            return Err(MessageError::Refused { code });
+        }
+        *messages += 1;
+        *bytes += len;
+        Ok(BacklogGuard {
+            backlog: Arc::clone(self),
+            to: to.clone(),
+            len,
+        })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<MemberId, (usize, usize)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for BacklogGuard {
+    fn drop(&mut self) {
+        let mut members = self.backlog.lock();
+        if let Some((messages, bytes)) = members.get_mut(&self.to) {
+            *messages -= 1;
+            *bytes -= self.len;
+            if *messages == 0 {
+                members.remove(&self.to);
+            }
+        }
+    }
+}
+
+impl MessagingState {
+    /// Starts a call to each member. If `wants_reply` is false, the calls are one-way messages
+    /// that count against the backlog and outlive the result.
+    pub(super) fn call_each<T: Send + 'static>(
+        self: &Arc<Self>,
+        to: Vec<MemberId>,
+        subject: &str,
+        payload: &Bytes,
+        wants_reply: bool,
+        convert: fn(Bytes) -> T,
+    ) -> Outcomes<T> {
+        let timeout = self.options.request_timeout;
+        let dials = Arc::new(DialLimit::new(to.len(), timeout));
+        let subject: Arc<str> = subject.into();
+        let mut outcomes = Outcomes {
+            calls: JoinSet::new(),
+            rejected: Vec::new(),
+            is_detached: !wants_reply,
+        };
+        for (index, member) in to.into_iter().enumerate() {
+            let reserved = (!wants_reply).then(|| self.backlog.reserve(&member, payload.len()));
+            let guard = match reserved.transpose() {
+                Ok(guard) => guard,
+                Err(error) => {
+                    outcomes.rejected.push((index, member, Err(error)));
+                    continue;
+                }
+            };
+            let messaging = Arc::clone(self);
+            let dials = Arc::clone(&dials);
+            let subject = Arc::clone(&subject);
+            let payload = payload.clone();
+            outcomes.calls.spawn(async move {
+                let _guard = guard;
+                let mut attempts = messaging.attempts(&member, timeout);
+                attempts.dials = Some(&dials);
+                let reply = messaging.call(attempts, &subject, payload, wants_reply);
+                let result = reply.await.map(convert);
+                (index, member, result)
+            });
+        }
+        outcomes
+    }
+}

@@ -1,0 +1,100 @@
+//! Broadcasts and requests to many members, of which one is silent.
+
+use std::error::Error;
+
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep};
+
+use super::secs;
+use crate::{Testbed, for_each_seed};
+use phalanx_gossip::member::MemberId;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_messages::MessageError;
+use phalanx_node::{Node, Request};
+
+/// Starts three members that echo requests. The third one is paused, but still in all views.
+async fn cluster(network: &Testbed) -> Result<[Node; 3], Box<dyn Error + Send + Sync>> {
+    let nodes = [
+        network.node(1).start().await?,
+        network.node(2).start().await?,
+        network.spawn(3, network.node(3).start()).await??,
+    ];
+    for node in &nodes {
+        node.wait_until(|live| live.len() == 3).await?;
+        let echo = async |request: Request| request.into_payload();
+        node.messenger().handle("echo", echo).forever();
+    }
+    sleep(secs(3)).await;
+    network.pause(3);
+    Ok(nodes)
+}
+
+fn id(text: &str) -> MemberId {
+    MemberId::new(text).unwrap()
+}
+
+#[test]
+fn silent_members_do_not_starve_dials() {
+    for_each_seed(1..=1, async |network| {
+        let nodes = cluster(&network).await?;
+        let mut to = vec![id("3"); 200];
+        to.push(id("2"));
+        let began = Instant::now();
+        let mut replies = nodes[0].messenger().request_each(&to, "echo", "hello");
+        assert_eq!(replies.next().await, Some((id("2"), Ok("hello".into()))));
+        assert!(began.elapsed() < secs(1));
+        Ok(())
+    });
+}
+
+#[test]
+fn broadcast_reports_each_outcome_as_it_comes() {
+    for_each_seed(1..=1, async |network| {
+        let nodes = cluster(&network).await?;
+        let began = Instant::now();
+        let mut outcomes = nodes[0]
+            .messenger()
+            .broadcast(&*nodes[0].live(), "echo", "");
+        for member in ["1", "2"] {
+            assert_eq!(outcomes.next().await, Some((id(member), Ok(()))));
+        }
+        assert!(began.elapsed() < secs(1));
+        let (member, outcome) = outcomes.next().await.ok_or("an outcome is missing")?;
+        assert!(member == id("3") && outcome.is_err());
+        assert_eq!(outcomes.next().await, None);
+        Ok(())
+    });
+}
+
+#[test]
+fn broadcast_backlog_is_bounded_for_each_member() {
+    for (len, backlog) in [(1, 1_024), (1 << 20, 16)] {
+        for_each_seed(1..=1, async |network| {
+            let nodes = cluster(&network).await?;
+            let messenger = nodes[0].messenger();
+            let (sender, mut received) = mpsc::unbounded_channel();
+            let _news = nodes[1]
+                .messenger()
+                .handle_with("news", sender, async |sender, _| {
+                    sender.send(()).unwrap();
+                });
+            for _ in 0..backlog - 1 {
+                messenger.broadcast([id("3")], "news", vec![0; len]);
+            }
+            let mut last = messenger.broadcast([id("3")], "news", vec![0; len]);
+            let mut outcomes = messenger.broadcast([id("2"), id("3")], "news", "x");
+            let code = RefusalCode::Busy;
+            let busy = Some((id("3"), Err(MessageError::Refused { code })));
+            assert_eq!(outcomes.next().await, busy);
+            drop(outcomes);
+            assert_eq!(received.recv().await, Some(()), "a drop cancels nothing");
+
+            network.resume(3);
+            assert_ne!(last.next().await, busy);
+            sleep(secs(20)).await;
+            let outcomes = messenger.broadcast([id("3")], "echo", "x").join_all();
+            assert_eq!(outcomes.await, [(id("3"), Ok(()))]);
+            Ok(())
+        });
+    }
+}
