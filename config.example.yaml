@@ -243,6 +243,10 @@ zeebe:
       # ZEEBE_BROKER_CLUSTER_READYMEMBERS
       readyMembers: 1
 
+      # Metadata that all members see from the start. A broker's zone is added as zone. Takes list of key=value.
+      # ZEEBE_BROKER_CLUSTER_METADATA
+      metadata: []
+
       # Join token, a secret that all nodes share. It is never sent.
       # ZEEBE_BROKER_CLUSTER_TOKEN
       token:
@@ -357,6 +361,10 @@ zeebe:
       # Live members, including itself, that the node must see before it is ready for the first time. Takes 1 to 65536.
       # ZEEBE_GATEWAY_CLUSTER_READYMEMBERS
       readyMembers: 1
+
+      # Metadata that all members see from the start. A broker's zone is added as zone. Takes list of key=value.
+      # ZEEBE_GATEWAY_CLUSTER_METADATA
+      metadata: []
 
       # Join token, a secret that all nodes share. It is never sent.
       # ZEEBE_GATEWAY_CLUSTER_TOKEN

@@ -180,14 +180,14 @@ pub mod members {
     pub use phalanx_protocol::membership::{MemberMetadata, RefusalStats};
 }
 
-/// The halves of a byte stream, and counters of messages and streams.
+/// The halves of a byte stream, the outcomes of a broadcast, and counters of messages and streams.
 pub mod messages {
     #[doc(inline)]
     pub use phalanx_gossip::swim::RttHistogram;
     #[doc(inline)]
     pub use phalanx_node::transport::messages::{StreamReader, StreamWriter};
     #[doc(inline)]
-    pub use phalanx_node::{MessagingStats, RequestStats};
+    pub use phalanx_node::{MessagingStats, Outcomes, RequestStats};
 }
 
 /// The measurements of a node, for Prometheus and others: [`Node::metrics`],

@@ -111,6 +111,11 @@ fn check_frame_contents(frame: &Frame) {
         Frame::JoinRequest { record, .. } | Frame::DryRunJoin { record, .. } => {
             check_record(record)
         }
+        Frame::MetadataDelta { deltas, .. } => {
+            for delta in deltas {
+                check_record(&delta.record);
+            }
+        }
         Frame::Metadata { entries, .. } => {
             for salted in entries {
                 if let Ok(metadata) = salted.decode() {

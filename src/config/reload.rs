@@ -12,6 +12,7 @@ use crate::source::reader::FlagValue;
 use phalanx_gossip::member::Role;
 use phalanx_node::NodeSecurity;
 use phalanx_node::{Node, ReloadError, ReloadOutcome};
+use phalanx_trust::Secret;
 
 /// The settings of a running node, and their file.
 ///
@@ -36,8 +37,8 @@ struct ConfigLocation {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConfigReloadOutcome {
-    /// The present certificates.
-    pub trust: ReloadOutcome,
+    /// The present certificates, or `None` if the node has no certificate files.
+    pub trust: Option<ReloadOutcome>,
     /// The keys of new settings that the node uses now.
     pub applied: Vec<String>,
     /// The keys of new settings that need a restart.
@@ -88,7 +89,7 @@ impl ReloadableConfig {
         Arc::clone(&self.current.lock())
     }
 
-    /// Reads the file again, and loads certificates and their rules. The result lists all other new
+    /// Reads the file again, and applies certificates, their rules and contact points. The result lists all other new
     /// settings, which need a restart. Without `overlap`, the node at once trusts only what the
     /// certificate files list, like [`Node::reload_tls_without_overlap`].
     ///
@@ -114,7 +115,7 @@ impl ReloadableConfig {
                 node.reload_tls_without_overlap().await?
             };
             return Ok(ConfigReloadOutcome {
-                trust,
+                trust: Some(trust),
                 applied: Vec::new(),
                 needs_restart: Vec::new(),
             });
@@ -140,8 +141,13 @@ impl ReloadableConfig {
             return Err(ConfigError::Settings { problems, warnings }.into());
         }
         let changed = current.changed(&settings);
+        // A join token in a contact point is for the whole node, and a new one needs a restart.
+        let has_same_token = contact_token(&current) == contact_token(&settings);
+        let is_contacts = |key: &str| key.ends_with(CONTACT_POINTS) && has_same_token;
+        let is_applied = |key: &str| is_reloadable(key) || is_contacts(key);
+        let has_new_contacts = changed.iter().any(|key| is_contacts(key));
         let (applied, needs_restart): (Vec<_>, Vec<_>) =
-            changed.into_iter().partition(|key| is_reloadable(key));
+            changed.into_iter().partition(|key| is_applied(key));
         if !needs_restart.is_empty() {
             let settings = needs_restart.join(", ");
             tracing::warn!(settings, "these new settings need a restart");
@@ -151,19 +157,24 @@ impl ReloadableConfig {
             _ => node.reload_tls().await,
         };
         let mut trust = match reloaded {
+            Err(ReloadError::NoFiles) if has_new_contacts => None,
             Err(ReloadError::NoFiles) if !needs_restart.is_empty() => {
                 return Err(ConfigReloadError::NeedsRestart(needs_restart.join(", ")));
             }
-            reloaded => reloaded?,
+            reloaded => Some(reloaded?),
         };
-        if !overlap {
-            trust = node.reload_tls_without_overlap().await?;
+        if !overlap && trust.is_some() {
+            trust = Some(node.reload_tls_without_overlap().await?);
+        }
+        if has_new_contacts {
+            let set = node.set_contact_points(&config.contact_points).await;
+            set.expect("a contact point can be parsed from its own text");
         }
         if !applied.is_empty() {
             let settings = applied.join(", ");
             tracing::info!(settings, "the node uses new settings");
         }
-        let updated = Settings::clone(&current).with_values_from(&settings, is_reloadable);
+        let updated = Settings::clone(&current).with_values_from(&settings, is_applied);
         let mut current = self.current.lock();
         *current = Arc::new(updated);
         Ok(ConfigReloadOutcome {
@@ -174,7 +185,16 @@ impl ReloadableConfig {
     }
 }
 
-/// Returns whether a running node can change this setting. A test compares this with the options
+/// The end of the key with the contact points.
+const CONTACT_POINTS: &str = ".initialContactPoints";
+
+/// Returns the join token in the contact points, if they have one.
+fn contact_token(settings: &Settings) -> Option<&Secret> {
+    let mut contacts = settings.by_suffix(CONTACT_POINTS).contacts();
+    contacts.find_map(|(contact, _)| contact.token.as_ref())
+}
+
+/// Returns whether a running node can change this TLS setting. A test compares this with the options
 /// that the setting changes.
 fn is_reloadable(key: &str) -> bool {
     let (_, name) = key.split_once(".security.").unwrap_or_default();

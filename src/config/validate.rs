@@ -94,6 +94,7 @@ pub(super) fn build_config(
         validator.shift_ports(&mut node);
     }
     validator.contact_points(&mut node);
+    validator.metadata(&mut node);
     validator.intervals(&mut node);
     validator.security(&node);
     node.cluster_size = node.cluster_size.max(node.ready_members);
@@ -260,6 +261,29 @@ impl<'a> ConfigValidator<'a> {
             let text =
                 format!("overrides the contact points at {source}, so the node has no join token");
             self.warning(contacts, text, &format!("set {}", token.key));
+        }
+    }
+
+    /// Collects the metadata, beginning with the zone of a broker.
+    fn metadata(&mut self, node: &mut NodeConfig) {
+        let setting = self.setting(".cluster.metadata");
+        let zone = (node.role == Role::Broker).then(|| self.setting(".zone"));
+        let zone = zone.filter(|zone| zone.is_set());
+        let zone = zone.map(|zone| format!("zone={}", zone.text()));
+        for entry in zone.into_iter().chain(setting.texts()) {
+            let (key, value) = entry.split_once('=').expect("the kind requires it");
+            let (key, value) = (key.trim(), value.trim());
+            if node
+                .metadata
+                .get(key)
+                .is_some_and(|it| it != value.as_bytes())
+            {
+                let text = format!("the key {key:?} has two different values");
+                let remedy = "remove one of them. The zone of a broker counts as the key zone";
+                self.error(setting, text, remedy);
+            } else if let Err(cause) = node.metadata.insert(key, value) {
+                return self.error(setting, cause.to_string(), "");
+            }
         }
     }
 

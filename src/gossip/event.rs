@@ -144,6 +144,8 @@ events! {
         id: MemberId,
         /// The new version, or 0 if a new generation of the member has no metadata.
         version: u64,
+        /// The keys that were added, changed or removed since the previous event, in order.
+        keys: Vec<String>,
     },
     /// This node is ready, because it has joined its cluster or found that it is alone.
     Ready,
@@ -224,6 +226,8 @@ pub struct EventDetails<'a> {
     pub incarnation: Option<Incarnation>,
     /// The version of the member's metadata.
     pub version: Option<u64>,
+    /// The keys of the member's metadata that have changed.
+    pub keys: Option<&'a [String]>,
     /// The reason for a refusal, or for the end of the node.
     pub code: Option<RefusalCode>,
     /// The reason why a contact point could not connect back.
@@ -362,8 +366,9 @@ impl Event {
                 format!("member {} changed its record", record.id),
             )
             .with_record(record),
-            Self::MetadataChanged { id, version } => EventDetails {
+            Self::MetadataChanged { id, version, keys } => EventDetails {
                 version: Some(*version),
+                keys: Some(keys),
                 ..texts(
                     Debug,
                     "a member's metadata has changed",

@@ -69,7 +69,7 @@ pub use error::{
 pub use messenger::http;
 pub use messenger::{
     HandlerError, HandlerGuard, IncomingStream, IntoReply, MESSAGE_LEN_MAX, MessageError,
-    MessagingConfig, MessagingStats, Messenger, Request, RequestStats,
+    MessagingConfig, MessagingStats, Messenger, Outcomes, Request, RequestStats,
 };
 pub use runtime::clock::wall_clock;
 pub use security::expiry::{CertificateStatus, NextCertificate};

@@ -64,7 +64,11 @@ pub(super) async fn reload(
         params.map_err(|error| ApiError::new(StatusCode::BAD_REQUEST, error.to_string()))?;
     let overlap = params.overlap.unwrap_or(true);
     match context.config.reload(&context.node, overlap).await {
-        Ok(reload) => Ok(Json(reload.into())),
+        Ok(reload) => ReloadView::new(reload).map(Json).ok_or_else(|| {
+            let text =
+                "the node now uses the new contact points, but has no certificate files to load";
+            ApiError::new(StatusCode::NOT_FOUND, text.to_owned())
+        }),
         Err(error @ ConfigReloadError::Trust(ReloadError::NoFiles)) => {
             Err(ApiError::not_found(&error))
         }

@@ -275,10 +275,11 @@ impl From<KeyStatus> for GossipKeysView {
     }
 }
 
-impl From<ConfigReloadOutcome> for ReloadView {
-    fn from(reload: ConfigReloadOutcome) -> Self {
-        let trust = reload.trust;
-        Self {
+impl ReloadView {
+    /// Returns `None` if the node has no certificate files.
+    pub(crate) fn new(reload: ConfigReloadOutcome) -> Option<Self> {
+        let trust = reload.trust?;
+        Some(Self {
             renewed: trust.is_renewed,
             subject: trust.subject,
             not_after: UtcDateTime(trust.not_after).to_string(),
@@ -288,7 +289,7 @@ impl From<ConfigReloadOutcome> for ReloadView {
             activates_by: trust.deadline.map(|latest| UtcDateTime(latest).to_string()),
             applied: reload.applied,
             needs_restart: reload.needs_restart,
-        }
+        })
     }
 }
 

@@ -74,6 +74,9 @@ pub struct EventView {
     pub correlation: Option<String>,
     /// For a leave: the number of members that acknowledged it.
     pub acknowledged: Option<usize>,
+    /// For a change of metadata: the keys that were added, changed or removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys: Option<Vec<String>>,
 }
 
 impl EventView {
@@ -103,6 +106,7 @@ impl EventView {
             by_us: details.by_us,
             correlation: details.correlation.map(|id| id.to_string()),
             acknowledged: details.acknowledged,
+            keys: details.keys.map(<[String]>::to_vec),
         }
     }
 }

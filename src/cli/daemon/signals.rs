@@ -77,6 +77,6 @@ impl SignalListener {
 pub(crate) enum Signal {
     /// End the process. The value is the name of the signal.
     Shutdown(&'static str),
-    /// Read the certificate files again (SIGHUP).
+    /// Read the configuration and the certificate files again (SIGHUP).
     Reload,
 }

@@ -204,6 +204,7 @@ const CLUSTER: &[SettingSpec] = &[
         .writes(|to, it| to.node.join_retry_refused = it.bool()),
     row("readyMembers", ValueKind::Int { min: 1, max: 65_536 }, "1", "Live members, including itself, that the node must see before it is ready for the first time.")
         .writes(|to, it| to.node.ready_members = it.count().get()),
+    row("metadata", ValueKind::KeyValue, "", "Metadata that all members see from the start. A broker's zone is added as zone.").list(),
     row("token", ValueKind::Text, "", "Join token, a secret that all nodes share. It is never sent.").secret()
         .writes(|to, it| to.node.token = Some(TokenSource::Inline(it.secret()))),
     row("tokenFile", ValueKind::Path, "", "File whose first line is the join token. The second line may have another accepted one.")

@@ -620,3 +620,32 @@ fn tables() -> String {
     }
     text + "\n"
 }
+
+#[test]
+fn metadata_setting_includes_broker_zone() {
+    let variables = "ZEEBE_BROKER_CLUSTER_ZONE=east ZEEBE_BROKER_CLUSTER_METADATA=role=api,q=a=b";
+    let metadata = load_with(Role::Broker, variables).unwrap().node.metadata;
+    let expected = [("q", &b"a=b"[..]), ("role", b"api"), ("zone", b"east")];
+    assert!(metadata.iter().eq(expected));
+    let variables = "ZEEBE_GATEWAY_CLUSTER_METADATA_0=ports=1,2";
+    let metadata = load_with(Role::Gateway, variables).unwrap().node.metadata;
+    assert!(metadata.iter().eq([("ports", &b"1,2"[..])]));
+}
+
+#[test]
+fn invalid_metadata_setting_is_refused() {
+    for (value, words) in [
+        ("role", "it has no ="),
+        ("=api", "a metadata key has 1 to 128 bytes"),
+        ("a=1,a=2", "two different values"),
+        (
+            "zone=west ZEEBE_BROKER_CLUSTER_ZONE=east",
+            "two different values",
+        ),
+    ] {
+        let variables = format!("ZEEBE_BROKER_CLUSTER_METADATA={value}");
+        assert!(load_with(Role::Broker, &variables).is_err(), "{value}");
+        let text = diagnostics_for(&variables);
+        assert!(text.contains(words), "{text}");
+    }
+}

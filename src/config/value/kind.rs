@@ -37,6 +37,8 @@ pub enum ValueKind {
         /// The greatest.
         max: i64,
     },
+    /// `key=value`. The value may be empty.
+    KeyValue,
     /// A member id.
     MemberId,
     /// The name of a cluster. It has 1 to 128 bytes, because it must fit into the first message of
@@ -143,6 +145,7 @@ impl ValueKind {
                     .filter(is_allowed)
                     .map(SettingValue::Int)
             }
+            Self::KeyValue if !text.contains('=') => return Err(ValueError::new("it has no =")),
             Self::MemberId => {
                 let id = MemberId::new(text).map_err(ValueError::new)?;
                 Some(SettingValue::Text(id.to_string()))
@@ -156,7 +159,7 @@ impl ValueKind {
                 parse::size(text).filter(is_allowed).map(SettingValue::Size)
             }
             Self::ClusterName if text.len() > NAME_LEN_MAX => None,
-            Self::ClusterName | Self::Path | Self::Text => {
+            Self::ClusterName | Self::KeyValue | Self::Path | Self::Text => {
                 Some(SettingValue::Text(text.to_owned()))
             }
         };
@@ -169,6 +172,9 @@ impl ValueKind {
             Self::ContactPoint => ", with or without tls:// or tcp:// before it",
             Self::Duration { .. } => ", such as 250ms, 10s, 5m or PT1.5S",
             Self::Int { .. } => ", a whole number",
+            Self::KeyValue => {
+                ", such as role=api. A value with a comma needs a list element of its own"
+            }
             Self::MemberId => ", printable ASCII without spaces",
             Self::Size { .. } => ", with the units B, KB, MB, GB and TB in capitals",
             _ => "",
@@ -190,6 +196,7 @@ impl fmt::Display for ValueKind {
             }
             Self::Host => f.write_str("host"),
             Self::Int { min, max } => write!(f, "{min} to {max}"),
+            Self::KeyValue => f.write_str("key=value"),
             Self::MemberId => f.write_str("1 to 64 characters"),
             Self::ClusterName => write!(f, "1 to {NAME_LEN_MAX} bytes"),
             Self::Path => f.write_str("path"),

@@ -82,6 +82,42 @@ impl Metadata {
         removed.is_some()
     }
 
+    /// Sets the keys that have a value, and removes those that have `None`. If a key is repeated,
+    /// its last change counts. The limits apply to the result, not to the steps in between.
+    ///
+    /// # Errors
+    ///
+    /// [`MetadataError`] if the result would exceed a limit. Then nothing has changed.
+    pub fn update<K: AsRef<str>, V: Into<Vec<u8>>>(
+        &mut self,
+        changes: impl IntoIterator<Item = (K, Option<V>)>,
+    ) -> Result<(), MetadataError> {
+        let mut updated = self.clone();
+        let mut values = BTreeMap::new();
+        for (key, value) in changes {
+            updated.remove(key.as_ref());
+            values.insert(key.as_ref().to_owned(), value);
+        }
+        for (key, value) in values {
+            if let Some(value) = value {
+                updated.insert(&key, value)?;
+            }
+        }
+        *self = updated;
+        Ok(())
+    }
+
+    /// Returns the keys whose values differ, or that only one of the two has, in order.
+    #[must_use]
+    pub fn diff(&self, other: &Self) -> Vec<String> {
+        let changed = self.iter().filter(|(key, it)| other.get(key) != Some(it));
+        let removed = other.iter().filter(|(key, _)| self.get(key).is_none());
+        let keys = changed.chain(removed).map(|(key, _)| key.to_owned());
+        let mut keys: Vec<_> = keys.collect();
+        keys.sort_unstable();
+        keys
+    }
+
     /// Returns the value of a key.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&[u8]> {
@@ -162,6 +198,19 @@ mod tests {
         }
         assert_eq!(metadata.insert("c", ""), Err(MetadataError::Entries));
         metadata.insert("b", "3").unwrap();
+    }
+
+    #[test]
+    fn update_applies_limits_to_whole_result() {
+        let large = || Some(vec![0; METADATA_LEN_MAX - 1]);
+        let mut metadata = Metadata::default();
+        metadata.update([("b", large())]).unwrap();
+        let before = metadata.clone();
+        let refused = metadata.update([("b", None), ("a", large()), ("c", large())]);
+        assert!(matches!(refused, Err(MetadataError::Len { .. })));
+        assert_eq!(metadata, before);
+        metadata.update([("a", large()), ("b", None)]).unwrap();
+        assert_eq!(metadata.diff(&before), ["a", "b"]);
     }
 
     #[test]

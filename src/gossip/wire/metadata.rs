@@ -5,12 +5,20 @@
 //! the first half of SHA-256 over a random salt and the content. Without the salt, nobody can check
 //! a guess at the content. Salt and content are sent only over authenticated connections. Nodes
 //! request the content by this hash, so they can check the response of any member.
+//!
+//! A [`MetadataDelta`] has only the changed keys. The receiver rebuilds the content, and checks the
+//! same hash.
 
 use bincode::{BorrowDecode, Encode};
 
 use super::codec::{self, DecodeError};
 use super::hash::sha256;
-use crate::member::{METADATA_ENTRIES_MAX, Metadata, MetadataDigest};
+use crate::member::{
+    Incarnation, METADATA_ENTRIES_MAX, METADATA_KEY_LEN_MAX, Metadata, MetadataDigest,
+};
+
+/// The most changes in a delta. This allows to remove all keys and to add as many others.
+pub const DELTA_CHANGES_MAX: usize = 2 * METADATA_ENTRIES_MAX;
 
 /// Encoded metadata with its salt. It keeps the received bytes, because the hash in the record
 /// covers exactly these.
@@ -29,6 +37,12 @@ impl SaltedMetadata {
             salt,
             content: codec::encode(&entries),
         }
+    }
+
+    /// Returns the salt.
+    #[must_use]
+    pub const fn salt(&self) -> [u8; 32] {
+        self.salt
     }
 
     /// Returns the hash that records contain.
@@ -76,6 +90,71 @@ impl std::fmt::Debug for SaltedMetadata {
     /// Leaves out the content and the salt.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "SealedMetadata({} bytes)", self.content.len())
+    }
+}
+
+/// A request for the newest metadata of one member that the receiver has.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
+pub struct DeltaRequest {
+    /// The id of the owner.
+    pub id: String,
+    /// The generation of the owner.
+    pub generation: u64,
+    /// The reply needs a record with at least this incarnation.
+    pub incarnation_min: Incarnation,
+    /// The version of the metadata that the sender has, or 0 to ask for all entries.
+    pub base: u64,
+}
+
+/// The changes between two versions of a member's metadata.
+#[derive(Clone, PartialEq, Eq, Encode, BorrowDecode)]
+pub struct MetadataDelta {
+    /// The owner's record with the new version and its hash.
+    pub record: Vec<u8>,
+    /// The salt of the new version.
+    pub salt: [u8; 32],
+    /// The version to which the changes apply. With 0, they apply to empty metadata.
+    pub base: u64,
+    /// The changes, at most [`DELTA_CHANGES_MAX`].
+    pub changes: Vec<KeyChange>,
+}
+
+/// The last change of one key. `Debug` leaves out the value.
+#[derive(Clone, PartialEq, Eq, Encode, BorrowDecode)]
+pub struct KeyChange {
+    /// The key, of at most [`METADATA_KEY_LEN_MAX`] bytes.
+    pub key: String,
+    /// The version with this change. It is 0 if the delta has no base.
+    pub version: u64,
+    /// The new value, or `None` if the key was removed.
+    pub value: Option<Vec<u8>>,
+}
+
+impl MetadataDelta {
+    /// Returns an upper limit for its encoded length in bytes.
+    #[must_use]
+    pub fn encoded_len(&self) -> usize {
+        let len = |it: &KeyChange| 20 + it.key.len() + it.value.as_ref().map_or(0, Vec::len);
+        64 + self.record.len() + self.changes.iter().map(len).sum::<usize>()
+    }
+
+    /// Returns whether the changes are within their limits. Receivers store the removed keys too.
+    pub(super) fn is_valid(&self) -> bool {
+        let has_valid_key = |change: &KeyChange| change.key.len() <= METADATA_KEY_LEN_MAX;
+        self.changes.len() <= DELTA_CHANGES_MAX && self.changes.iter().all(has_valid_key)
+    }
+}
+
+impl std::fmt::Debug for MetadataDelta {
+    /// Leaves out the changes and the salt.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "MetadataDelta({} changes)", self.changes.len())
+    }
+}
+
+impl std::fmt::Debug for KeyChange {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "KeyChange({:?}, {})", self.key, self.version)
     }
 }
 

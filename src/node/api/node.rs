@@ -13,7 +13,7 @@ use crate::messenger::Messenger;
 use crate::state::command::{DriverCommand, ReloadOutcome, ReloadRequest};
 use crate::state::connections::ConnectionInfo;
 use crate::state::shared::{NodeState, wait_stopped};
-use phalanx_gossip::member::{MemberId, MetadataError};
+use phalanx_gossip::member::{ContactPoint, ContactPointError, MemberId, MetadataError};
 use phalanx_gossip::swim::Member;
 #[cfg(doc)]
 use phalanx_protocol::membership::Event;
@@ -290,9 +290,11 @@ impl Node {
     }
 
     /// Sets one value of this node's metadata. All members see it, and report
-    /// [`Event::MetadataChanged`]. Returns the version of the metadata. Metadata are for small
-    /// values that change seldom. Use a byte stream for values that are large or change many times
-    /// per second.
+    /// [`Event::MetadataChanged`]. Returns the version of the metadata.
+    ///
+    /// A node can have 256 keys of 1 to 128 bytes, and 64 KiB of keys and values in total. It may
+    /// change them at any rate. It publishes at most one version in a gossip interval, so members
+    /// may skip values. Use messages if each value must arrive.
     ///
     /// # Errors
     ///
@@ -316,8 +318,7 @@ impl Node {
         key: &str,
         value: impl AsRef<[u8]>,
     ) -> Result<u64, MetadataError> {
-        let value = value.as_ref().to_vec();
-        self.change_metadata(key, Some(value)).await
+        self.update_metadata([(key, Some(value.as_ref()))]).await
     }
 
     /// Removes one value of this node's metadata at all members. Returns the version of the
@@ -337,18 +338,72 @@ impl Node {
     /// # }
     /// ```
     pub async fn remove_metadata(&self, key: &str) -> Result<u64, MetadataError> {
-        self.change_metadata(key, None).await
+        self.update_metadata([(key, None::<&[u8]>)]).await
     }
 
-    async fn change_metadata(
+    /// Changes several keys of this node's metadata atomically, so that members see all of the
+    /// changes or none. `None` removes a key. Returns the version of the metadata.
+    ///
+    /// ```no_run
+    /// # async fn example(node: phalanx_node::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// let changes = [("role", Some("leader")), ("term", Some("7")), ("follows", None)];
+    /// node.update_metadata(changes).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`MetadataError`], with the limits of [`Node::set_metadata`]. Nothing has changed.
+    pub async fn update_metadata(
         &self,
-        key: &str,
-        value: Option<Vec<u8>>,
+        changes: impl IntoIterator<Item = (impl AsRef<str>, Option<impl AsRef<[u8]>>)>,
     ) -> Result<u64, MetadataError> {
-        let key = key.to_owned();
-        let change = move |core: &mut Membership, now| core.set_metadata(now, &key, value);
+        let changes: Vec<_> = changes
+            .into_iter()
+            .map(|(key, value)| {
+                let value = value.map(|value| value.as_ref().to_vec());
+                (key.as_ref().to_owned(), value)
+            })
+            .collect();
+        let change = move |core: &mut Membership, now| core.update_metadata(now, changes);
         let changed = self.run_on_driver(change).await;
         changed.unwrap_or(Err(MetadataError::NotRunning))
+    }
+
+    /// Replaces the contact points, each given as `host:port`. Use it for addresses from your own
+    /// source of discovery. The node joins through them like through those at its start, and no
+    /// longer dials the previous ones. It keeps all its members.
+    ///
+    /// It does not wait for the join. An unchanged list has no effect, nor has a call after the
+    /// node has stopped.
+    ///
+    /// A contact point in another cluster merges the two, unless their names, ids, tokens or CAs
+    /// differ. This call does not change which certificates the node trusts. So certificates of a
+    /// public CA for new hosts need an identity rule.
+    ///
+    /// ```no_run
+    /// # async fn example(node: phalanx_node::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// node.set_contact_points(["10.0.0.5:26502", "db-2.internal:26502"]).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`ContactPointError`] if one of them is not `host:port`. Nothing has changed.
+    #[doc(alias = "seed")]
+    #[doc(alias = "join")]
+    #[doc(alias = "discovery")]
+    pub async fn set_contact_points(
+        &self,
+        contacts: impl IntoIterator<Item: ToString>,
+    ) -> Result<(), ContactPointError> {
+        let contacts = contacts.into_iter().map(|it| it.to_string().parse());
+        let contacts: Vec<ContactPoint> = contacts.collect::<Result<_, _>>()?;
+        let set = move |core: &mut Membership, now| core.set_contact_points(now, &contacts);
+        self.run_on_driver(set).await;
+        Ok(())
     }
 
     /// Loads the join token and the certificate files at once, without waiting for the next check.

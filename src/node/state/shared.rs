@@ -170,8 +170,8 @@ pub(crate) struct LiveViewPublisher(watch::Sender<LatestView>);
 #[derive(Clone, Debug)]
 pub(crate) struct LatestView {
     pub(crate) view: Arc<LiveView>,
-    /// The version of this node's record in the view.
-    version: MemberVersion,
+    /// The version of this node's record in the view, and that of its metadata.
+    version: (MemberVersion, u64),
     /// True if the view has the effect of the current input.
     is_current: bool,
     is_stopped: bool,
@@ -181,7 +181,7 @@ impl LiveViewPublisher {
     pub(crate) fn new(core: &Membership) -> Self {
         let latest = LatestView {
             view: Arc::new(LiveView::new(core)),
-            version: core.local().version(),
+            version: local_version(core),
             is_current: false,
             is_stopped: false,
         };
@@ -214,7 +214,7 @@ impl LiveViewPublisher {
         if !is_last && !is_change {
             return;
         }
-        let version = core.local().version();
+        let version = local_version(core);
         self.0.send_if_modified(|latest| {
             // No event reports changes of this node itself.
             let may_differ = is_change || latest.version != version;
@@ -244,6 +244,12 @@ impl LatestView {
         }
         differs
     }
+}
+
+/// Returns the version of this node's record, and that of its metadata, which may be newer.
+fn local_version(core: &Membership) -> (MemberVersion, u64) {
+    let metadata = core.metadata(core.local().id());
+    (core.local().version(), metadata.map_or(0, |it| it.version))
 }
 
 /// Returns whether an event may change the set of live members or their metadata. Events that

@@ -10,7 +10,7 @@ use super::{
 #[cfg(doc)]
 use super::{Event, Output, Swim};
 use crate::crypto::JoinToken;
-use phalanx_gossip::member::{MemberId, MemberRecord, MetadataError};
+use phalanx_gossip::member::{MemberId, Metadata, MetadataError};
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_time::{Timestamp, WallClock};
 
@@ -44,12 +44,20 @@ pub enum EnvironmentChange {
 
 impl Membership {
     /// Joins the cluster through any of these contact points. The node dials them again whenever it
-    /// is alone.
+    /// is alone. They replace those of an earlier call.
     pub fn join(&mut self, now: Timestamp, contacts: &[ContactPoint]) {
         self.now = now;
         let (mut context, parts) = self.split();
         parts.joining.set_contacts(&mut context, contacts);
         self.run_to_quiescence();
+    }
+
+    /// Like [`Membership::join`], but does nothing if the node has these contact points already, in
+    /// any order. So a caller that polls a source of discovery does not reset the backoff.
+    pub fn set_contact_points(&mut self, now: Timestamp, contacts: &[ContactPoint]) {
+        if !self.parts.joining.has_contacts(contacts) {
+            self.join(now, contacts);
+        }
     }
 
     /// Finds out whether joins through these addresses would succeed, without joining.
@@ -182,9 +190,8 @@ impl Membership {
         self.run_to_quiescence();
     }
 
-    /// Sets one value of this node's metadata, or removes it if `value` is `None`. All members see
-    /// the change. Returns the new version of the metadata. Each change needs a new incarnation of
-    /// the record, so use a byte stream for values that change many times a second.
+    /// Sets one value of this node's metadata, or removes it if `value` is `None`. See
+    /// [`Membership::update_metadata`].
     ///
     /// # Errors
     ///
@@ -195,22 +202,35 @@ impl Membership {
         key: &str,
         value: Option<Vec<u8>>,
     ) -> Result<u64, MetadataError> {
+        self.update_metadata(now, [(key, value)])
+    }
+
+    /// Sets the keys of this node's metadata that have a value, and removes those that have `None`.
+    /// Other members see all of these changes or none. Returns the new version of the metadata.
+    ///
+    /// The node publishes at most one version in a gossip interval, so other members may skip
+    /// versions.
+    ///
+    /// # Errors
+    ///
+    /// [`MetadataError`] if the change is not possible. Then nothing has changed.
+    pub fn update_metadata<K: AsRef<str>>(
+        &mut self,
+        now: Timestamp,
+        changes: impl IntoIterator<Item = (K, Option<Vec<u8>>)>,
+    ) -> Result<u64, MetadataError> {
         self.now = now;
         let (mut context, parts) = self.split();
         if parts.local.is_leaving_or_stopped() {
             return Err(MetadataError::NotRunning);
         }
-        if parts.metadata.set(&mut context, key, value)? {
-            if parts.local.is_running() {
-                let record = MemberRecord {
-                    metadata: parts.metadata.own(),
-                    ..context.swim.local().record().clone()
-                };
-                parts.local.set_record(&mut context, record);
-            }
-            self.run_to_quiescence();
-        }
-        Ok(self.parts.metadata.version())
+        let mut entries = Metadata::clone(&parts.metadata.local().entries);
+        entries.update(changes)?;
+        parts
+            .metadata
+            .replace(&mut context, &mut parts.local, entries);
+        self.run_to_quiescence();
+        Ok(self.parts.metadata.local().version)
     }
 
     /// Dials a live member for messages. [`Output::HandOver`] or [`Output::ConnectFailed`] follows,

@@ -297,10 +297,10 @@ impl Membership {
             outbox: VecDeque::new(),
         };
         let (mut context, parts) = membership.split();
-        let metadata = &context.options.local.metadata;
-        if !metadata.is_empty() {
-            parts.metadata.replace(&mut context, metadata.clone());
-        }
+        let metadata = context.options.local.metadata.clone();
+        parts
+            .metadata
+            .replace(&mut context, &mut parts.local, metadata);
         parts.local.begin(&mut context, generation);
         membership.run_to_quiescence();
         membership
@@ -465,6 +465,9 @@ impl Membership {
         for link in connections.overdue(now) {
             connections.close(context, link, None);
         }
+        parts
+            .metadata
+            .handle_timeout(context, &mut parts.local, connections);
         parts.joining.heal(context, &parts.local);
         parts.flap_damper.handle_timeout(context);
         parts.local.handle_timeout(context);

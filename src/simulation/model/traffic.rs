@@ -79,7 +79,10 @@ impl PacketKind {
         match frame {
             Frame::Body(_) => Self::StreamBody,
             Frame::Keys(_) => Self::Keys,
-            Frame::Metadata { .. } | Frame::WantMetadata(_) => Self::Metadata,
+            Frame::Metadata { .. }
+            | Frame::MetadataDelta { .. }
+            | Frame::WantMetadata(_)
+            | Frame::WantMetadataDelta(_) => Self::Metadata,
             Frame::Probe { .. } | Frame::ProbeAck { .. } => Self::StreamProbe,
             Frame::Digest { .. }
             | Frame::Page { .. }

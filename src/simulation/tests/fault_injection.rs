@@ -199,7 +199,11 @@ fn forged_ack(world: &World, node: NodeId, ping: &[u8]) -> Option<Vec<u8>> {
 
 /// Sends no requests for metadata.
 pub(crate) fn drop_metadata_requests(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
-    (!matches!(output, Output::Send(_, Frame::WantMetadata(_)))).then_some(output)
+    (!matches!(
+        output,
+        Output::Send(_, Frame::WantMetadata(_) | Frame::WantMetadataDelta(_))
+    ))
+    .then_some(output)
 }
 
 /// Sends no requests for indirect probes.

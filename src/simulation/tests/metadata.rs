@@ -2,7 +2,7 @@
 //! them.
 
 use super::*;
-use crate::{FaultRule, PacketKind};
+use crate::{FaultRule, NodeTraffic, PacketKind};
 use phalanx_gossip::member::{METADATA_LEN_MAX, MemberId, Metadata, MetadataError};
 use phalanx_protocol::membership::{Event, LiveView, MemberMetadata, MembershipOptions};
 
@@ -90,7 +90,9 @@ fn metadata_changes_are_reported_with_versions() {
             .take_events(*observer)
             .into_iter()
             .filter_map(|(_, event)| match event {
-                Event::MetadataChanged { id: of, version } if of == id => Some(version),
+                Event::MetadataChanged {
+                    id: of, version, ..
+                } if of == id => Some(version),
                 _ => None,
             })
             .collect();
@@ -201,4 +203,218 @@ fn refutation_preserves_draining_state() {
         assert!(LiveView::new(core).get(&id).is_none(), "{observer:?}");
         assert_eq!(LiveView::new(core).len(), 4);
     }
+}
+
+/// Returns a cluster in which each member has 200 keys with 20 kB in total.
+fn cluster_with_200_keys(count: u32) -> (Network, Vec<NodeId>) {
+    cluster_with(count, |options| {
+        for key in 0..200 {
+            let metadata = &mut options.local.metadata;
+            metadata
+                .insert(&format!("key-{key:03}"), [b'x'; 93])
+                .unwrap();
+        }
+    })
+}
+
+fn set_round_trip(network: &mut Network, round_trip: Duration) {
+    let link = LinkConfig {
+        latency: Latency::constant(round_trip / 2),
+        ..LinkConfig::LAN
+    };
+    for from in network.nodes() {
+        for to in network.nodes() {
+            network.set_link(from, to, link);
+        }
+    }
+}
+
+/// Lets the owners publish the time after each `step`, for `duration`. Returns the age of the oldest
+/// copy that an observer had.
+fn oldest_copy(
+    network: &mut Network,
+    owners: &[NodeId],
+    observers: &[NodeId],
+    step: Duration,
+    duration: Duration,
+) -> Duration {
+    let start = network.now();
+    let mut oldest = 0;
+    while network.now() < start + duration {
+        let now = network.now().as_millis();
+        for owner in owners {
+            set_metadata(network, *owner, "time", Some(&now.to_string()));
+        }
+        network.run_for(step).unwrap();
+        if !(now - start.as_millis()).is_multiple_of(100) {
+            continue;
+        }
+        for (owner, observer) in owners
+            .iter()
+            .flat_map(|it| std::iter::repeat(it).zip(observers))
+        {
+            let copy = value(network, *observer, *owner, "time");
+            oldest = oldest.max(now - copy.map_or(start.as_millis(), |it| it.parse().unwrap()));
+        }
+    }
+    println!("the oldest copy had {oldest} ms");
+    Duration::from_millis(oldest)
+}
+
+fn total(network: &Network, count: impl Fn(&NodeTraffic) -> u64) -> u64 {
+    let nodes = network.nodes().into_iter();
+    nodes.map(|node| count(network.traffic(node))).sum()
+}
+
+/// Changes a value. Returns the time until all members have it.
+fn time_to_spread(network: &mut Network, owner: NodeId, text: &str) -> Duration {
+    let start = network.now();
+    set_metadata(network, owner, "single", Some(text));
+    let has_spread = |network: &Network| {
+        let mut nodes = network.nodes().into_iter();
+        nodes.all(|node| value(network, node, owner, "single").as_deref() == Some(text))
+    };
+    let spread = network.run_until(secs(10), TEN_MS, has_spread).unwrap();
+    assert!(spread.is_some());
+    network.now().saturating_since(start)
+}
+
+#[test]
+fn metadata_stays_fresh_at_any_rate() {
+    let millis = Duration::from_millis;
+    for (owners, step, round_trip) in [(1, 1, 250), (1, 1, 60), (1, 100, 2), (50, 20, 250)] {
+        let (mut network, nodes) = cluster(50, true);
+        set_round_trip(&mut network, millis(round_trip));
+        let oldest = oldest_copy(
+            &mut network,
+            &nodes[..owners],
+            &nodes,
+            millis(step),
+            secs(8),
+        );
+        assert!(oldest < secs(5), "{owners} owners, {round_trip} ms");
+    }
+}
+
+#[test]
+fn joiner_gets_rapidly_changing_metadata() {
+    let (mut network, nodes) = cluster(5, true);
+    // Each version is outdated before a request for it arrives.
+    set_round_trip(&mut network, Duration::from_millis(600));
+    network.restart(nodes[4]);
+    oldest_copy(&mut network, &nodes[1..2], &nodes, TEN_MS, secs(15));
+    let view = LiveView::new(network.membership(nodes[4]).unwrap());
+    assert_eq!(view.len(), 5);
+}
+
+#[test]
+fn silent_peer_does_not_stall_metadata() {
+    let (mut network, nodes) = cluster(8, true);
+    // These members still gossip, but their connections deliver nothing.
+    for peer in &nodes[6..] {
+        let rule = FaultRule::partition(&[&[*peer], &nodes[..6]]);
+        let protocol = Some(crate::IpProtocol::Tcp);
+        network.add_rule(FaultRule { protocol, ..rule });
+    }
+    let oldest = oldest_copy(&mut network, &nodes[..1], &nodes[..6], TEN_MS, secs(20));
+    assert!(oldest < secs(5));
+}
+
+#[test]
+fn single_change_spreads_without_delay() {
+    let (mut network, nodes) = cluster(50, true);
+    for owner in nodes.iter().step_by(5) {
+        let elapsed = time_to_spread(&mut network, *owner, "new");
+        println!("{elapsed:?}");
+        assert!(elapsed <= Duration::from_millis(1_300));
+        network.run_for(secs(3)).unwrap();
+    }
+}
+
+#[test]
+fn metadata_traffic_follows_size_of_change() {
+    let (mut network, nodes) = cluster_with_200_keys(50);
+    let bytes = |network: &Network| total(network, |it| it.all_sent().bytes);
+    let before = bytes(&network);
+    network.run_for(secs(10)).unwrap();
+    let at_rest = (bytes(&network) - before) / 50 / 10;
+    let before = bytes(&network);
+    for change in 0..100 {
+        let (key, value) = (format!("key-{change:03}"), "y".repeat(93));
+        set_metadata(&mut network, nodes[change % 50], &key, Some(&value));
+        network.run_for(Duration::from_millis(100)).unwrap();
+    }
+    let changing = (bytes(&network) - before) / 50 / 10;
+    println!("{at_rest} B/s at rest, {changing} B/s with changes");
+    assert!(at_rest < 1_000 && changing < 25_000);
+    network.run_for(secs(3)).unwrap();
+    for (observer, owner) in nodes.iter().zip(nodes.iter().rev()) {
+        assert_eq!(
+            known(&network, *observer, *owner),
+            known(&network, *owner, *owner)
+        );
+    }
+}
+
+#[test]
+fn large_cluster_fetches_over_existing_connections() {
+    let mut network = Network::new(NetworkOptions::default(), 3);
+    let contact = plain_options(0).local.advertised;
+    let add_node = |number| {
+        let mut options = plain_options(number);
+        // Periodic syncs dial random members, with or without a change.
+        options.params.sync_interval = secs(1_000_000);
+        network.add_node(options, None, vec![contact.into()])
+    };
+    let nodes: Vec<_> = (0..300).map(add_node).collect();
+    network.start_all();
+    // Each member opens its idle connections in this time.
+    network.run_for(secs(45)).unwrap();
+    let dialed = |network: &Network, node: NodeId| {
+        let links = network.membership(node).unwrap().connections().members();
+        links
+            .map(|(link, _)| link)
+            .filter(|link| link.is_dialed())
+            .max()
+    };
+    for text in ["first", "second"] {
+        let before: Vec<_> = nodes.iter().map(|node| dialed(&network, *node)).collect();
+        let elapsed = time_to_spread(&mut network, nodes[7], text);
+        network.run_for(secs(2)).unwrap();
+        let nodes = nodes.iter().zip(before);
+        let dialers = nodes.filter(|(node, before)| dialed(&network, **node) > *before);
+        let dialers = dialers.count();
+        println!("{dialers} members have dialed, and all knew it after {elapsed:?}");
+        assert!(dialers < 30);
+    }
+}
+
+#[test]
+fn atomic_update_is_reported_with_its_keys() {
+    let (mut network, nodes) = cluster(3, true);
+    network.take_events(nodes[0]);
+    let changes = [("b", Some(vec![1])), ("number", None), ("a", Some(vec![2]))];
+    let version = network.command(nodes[1], |core, now| core.update_metadata(now, changes));
+    assert_eq!(version, Some(Ok(2)));
+    network.run_for(secs(2)).unwrap();
+    let events = network.take_events(nodes[0]).into_iter().map(|it| it.1);
+    let events: Vec<_> = events.filter(|it| it.name() == "MetadataChanged").collect();
+    let expected = Event::MetadataChanged {
+        id: MemberId::new("1").unwrap(),
+        version: 2,
+        keys: ["a", "b", "number"].map(str::to_owned).into(),
+    };
+    assert_eq!(events, [expected]);
+}
+
+/// Deltas often arrive before their records, so the node verifies the signatures in them.
+#[cfg(feature = "scenarios")]
+#[test]
+fn signed_metadata_stays_fresh_at_any_rate() {
+    let (mut network, nodes) = with_tls(5, NetworkOptions::default(), 3, valid_for(3_600));
+    network.start_all();
+    network.run_for(secs(10)).unwrap();
+    set_round_trip(&mut network, Duration::from_millis(600));
+    let oldest = oldest_copy(&mut network, &nodes[..1], &nodes, TEN_MS, secs(10));
+    assert!(oldest < secs(5));
 }

@@ -5,7 +5,9 @@ mod all_faults;
 mod cluster_origin;
 #[cfg(feature = "scenarios")]
 mod concurrent_start;
+mod contact_points;
 mod detection_time;
+mod fanout;
 pub(crate) mod fault_injection;
 mod live_view;
 #[cfg(feature = "scenarios")]

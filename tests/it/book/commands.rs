@@ -99,6 +99,7 @@ run_pages! {
     scenario_howto_runs: "docs/howto/write-a-scenario.md",
     simulation_reference_runs: "docs/reference/scenarios.md",
     member_removal_howto_runs: "docs/howto/remove-a-member.md",
+    metadata_howto_runs: "docs/howto/metadata.md",
     monitoring_howto_runs: "docs/howto/monitor-a-cluster.md",
     environment_tutorial_runs: "docs/tutorial/environment.md",
     first_cluster_tutorial_runs: "docs/tutorial/first-cluster.md",

@@ -9,6 +9,9 @@ use tokio::time::Instant;
 
 use super::page::{MarkdownPage, pages, root};
 
+#[path = "../../../examples/discovery.rs"]
+#[expect(dead_code, reason = "the test calls `run`")]
+mod discovery;
 #[path = "../../../examples/grpc.rs"]
 #[expect(dead_code, reason = "the test calls `run`")]
 mod grpc;
@@ -41,6 +44,18 @@ async fn messages_example_runs_as_documented() {
     let output = messages::run().await.unwrap();
     let failed = "the handler failed: invalid digit found in string";
     assert_eq!(output, ["42, dear 1", failed, "it rains", "3 lines"]);
+}
+
+#[tokio::test]
+async fn discovery_example_places_copies_in_both_zones() {
+    let lines = discovery::run().await.unwrap();
+    let mut is_east: Vec<_> = lines[..2]
+        .iter()
+        .map(|line| line.starts_with(['1', '2']))
+        .collect();
+    is_east.sort_unstable();
+    assert_eq!(is_east, [false, true], "{lines:?}");
+    assert_eq!(lines[2..], ["4 knows the leader", "3: Ok(())", "4: Ok(())"]);
 }
 
 #[tokio::test]

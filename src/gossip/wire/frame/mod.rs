@@ -30,9 +30,9 @@ pub use peer_check::{DETAIL_LEN_MAX, PeerCheck, PeerCheckFailure};
 pub use super::codec::FRAME_LEN_MAX;
 use super::codec::{self, DecodeError};
 use super::hello::{CHAIN_LEN_MAX, JoinId, SignedIdentity};
-use super::metadata::SaltedMetadata;
+use super::metadata::{DeltaRequest, MetadataDelta, SaltedMetadata};
 use super::refusal::RefusalCode;
-use crate::member::{ClusterOrigin, IdentityDigest, MetadataDigest};
+use crate::member::{ClusterOrigin, IdentityDigest, MEMBER_ID_LEN_MAX, MetadataDigest};
 
 /// The first two bytes of every frame.
 pub const FRAME_MAGIC: [u8; 2] = *b"PH";
@@ -59,7 +59,7 @@ const REFUSED: u8 = 0x02;
 
 /// The kind and the name of each frame. The order is that of the variants of [`Frame`], because
 /// bincode encodes a variant as its index.
-const KINDS: [(u8, &str); 29] = [
+const KINDS: [(u8, &str); 31] = [
     (0x32, "Body"),
     (0x06, "Bye"),
     (0x23, "Digest"),
@@ -89,6 +89,8 @@ const KINDS: [(u8, &str); 29] = [
     (0x03, "WantIdentity"),
     (0x26, "WantIdentities"),
     (0x28, "WantMetadata"),
+    (0x38, "WantMetadataDelta"),
+    (0x39, "MetadataDelta"),
 ];
 
 /// One message on a connection.
@@ -273,6 +275,16 @@ pub enum Frame {
     WantIdentities(Vec<IdentityDigest>),
     /// Asks for metadata of up to [`WANTED_METADATA_MAX`] members, by the hashes in their records.
     WantMetadata(Vec<MetadataDigest>),
+    /// Asks for newer metadata of up to [`WANTED_METADATA_MAX`] members.
+    WantMetadataDelta(Vec<DeltaRequest>),
+    /// The response to `WantMetadataDelta`. It has only the members of which the sender has newer
+    /// metadata.
+    MetadataDelta {
+        /// The deltas, at most [`WANTED_METADATA_MAX`].
+        deltas: Vec<MetadataDelta>,
+        /// True if this is the last frame of the response.
+        last: bool,
+    },
 }
 
 /// A frame is too long to be sent. Close its connection, because the peer may wait for it.
@@ -440,6 +452,8 @@ impl Frame {
             Self::WantIdentity => "WantIdentity",
             Self::WantIdentities(_) => "WantIdentities",
             Self::WantMetadata(_) => "WantMetadata",
+            Self::WantMetadataDelta(_) => "WantMetadataDelta",
+            Self::MetadataDelta { .. } => "MetadataDelta",
         }
     }
 
@@ -464,6 +478,13 @@ impl Frame {
             Self::VerifyChain { chain, .. } => has_chain(chain),
             Self::WantIdentities(digests) => digests.len() <= WANTED_IDENTITIES_MAX,
             Self::WantMetadata(digests) => digests.len() <= WANTED_METADATA_MAX,
+            Self::WantMetadataDelta(requests) => {
+                let has_valid_id = |request: &DeltaRequest| request.id.len() <= MEMBER_ID_LEN_MAX;
+                requests.len() <= WANTED_METADATA_MAX && requests.iter().all(has_valid_id)
+            }
+            Self::MetadataDelta { deltas, .. } => {
+                deltas.len() <= WANTED_METADATA_MAX && deltas.iter().all(MetadataDelta::is_valid)
+            }
             _ => true,
         };
         let what = self.name();

@@ -4,6 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::member::Metadata;
+use crate::wire::metadata::{DELTA_CHANGES_MAX, KeyChange};
 
 fn read(bytes: &[u8]) -> Result<Frame, DecodeError> {
     let (header, payload) = bytes.split_first_chunk().unwrap();
@@ -132,7 +133,52 @@ pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
             last: false,
         },
         Frame::WantMetadata(vec![MetadataDigest([7; 16]); WANTED_METADATA_MAX]),
+        Frame::WantMetadataDelta(vec![delta_request("1")]),
+        delta_frame(1, 2, "key"),
     ]
+}
+
+fn delta_request(id: &str) -> DeltaRequest {
+    DeltaRequest {
+        id: id.to_owned(),
+        generation: 1_700_000_000_000,
+        incarnation_min: crate::member::Incarnation::new(3),
+        base: 2,
+    }
+}
+
+fn delta_frame(deltas: usize, changes: usize, key: &str) -> Frame {
+    let change = |n| KeyChange {
+        key: key.to_owned(),
+        version: 3,
+        value: (n == 0).then(|| vec![8]),
+    };
+    let delta = MetadataDelta {
+        record: vec![1, 2],
+        salt: [6; 32],
+        base: 2,
+        changes: (0..changes).map(change).collect(),
+    };
+    Frame::MetadataDelta {
+        deltas: vec![delta; deltas],
+        last: true,
+    }
+}
+
+#[test]
+fn delta_frames_enforce_their_limits() {
+    for excess in [0, 1] {
+        let text = |len_max: usize| "a".repeat(len_max + excess);
+        for frame in [
+            Frame::WantMetadataDelta(vec![delta_request("1"); WANTED_METADATA_MAX + excess]),
+            Frame::WantMetadataDelta(vec![delta_request(&text(MEMBER_ID_LEN_MAX))]),
+            delta_frame(WANTED_METADATA_MAX + excess, 1, "key"),
+            delta_frame(1, DELTA_CHANGES_MAX + excess, "key"),
+            delta_frame(1, 1, &text(crate::member::METADATA_KEY_LEN_MAX)),
+        ] {
+            assert_eq!(frame.validate().is_ok(), excess == 0);
+        }
+    }
 }
 
 #[test]

@@ -62,7 +62,8 @@ pub(in crate::membership) enum ContentKind {
     Metadata,
 }
 
-/// The first 16 bytes of the hash of a signed identity or of metadata. Records contain it.
+/// The first 16 bytes of a hash. It is that of a signed identity, or for metadata that of its
+/// owner's id.
 pub(in crate::membership) type ContentDigest = [u8; 16];
 
 /// A request for contents that the other end has not answered completely.

@@ -110,7 +110,11 @@ impl Membership {
             }
             Frame::Metadata { entries, last } => parts
                 .metadata
-                .receive(context, connections, link, &peer, entries, last)
+                .receive(context, connections, link, entries, last)
+                .is_some(),
+            Frame::MetadataDelta { deltas, last } => parts
+                .metadata
+                .receive_deltas(context, connections, identities, link, deltas, last)
                 .is_some(),
             Frame::Keys(ring) => {
                 let keys = &mut parts.keys;
@@ -155,6 +159,12 @@ impl Membership {
             }
             Frame::WantMetadata(digests) => {
                 parts.metadata.handle_request(context, link, &digests);
+                true
+            }
+            Frame::WantMetadataDelta(requests) => {
+                parts
+                    .metadata
+                    .handle_delta_request(context, link, &requests);
                 true
             }
             Frame::Want(ids) => {

@@ -430,7 +430,7 @@ impl Parts {
                     ConnectionWork::Fetch(FetchRequest { kind, digests, .. }) => match kind {
                         ContentKind::Identities => self.identities.pending.retry(context, digests),
                         ContentKind::Metadata => {
-                            self.metadata.retry(context, Some(&peer), digests);
+                            self.metadata.retry(context, &self.connections, digests);
                         }
                     },
                     ConnectionWork::InboundCheck => self.connectivity.abandon(&peer),
@@ -443,7 +443,10 @@ impl Parts {
                     PeerJob::Identities => {
                         self.identities.pending.handle_unreachable(context, &peer);
                     }
-                    PeerJob::Metadata => self.metadata.handle_unreachable(context, &peer),
+                    PeerJob::Metadata => {
+                        self.metadata
+                            .handle_unreachable(context, &self.connections, &peer)
+                    }
                     PeerJob::Probe(probe) => {
                         // A member that refuses is up, unless another node is known to have its
                         // address.
@@ -581,14 +584,24 @@ impl Parts {
                 }
                 let is_broadcast = context.options.params.broadcast_updates;
                 let source = self.identities.source();
-                self.metadata
-                    .update_from(context, source, record, is_broadcast);
+                self.metadata.update_from(
+                    context,
+                    &self.connections,
+                    source,
+                    &record.id,
+                    is_broadcast,
+                );
             }
             Event::MemberRefuted(record) => {
                 let is_broadcast = context.options.params.broadcast_disputes;
                 let source = self.identities.source();
-                self.metadata
-                    .update_from(context, source, record, is_broadcast);
+                self.metadata.update_from(
+                    context,
+                    &self.connections,
+                    source,
+                    &record.id,
+                    is_broadcast,
+                );
             }
             Event::MemberDied { record, .. } | Event::MemberLeft(record) => {
                 match event {

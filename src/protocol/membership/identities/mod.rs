@@ -448,6 +448,24 @@ impl Identities {
         }
     }
 
+    /// Returns whether a member has signed this record in its present generation. Without TLS,
+    /// every record counts as signed.
+    pub(super) fn is_signed_by(
+        &mut self,
+        context: &MembershipContext<'_>,
+        id: &MemberId,
+        record: &RecordRef<'_>,
+    ) -> bool {
+        let member = context.swim.member(id.as_str());
+        if !context.is_tls() || member.is_some_and(|it| **it.encoded() == *record.encoded) {
+            return true;
+        }
+        let claims = self.of(id).map(|verified| verified.claims());
+        let claims = claims.filter(|claims| claims.generation == record.generation);
+        let key = claims.map(|claims| claims.gossip_key);
+        key.is_some_and(|key| self.is_signed(context, &key, record))
+    }
+
     fn is_signed(
         &mut self,
         context: &MembershipContext<'_>,

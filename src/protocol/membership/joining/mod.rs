@@ -34,7 +34,7 @@ mod partition_healing;
 mod rejoin;
 mod tls_mode;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -77,6 +77,8 @@ const REJOINS_AFTER_ADDRESS_CHANGE: usize = 3;
 pub struct JoinCoordinator {
     pub(super) cluster: OriginTracker,
     bootstrap: Bootstrap,
+    /// True if a lookup may be for a contact point that the application has removed.
+    has_replaced_contacts: bool,
     tls_mode_split: TlsModeSplit,
     healer: PartitionHealer,
     /// True if this node has joined its cluster, or has found that it is alone.
@@ -130,6 +132,7 @@ impl JoinCoordinator {
             address_status: AddressStatus::Known,
             is_address_accepted: false,
             has_known_peer: false,
+            has_replaced_contacts: false,
             alone_since: None,
             retry: Vec::new(),
             dry_runs: None,
@@ -172,7 +175,9 @@ impl JoinCoordinator {
         context: &mut MembershipContext<'_>,
         contacts: &[ContactPoint],
     ) {
+        self.has_replaced_contacts |= !self.bootstrap.points().is_empty();
         self.bootstrap.set(context.now, contacts);
+        self.healer.retain_contacts(contacts);
         if contacts.is_empty() {
             self.has_found_cluster = true;
             self.awaits_contact = false;
@@ -202,6 +207,11 @@ impl JoinCoordinator {
         let next = local.generation().get().saturating_add(1);
         let generation = Generation::new(next.max(context.now.as_millis()));
         local.begin(context, generation);
+    }
+
+    /// Returns whether these are the contact points, in any order.
+    pub(super) fn has_contacts(&self, contacts: &[ContactPoint]) -> bool {
+        BTreeSet::from_iter(contacts) == BTreeSet::from_iter(self.bootstrap.points())
     }
 
     /// Stops the rounds over the contact points.
@@ -251,6 +261,10 @@ impl JoinCoordinator {
         point: &ContactPoint,
         addrs: &[SocketAddr],
     ) {
+        // The application may have removed it during the lookup.
+        if self.has_replaced_contacts && !self.bootstrap.points().contains(point) {
+            return;
+        }
         let addrs: Vec<_> = addrs.iter().map(canonical).collect();
         for addr in &addrs {
             if let Some(reason) = self.in_flight.get_mut(addr) {

@@ -159,6 +159,11 @@ impl PartitionHealer {
         Some(target(addr))
     }
 
+    /// Forgets all other contact points, because another cluster may get their addresses.
+    pub(super) fn retain_contacts(&mut self, points: &[ContactPoint]) {
+        self.contacts.retain(|point, _| points.contains(point));
+    }
+
     /// Returns the contact point that had this address when it was last resolved.
     pub(super) fn contact_at(&self, addr: SocketAddr) -> Option<&ContactPoint> {
         let has_addr =

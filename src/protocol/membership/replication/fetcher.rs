@@ -19,8 +19,10 @@ use crate::membership::context::MembershipContext;
 use phalanx_gossip::member::MemberId;
 use phalanx_time::Timestamp;
 
-/// The maximum number of members that are asked concurrently for one kind of content.
+/// The maximum number of members that are asked concurrently for identities.
 pub const FETCHES_MAX: usize = 4;
+/// The same with [`FetchPolicy::SenderOnly`], which cannot combine the requests to several members.
+const SENDER_FETCHES_MAX: usize = 16;
 
 /// The contents of one kind that are missing.
 #[derive(Debug)]
@@ -43,8 +45,8 @@ pub(in crate::membership) enum FetchPolicy {
     /// Any member with which there is a request anyway, because every member that knows the hash
     /// has the content.
     AnyMember,
-    /// Only the member that has sent the record, because others may know the hash and still wait
-    /// for the content themselves.
+    /// Only the member that was chosen for it, because others may know the hash and still wait for
+    /// the content themselves.
     SenderOnly,
 }
 
@@ -141,7 +143,11 @@ impl ContentFetcher {
             return None;
         }
         let requested: Vec<_> = connections.requests(self.kind).map(|it| it.1).collect();
-        if self.dialing.len() + requested.len() >= FETCHES_MAX {
+        let fetches_max = match self.policy {
+            FetchPolicy::AnyMember => FETCHES_MAX,
+            FetchPolicy::SenderOnly => SENDER_FETCHES_MAX,
+        };
+        if self.dialing.len() + requested.len() >= fetches_max {
             return None;
         }
         let is_free = |peer: &MemberId| !self.dialing.contains(peer) && !requested.contains(&peer);

@@ -11,7 +11,8 @@ use crate::admission::UNAUTHENTICATED_LEN_MAX;
 use crate::membership::connections::{DIGEST_ENTRIES_MAX, PeerJob, paginate};
 use crate::membership::{PENDING_RECORDS_MAX, UNVALIDATED_PER_KEY_MAX};
 use phalanx_gossip::member::{
-    ClusterOrigin, IdentityDigest, Incarnation, MemberRecord, MetadataDigest, MetadataVersion,
+    ClusterOrigin, IdentityDigest, Incarnation, METADATA_ENTRIES_MAX, METADATA_KEY_LEN_MAX,
+    METADATA_LEN_MAX, MemberRecord, MetadataDigest, MetadataVersion,
 };
 use phalanx_gossip::swim::RELAYS_MAX;
 use phalanx_gossip::wire::datagram::{self, TAG_LEN};
@@ -24,7 +25,9 @@ use phalanx_gossip::wire::hello::{
     CLUSTER_NAME_LEN_MAX, Hello, IdentityClaims, KEY_IDS_MAX, LinkPurpose, SignedIdentity,
 };
 use phalanx_gossip::wire::message::{GossipMessage, MessageKind, ProbeOrigin, encode_message};
-use phalanx_gossip::wire::metadata::SaltedMetadata;
+use phalanx_gossip::wire::metadata::{
+    DELTA_CHANGES_MAX, DeltaRequest, KeyChange, MetadataDelta, SaltedMetadata,
+};
 use phalanx_gossip::wire::update::decode_record;
 
 /// The maximum number of id hashes that fit into a frame.
@@ -65,7 +68,8 @@ pub(super) fn attack_with_frame(
         | Frame::Sync { .. }
         | Frame::Want(_)
         | Frame::WantIdentities(_)
-        | Frame::WantMetadata(_) => cluster.send(forge(example.clone(), &mut values)),
+        | Frame::WantMetadata(_)
+        | Frame::WantMetadataDelta(_) => cluster.send(forge(example.clone(), &mut values)),
         Frame::Digest { .. } | Frame::Keys(_) | Frame::Same => {
             replace(cluster, &["Digest", "Same"], example, values);
             cluster.start_job(PeerJob::Sync);
@@ -91,6 +95,12 @@ pub(super) fn attack_with_frame(
         Frame::Metadata { .. } => {
             let sealed = values.metadata();
             offer_metadata(cluster, sealed, values);
+        }
+        Frame::MetadataDelta { .. } => {
+            // The victim asks for a delta only if it has a base.
+            change_metadata(cluster, ATTACKER);
+            replace(cluster, &["MetadataDelta"], example, values);
+            change_metadata(cluster, ATTACKER);
         }
         Frame::Page { .. } => {
             cluster.send(forge(example.clone(), &mut values));
@@ -284,6 +294,29 @@ pub(super) fn forge(mut frame: Frame, values: &mut BoundaryValues) -> Vec<Frame>
             let count = values.count(&[WANTED_METADATA_MAX]);
             *digests = values.list(count, known, |it| MetadataDigest(it.rng.random()));
         }
+        Frame::WantMetadataDelta(requests) => {
+            let known = |it: &mut BoundaryValues| {
+                let member = it.member();
+                DeltaRequest {
+                    id: member.id.to_string(),
+                    generation: member.generation.get(),
+                    incarnation_min: Incarnation::new(it.small_number(0)),
+                    base: it.number(member.metadata.version),
+                }
+            };
+            let unknown = |it: &mut BoundaryValues| DeltaRequest {
+                id: it.id().to_string(),
+                ..known(it)
+            };
+            *requests = values.list(values.count(&[WANTED_METADATA_MAX]), known, unknown);
+        }
+        Frame::MetadataDelta { deltas, last } => {
+            deltas
+                .iter_mut()
+                .for_each(|delta| forge_delta(delta, values));
+            deltas.extend(deltas.first().cloned().filter(|_| values.flip()));
+            *last = values.flip();
+        }
     }
     vec![frame]
 }
@@ -346,6 +379,35 @@ fn change_identity(signed_identity: &mut SignedIdentity, values: &mut BoundaryVa
         1 => signed_identity.scheme = values.pick(&[0, u16::MAX]),
         2 => signed_identity.signature = vec![0; values.size(&[64, UNAUTHENTICATED_LEN_MAX])],
         _ => {}
+    }
+}
+
+/// Lets a node change a value, and gives the others time to fetch it.
+pub(super) fn change_metadata(cluster: &mut AttackCluster, node: usize) {
+    let value = cluster.now.as_micros().to_be_bytes().to_vec();
+    // The attack may have stopped the attacker's node.
+    let _ = cluster.nodes[node].set_metadata(cluster.now, "time", Some(value));
+    cluster.advance(Duration::from_millis(600));
+}
+
+/// Changes the record or the base of a delta, or adds changes. Removals of unknown keys do not
+/// change the result, so the victim accepts and logs them.
+fn forge_delta(delta: &mut MetadataDelta, values: &mut BoundaryValues) {
+    match values.rng.random_range(0..6) {
+        0 => delta.record = values.record(),
+        1 => delta.base = values.number(delta.base),
+        _ => {}
+    }
+    let count = values.count(&[METADATA_ENTRIES_MAX, DELTA_CHANGES_MAX]);
+    let width = values.pick(&[3, METADATA_KEY_LEN_MAX, METADATA_KEY_LEN_MAX + 1]);
+    let len = values.size(&[METADATA_LEN_MAX]) / count.max(1);
+    let value = values.flip().then(|| vec![0; len]);
+    for n in delta.changes.len()..count {
+        delta.changes.push(KeyChange {
+            key: format!("{n:0width$}"),
+            version: values.number(delta.base),
+            value: value.clone(),
+        });
     }
 }
 

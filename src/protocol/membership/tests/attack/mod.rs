@@ -7,6 +7,7 @@
 mod boundary_values;
 mod cluster;
 mod frames;
+mod metadata;
 
 use std::alloc::System;
 use std::ops::Range;

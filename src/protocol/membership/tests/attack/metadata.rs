@@ -1,0 +1,129 @@
+//! The attacker relays metadata of another member, and lies about it.
+
+use std::time::Duration;
+
+use super::boundary_values::BoundaryValues;
+use super::cluster::{ATTACKER, AttackCluster, JOINER, VICTIM};
+use super::frames::change_metadata;
+use phalanx_gossip::member::{MemberRecord, Metadata, MetadataVersion};
+use phalanx_gossip::wire::frame::{Frame, PageEntry, WANTED_METADATA_MAX};
+use phalanx_gossip::wire::metadata::{DeltaRequest, KeyChange, MetadataDelta, SaltedMetadata};
+
+/// The joiner changes its metadata. The victim gets the record from the attacker, and asks it for
+/// the delta. `reply` gets the record before the change. The victim must never show anything but
+/// the owner's metadata, and must get the newest from another member.
+fn reply_as_relay(reply: impl FnOnce(&AttackCluster, Vec<u8>) -> Vec<MetadataDelta>) {
+    let mut cluster = AttackCluster::new(true);
+    cluster.member_link();
+    change_metadata(&mut cluster, JOINER);
+    let owner = cluster.id(JOINER);
+    let previous = cluster.nodes[JOINER].local().encoded().to_vec();
+    let before = cluster.nodes[JOINER].metadata(&owner).cloned();
+    assert_eq!(cluster.nodes[VICTIM].metadata(&owner), before.as_ref());
+
+    let value = Some(b"honest".to_vec());
+    let changed = cluster.nodes[JOINER].set_metadata(cluster.now, "time", value);
+    changed.unwrap();
+    let deltas = reply(&cluster, previous);
+    cluster.replace = Some(Box::new(move |original| {
+        let (deltas, last) = (deltas.clone(), true);
+        (original.name() == "MetadataDelta").then(|| vec![Frame::MetadataDelta { deltas, last }])
+    }));
+    let entries = vec![PageEntry {
+        record: cluster.nodes[JOINER].local().encoded().to_vec(),
+        accusation: None,
+    }];
+    let link = cluster.member_link();
+    let page = Frame::Page {
+        entries,
+        last: true,
+    };
+    cluster.nodes[VICTIM]
+        .handle_frame(cluster.now, link, page)
+        .unwrap();
+    cluster.run();
+    assert!(cluster.replace.is_none(), "the victim asks the attacker");
+    assert_eq!(cluster.nodes[VICTIM].metadata(&owner), before.as_ref());
+
+    cluster.advance(Duration::from_secs(2));
+    let newest = cluster.nodes[JOINER].metadata(&owner);
+    assert_eq!(cluster.nodes[VICTIM].metadata(&owner), newest);
+}
+
+/// Returns a delta that sets a forged value.
+fn forged_delta(record: Vec<u8>) -> MetadataDelta {
+    let change = KeyChange {
+        key: "time".to_owned(),
+        version: 2,
+        value: Some(b"forged".to_vec()),
+    };
+    MetadataDelta {
+        record,
+        salt: [0; 32],
+        base: 1,
+        changes: vec![change],
+    }
+}
+
+#[test]
+fn delta_with_forged_value_is_ignored() {
+    reply_as_relay(|cluster, _| {
+        let record = cluster.nodes[JOINER].local().encoded().to_vec();
+        vec![forged_delta(record)]
+    });
+}
+
+#[test]
+fn delta_with_forged_record_is_ignored() {
+    reply_as_relay(|cluster, _| {
+        let mut forged = Metadata::default();
+        forged.insert("time", "forged").unwrap();
+        let record = MemberRecord {
+            metadata: MetadataVersion {
+                version: 2,
+                digest: Some(SaltedMetadata::new([0; 32], &forged).digest()),
+            },
+            ..cluster.nodes[JOINER].local().record().clone()
+        };
+        let signed = BoundaryValues::new(cluster, 0, 0).sign(&record);
+        vec![forged_delta(signed)]
+    });
+}
+
+#[test]
+fn delta_with_replayed_record_is_ignored() {
+    reply_as_relay(|_, previous| vec![forged_delta(previous)]);
+}
+
+#[test]
+fn withheld_delta_comes_from_another_member() {
+    reply_as_relay(|_, _| Vec::new());
+}
+
+#[test]
+fn unsolicited_delta_closes_connection() {
+    let mut cluster = AttackCluster::new(true);
+    let link = cluster.member_link();
+    let deltas = vec![forged_delta(
+        cluster.nodes[ATTACKER].local().encoded().to_vec(),
+    )];
+    cluster.send(vec![Frame::MetadataDelta { deltas, last: true }]);
+    assert!(cluster.nodes[VICTIM].connections().peer(link).is_none());
+}
+
+#[test]
+fn repeated_delta_request_is_answered_once() {
+    let mut cluster = AttackCluster::new(true);
+    let record = cluster.nodes[VICTIM].local().record();
+    let request = DeltaRequest {
+        id: record.id.to_string(),
+        generation: record.generation.get(),
+        incarnation_min: record.incarnation,
+        base: 0,
+    };
+    cluster.send(vec![Frame::WantMetadataDelta(vec![
+        request;
+        WANTED_METADATA_MAX
+    ])]);
+    assert!(cluster.accepted.contains("WantMetadataDelta"));
+}

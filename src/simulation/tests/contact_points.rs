@@ -1,0 +1,55 @@
+//! Running nodes get other contact points.
+
+use super::*;
+use phalanx_gossip::member::ContactPoint;
+
+fn set_contact_points(network: &mut Network, node: NodeId, numbers: &[u32]) {
+    let point = |number: &u32| plain_options(*number).local.advertised.into();
+    let points: Vec<ContactPoint> = numbers.iter().map(point).collect();
+    network.command(node, |core, now| core.set_contact_points(now, &points));
+    network.run_for(secs(20)).unwrap();
+}
+
+/// Starts nodes without contact points. The last one has this cluster name.
+fn unjoined(last_cluster: Option<&str>) -> (Network, [NodeId; 3]) {
+    let mut network = Network::new(NetworkOptions::default(), 1);
+    let nodes = [0, 1, 2].map(|number| {
+        let mut options = plain_options(number);
+        if let (2, Some(name)) = (number, last_cluster) {
+            options.cluster = name.to_owned();
+        }
+        network.add_node(options, None, Vec::new())
+    });
+    network.start_all();
+    network.run_for(secs(5)).unwrap();
+    (network, nodes)
+}
+
+#[test]
+fn running_node_joins_new_contact_points() {
+    let (mut network, nodes) = unjoined(None);
+    set_contact_points(&mut network, nodes[0], &[1]);
+    assert_eq!(network.live_members_seen_by(nodes[0]), 2);
+    set_contact_points(&mut network, nodes[0], &[2]);
+    assert_eq!(nodes.map(|node| network.live_members_seen_by(node)), [3; 3]);
+}
+
+#[test]
+fn removed_contact_point_is_never_dialed() {
+    let (mut network, nodes) = unjoined(None);
+    network.crash(nodes[2]);
+    set_contact_points(&mut network, nodes[0], &[1, 2]);
+    set_contact_points(&mut network, nodes[0], &[1]);
+    network.start(nodes[2]);
+    network.run_for(secs(300)).unwrap();
+    assert_eq!(nodes.map(|it| network.live_members_seen_by(it)), [2, 2, 1]);
+}
+
+#[test]
+fn contact_point_of_other_cluster_changes_nothing() {
+    let (mut network, nodes) = unjoined(Some("other"));
+    for contact in [2, 1, 2] {
+        set_contact_points(&mut network, nodes[0], &[contact]);
+    }
+    assert_eq!(nodes.map(|it| network.live_members_seen_by(it)), [2, 2, 1]);
+}
