@@ -369,6 +369,14 @@ impl Network {
         self.end_connections(node, "has all its connections reset", || TcpSegment::Reset);
     }
 
+    /// Silently drops all packets of the connections that a node has now, like a firewall after a
+    /// failover. New connections and datagrams pass. [`Network::heal`] does not undo this.
+    pub fn blackhole_connections(&mut self, node: NodeId) {
+        self.world
+            .record_node_event(node, None, "has all its connections blackholed");
+        self.world.tcp.blackhole(node);
+    }
+
     /// Closes all connections of a node at both ends, like a proxy beside the node that restarts.
     pub fn restart_proxy(&mut self, node: NodeId) {
         self.end_connections(node, "has its proxy restarted", || TcpSegment::Fin);

@@ -18,7 +18,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::clock::ClockAnchor;
-use super::input::{DriverResponse, NodeInput, TcpEvent, TcpSegment};
+use super::input::{DriverResponse, EndpointId, NodeInput, TcpEvent, TcpSegment};
 use super::tls::HostCredentials;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::DEFAULT_RELOAD_INTERVAL;
@@ -302,6 +302,15 @@ impl InputProcessor {
     #[cfg(test)]
     pub(crate) fn waiting(&self) -> usize {
         self.inbox.len()
+    }
+
+    /// Returns the ends of connections with frames that the process has not read.
+    pub(crate) fn unread_ends(&self) -> Vec<EndpointId> {
+        let end = |input: &NodeInput| match input {
+            NodeInput::Segment(end, TcpSegment::Frame(..)) => Some(*end),
+            _ => None,
+        };
+        self.inbox.iter().filter_map(end).collect()
     }
 
     /// Returns whether timers fire.

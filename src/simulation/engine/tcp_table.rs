@@ -145,10 +145,10 @@ impl TcpConnections {
         Some((flow.from, flow.to))
     }
 
-    /// Returns the ends with segments that are not acknowledged, in dial order.
+    /// Returns the ends with segments that are not acknowledged and can still arrive, in dial order.
     pub(crate) fn unacknowledged(&self) -> Vec<EndpointId> {
         self.table
-            .ends(|end| end.inbound.unacknowledged_since.is_some())
+            .ends(|end| end.inbound.unacknowledged_since.is_some() && !end.inbound.is_blackholed)
     }
 
     fn remove_if_closed(&mut self, id: TcpConnectionId) -> bool {

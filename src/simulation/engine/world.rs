@@ -543,7 +543,8 @@ impl World {
         let process = self.hosts[node].end_process();
         self.checker.reset_node(node);
         let (tcp, mut net) = self.tcp();
-        tcp.close_all(&mut net, node);
+        let unread = process.as_ref().map(|it| it.processor.unread_ends());
+        tcp.close_all(&mut net, node, &unread.unwrap_or_default());
         process
     }
 

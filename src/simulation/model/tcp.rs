@@ -110,6 +110,8 @@ pub(crate) struct TcpFlow<S> {
     pub(crate) from: NodeId,
     pub(crate) to: NodeId,
     pub(crate) unacknowledged_since: Option<Timestamp>,
+    /// True if the network drops all segments of this flow for ever.
+    pub(crate) is_blackholed: bool,
     /// The stalled segments. Later segments queue behind them.
     pub(crate) waiting: Vec<S>,
     last_arrival: Timestamp,
@@ -155,6 +157,7 @@ impl<S> TcpFlow<S> {
             from,
             to,
             unacknowledged_since: None,
+            is_blackholed: false,
             waiting: Vec::new(),
             last_arrival: Timestamp::ZERO,
         }
@@ -179,7 +182,8 @@ impl<S> TcpFlow<S> {
             timeout,
             is_reachable,
         } = transmission;
-        let at = if is_reachable && self.waiting.is_empty() && !fabric.is_stalled(from, to) {
+        let is_open = is_reachable && !self.is_blackholed && !fabric.is_stalled(from, to);
+        let at = if is_open && self.waiting.is_empty() {
             fabric
                 .send_segment(now, from, to, len + records_len, retransmit, timeout)
                 .map(|at| self.schedule_arrival(at))

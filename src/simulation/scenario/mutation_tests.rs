@@ -56,6 +56,7 @@ const MUTATIONS: &[(Mutation, &[&str])] = {
                 "links/proxy-restarts",
                 "links/wan-two-zones",
                 "partitions/crash-during-partition",
+                "outages/killed-after-a-stall",
                 "outages/killed-rejected-and-unplugged",
                 "outages/most-killed-at-once",
                 "outages/two-members-one-killed",
@@ -71,7 +72,10 @@ const MUTATIONS: &[(Mutation, &[&str])] = {
         ),
         (
             Io(&[Output(drop_ping_reqs)]),
-            &["links/one-way-pair-with-relays"],
+            &[
+                "links/one-way-pair-with-relays",
+                "quorum/three-sites-one-link-cut",
+            ],
         ),
         (
             Io(&[Output(claim_first_cluster_origin)]),
@@ -129,7 +133,7 @@ const MUTATIONS: &[(Mutation, &[&str])] = {
         ),
         (
             Io(&[Output(drop_tcp_probes)]),
-            &["links/udp-blocked-tcp-open"],
+            &["links/udp-blocked-tcp-open", "quorum/udp-blocked-one-way"],
         ),
         (
             Io(&[Output(disable_redial)]),
@@ -175,6 +179,7 @@ const MUTATIONS: &[(Mutation, &[&str])] = {
                 "chaos/churn-30pct-per-minute",
                 "clocks/restart-with-clock-behind",
                 "links/reorder-duplicate-storm",
+                "outages/members-leave-during-a-freeze",
                 "partitions/restart-during-partition",
             ],
         ),
@@ -220,6 +225,11 @@ const MUTATIONS: &[(Mutation, &[&str])] = {
                 "admission/wrong-cluster-id",
                 "admission/wrong-cluster-name",
                 "outages/quorum-status",
+                "quorum/connections-blackholed",
+                "quorum/connections-blackholed-without-udp",
+                "quorum/long-partition",
+                "quorum/shared-certificate-renewed",
+                "quorum/short-cut",
             ],
         ),
         (
@@ -232,6 +242,10 @@ const MUTATIONS: &[(Mutation, &[&str])] = {
                 "partitions/half-restarted",
                 "partitions/restart-cut-off-tls",
             ],
+        ),
+        (
+            Case(keep_rules),
+            &["outages/own-proxy-restarts-without-udp"],
         ),
         (Case(keep_settings), &["basics/restart-with-other-settings"]),
         (
@@ -315,6 +329,12 @@ fn drop_tls(case: &mut ScenarioCase) {
 /// Starts nodes again with the settings that they had before.
 fn keep_settings(case: &mut ScenarioCase) {
     let is_kept = |act: &FaultAction| !matches!(act, FaultAction::Configure(..));
+    case.plan.steps.retain(|step| is_kept(&step.action));
+}
+
+/// Makes faults of the network last to the end.
+fn keep_rules(case: &mut ScenarioCase) {
+    let is_kept = |act: &FaultAction| !matches!(act, FaultAction::RemoveRule(_));
     case.plan.steps.retain(|step| is_kept(&step.action));
 }
 
@@ -412,6 +432,7 @@ directories! {
     link_scenarios_detect_mutations: "links", Quick;
     partition_scenarios_detect_mutations: "partitions", Quick;
     outage_scenarios_detect_mutations: "outages", Quick;
+    quorum_scenarios_detect_mutations: "quorum", Quick;
     rotation_scenarios_detect_mutations: "rotation", Quick;
     slowness_scenarios_detect_mutations: "slowness", Quick;
     #[ignore = "takes minutes without --release"]

@@ -119,10 +119,29 @@ impl TcpStack {
         }
     }
 
-    /// Closes the connections of a process that has ended.
-    pub(crate) fn close_all(&mut self, net: &mut NetContext<'_>, node: NodeId) {
+    /// Closes the connections of a process that has ended. The kernel resets those with `unread`
+    /// data (RFC 2525, section 2.17).
+    pub(crate) fn close_all(
+        &mut self,
+        net: &mut NetContext<'_>,
+        node: NodeId,
+        unread: &[EndpointId],
+    ) {
         for end in self.connections.end_process(node) {
-            self.close_end(net, end);
+            if !unread.contains(&end) {
+                self.close_end(net, end);
+            } else if self.connections.close(end) {
+                self.send(net, end.other(), TcpSegment::Reset);
+            }
+        }
+    }
+
+    /// Drops all further segments of the connections that a node has now, in both directions.
+    pub(crate) fn blackhole(&mut self, node: NodeId) {
+        for end in self.ends_of(node) {
+            if let Some(end) = self.connections.end_mut(end) {
+                end.inbound.is_blackholed = true;
+            }
         }
     }
 

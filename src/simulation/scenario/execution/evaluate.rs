@@ -113,6 +113,7 @@ impl<'c> ExpectationEvaluator<'c> {
             }
         }
         self.check_traffic(now, runner)?;
+        self.check_quorum(now, runner)?;
         self.check_eventually(now, runner)?;
         self.check_finally(now, runner)
     }
@@ -158,7 +159,9 @@ impl<'c> ExpectationEvaluator<'c> {
                     && self.selects(&seen.who, subject)
                     && seen.by.as_ref().is_none_or(|by| self.selects(by, observer))
             }
-            EventPredicate::Traffic(_) => false,
+            EventPredicate::NeverQuorum(_)
+            | EventPredicate::Quorum(_)
+            | EventPredicate::Traffic(_) => false,
             EventPredicate::Unchanged(nodes) => self.selects(nodes, subject),
             EventPredicate::NoFalsePositives(nodes) => {
                 let is_healthy = |node| {
@@ -172,6 +175,31 @@ impl<'c> ExpectationEvaluator<'c> {
                     && is_healthy(observer)
             }
         }
+    }
+
+    /// Checks the quorum status of running nodes within the windows that constrain it.
+    fn check_quorum(&self, now: Duration, runner: &dyn Runner) -> Result<(), ScenarioFailure> {
+        for (index, expectation) in self.case.scenario.expect.always.iter().enumerate() {
+            let (ExpectedQuorum { who, status }, is_required) = match &expectation.what {
+                EventPredicate::Quorum(expected) => (expected, true),
+                EventPredicate::NeverQuorum(forbidden) => (forbidden, false),
+                _ => continue,
+            };
+            let (from, until) = self.window(expectation);
+            if !(from..=until).contains(&now) {
+                continue;
+            }
+            for node in self.nodes(who) {
+                if let Some(found) = runner.quorum(*node)
+                    && (found == *status) != is_required
+                {
+                    let number = node_number(*node);
+                    let message = format!("the quorum status of n{number} is {found}");
+                    return Err(self.failure("always", index, now, (Some(*node), message)));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Records the traffic when a window starts, and checks the limit when it ends.

@@ -52,6 +52,7 @@ pub(crate) fn expand_fault(
             .collect()
     };
     match fault {
+        FaultSpec::Blackhole(_) => now(FaultAction::Blackhole(nodes)),
         FaultSpec::Block(_) => now(FaultAction::Block(nodes)),
         FaultSpec::Certificate(certificates) => certificate_actions(nodes, certificates),
         FaultSpec::Chaos(_) | FaultSpec::RollingRestart(_) => {
@@ -79,8 +80,8 @@ pub(crate) fn expand_fault(
             None,
             vec![FaultEffect::Cut],
         ),
-        FaultSpec::Hold(LinkDirection { from, to }) => {
-            add_rules(direction(from, to), None, vec![FaultEffect::Hold])
+        FaultSpec::Hold(LinkDirection { from, to, protocol }) => {
+            add_rules(direction(from, to), *protocol, vec![FaultEffect::Hold])
         }
         FaultSpec::Leave(_) => now(FaultAction::Leave(nodes)),
         FaultSpec::Link(change) => {
@@ -102,8 +103,8 @@ pub(crate) fn expand_fault(
         FaultSpec::Metadata(SetMetadata { key, value, .. }) => {
             now(FaultAction::SetMetadata(nodes, key.clone(), value.clone()))
         }
-        FaultSpec::Oneway(LinkDirection { from, to }) => {
-            add_rules(direction(from, to), None, vec![FaultEffect::Cut])
+        FaultSpec::Oneway(LinkDirection { from, to, protocol }) => {
+            add_rules(direction(from, to), *protocol, vec![FaultEffect::Cut])
         }
         FaultSpec::Partition(_) => {
             let groups: Vec<_> = sets.iter().map(Vec::as_slice).collect();

@@ -41,6 +41,8 @@ pub struct PlanStep {
 /// An action that changes nodes or the network between them.
 #[derive(Clone, Debug)]
 pub enum FaultAction {
+    /// Silently drop all packets of the connections that nodes have now.
+    Blackhole(Vec<NodeId>),
     /// Make processes block before they send and after they receive.
     Block(Vec<NodeId>),
     /// Give nodes new certificates. If the last value is true, running processes load them

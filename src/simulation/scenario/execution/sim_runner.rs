@@ -18,7 +18,9 @@ use crate::{
 use phalanx_gossip::member::{MemberId, MemberState, Role};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::{NodeConfig, membership_options};
-use phalanx_protocol::membership::{Member, Membership, MembershipOptions, QuorumStatus};
+use phalanx_protocol::membership::{
+    EnvironmentChange, Member, Membership, MembershipOptions, QuorumStatus,
+};
 use phalanx_time::Timestamp;
 use phalanx_trust::TlsContext;
 
@@ -31,6 +33,8 @@ pub struct SimRunner {
     cas: CaRegistry,
     rules: BTreeMap<usize, RuleId>,
     entries_seen: usize,
+    /// True if all nodes probe the voters, as if their applications watched the quorum status.
+    watches_quorum: bool,
 }
 
 /// The gossip keys of a node.
@@ -97,6 +101,7 @@ impl SimRunner {
             cas,
             rules: BTreeMap::new(),
             entries_seen: 0,
+            watches_quorum: case.scenario.expect.mentions_quorum(),
         }
     }
 
@@ -183,10 +188,15 @@ fn options(config: NodeConfig, node: NodeId, trust: Option<&TlsContext>) -> Memb
         let loaded = source.load("the join token");
         loaded.expect("the configuration has checked it, and takes no file")
     });
+    // `clusterSize` numbers the voters from 0, but the brokers of a scenario are numbered from 1.
+    let voters = if config.voters.contains(&broker(0)) {
+        (1..=config.voters.len()).map(broker).collect()
+    } else {
+        config.voters.clone()
+    };
     let config = NodeConfig {
         id: Some(id),
-        // The brokers of a scenario are numbered from 1.
-        voters: (1..=config.voters.len()).map(broker).collect(),
+        voters,
         ..config
     };
     membership_options(config, address(node), trust, token)
@@ -261,6 +271,9 @@ impl SimRunner {
     pub(super) fn apply(&mut self, action: &FaultAction) {
         let network = &mut self.network;
         match action {
+            FaultAction::Blackhole(nodes) => {
+                each(nodes, |node| network.blackhole_connections(node))
+            }
             FaultAction::Block(nodes) => each(nodes, |node| network.block(node)),
             FaultAction::SetCertificate(nodes, spec, in_place) => {
                 self.set_certificates(nodes, spec, *in_place)
@@ -304,6 +317,11 @@ impl SimRunner {
             FaultAction::Start(nodes) => each(nodes, |node| {
                 if !network.is_running(node) {
                     network.start(node);
+                    if self.watches_quorum {
+                        network.command(node, |core, now| {
+                            core.handle_environment_change(now, EnvironmentChange::QuorumNeeded);
+                        });
+                    }
                 }
             }),
             FaultAction::Unblock(nodes) => each(nodes, |node| network.unblock(node)),

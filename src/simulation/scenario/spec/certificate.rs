@@ -27,6 +27,8 @@ pub struct CertificateSpec {
     pub from: Option<DurationSpec>,
     /// The time at which it expires.
     pub valid: DurationSpec,
+    /// True if all nodes with the same CA and times have one certificate and one key.
+    pub shared: bool,
     /// Other CAs that the node trusts.
     pub trusts: Vec<String>,
     /// The longest time for which a process that loads new files also trusts its old ones.
@@ -39,6 +41,7 @@ impl Default for CertificateSpec {
             authority: "ca".to_owned(),
             from: None,
             valid: DurationSpec(DAY * 365),
+            shared: false,
             trusts: Vec::new(),
             overlap: DurationSpec(DEFAULT_TRUST_OVERLAP),
         }
@@ -119,7 +122,8 @@ impl CaRegistry {
             not_before,
             not_after: start + spec.valid.0,
         };
-        let certificate = self.certificate(node, &spec.authority, validity);
+        let owner = if spec.shared { NodeId(0) } else { node };
+        let certificate = self.certificate(owner, &spec.authority, validity);
         let trusted: String = spec
             .trusts
             .iter()

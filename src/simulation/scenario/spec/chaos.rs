@@ -70,7 +70,7 @@ impl ChaosSpec {
 
 fn random_fault(nodes: &[NodeId], rng: &mut SimRng) -> FaultSpec {
     let one = |rng: &mut SimRng| NodeSelector::from_nodes(&nodes[rng.below(nodes.len())..][..1]);
-    match rng.below(6) {
+    match rng.below(7) {
         0 => FaultSpec::Crash(one(rng)),
         1 => FaultSpec::Isolate(one(rng)),
         2 => FaultSpec::Link(loss(1 + rng.below(50))),
@@ -81,6 +81,7 @@ fn random_fault(nodes: &[NodeId], rng: &mut SimRng) -> FaultSpec {
             FaultSpec::Partition(sides.map(|side| NodeSelector::from_nodes(&side)).collect())
         }
         4 => FaultSpec::Pause(one(rng)),
+        5 => FaultSpec::Blackhole(one(rng)),
         _ => FaultSpec::Restart(RestartSpec {
             nodes: one(rng),
             down: DurationSpec::default(),

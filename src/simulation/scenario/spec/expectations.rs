@@ -102,6 +102,10 @@ pub enum StatePredicate {
 pub enum EventPredicate {
     /// No node ever sees them in this state.
     Never(ExpectedState),
+    /// None of these nodes ever has this quorum status. It is checked every 100 ms.
+    NeverQuorum(ExpectedQuorum),
+    /// These nodes have this quorum status whenever they run. It is checked every 100 ms.
+    Quorum(ExpectedQuorum),
     /// No node declares another one dead, as long as no fault has affected either of them.
     NoFalsePositives(NodeSelector),
     /// On average from `from` to `until`, no node sends more than this.
@@ -232,6 +236,16 @@ impl Expectations {
                 .any(|predicate| matches!(predicate, StatePredicate::Views(ExpectedViews::Truth)))
     }
 
+    /// Returns whether a condition is about the quorum status.
+    pub(crate) fn mentions_quorum(&self) -> bool {
+        use EventPredicate::{NeverQuorum, Quorum};
+        let mut always = self.always.iter().map(|it| &it.what);
+        let eventually = self.eventually.iter().map(|it| &it.what);
+        let mut states = eventually.chain(self.finally.iter().map(|it| &it.what));
+        always.any(|it| matches!(it, NeverQuorum(_) | Quorum(_)))
+            || states.any(|it| matches!(it, StatePredicate::Quorum(_)))
+    }
+
     /// Returns every time reference in the expectations, with the line of its expectation.
     pub(crate) fn time_refs_mut(&mut self) -> Vec<(u64, &mut TimeRef)> {
         let always = self.always.iter_mut().flat_map(|expectation| {
@@ -253,9 +267,10 @@ impl Expectations {
         let always = self.always.iter_mut().flat_map(|expectation| {
             let sets = match &mut expectation.what {
                 EventPredicate::Never(ExpectedState { who, by, .. }) => [Some(who), by.as_mut()],
-                EventPredicate::NoFalsePositives(who) | EventPredicate::Unchanged(who) => {
-                    [Some(who), None]
-                }
+                EventPredicate::NeverQuorum(ExpectedQuorum { who, .. })
+                | EventPredicate::Quorum(ExpectedQuorum { who, .. })
+                | EventPredicate::NoFalsePositives(who)
+                | EventPredicate::Unchanged(who) => [Some(who), None],
                 EventPredicate::Traffic(_) => [None, None],
             };
             sets.into_iter()

@@ -17,6 +17,9 @@ use crate::{ClockChange, ClockSelection, ForgeryKind, IpProtocol, NodeId};
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum FaultSpec {
+    /// The connections that these nodes have now silently lose all packets, as when a firewall
+    /// fails over and forgets them. New connections and datagrams pass.
+    Blackhole(NodeSelector),
     /// Processes block before each send and after each receive, but their timers keep running. The
     /// experiments of Lifeguard use this anomaly.
     Block(NodeSelector),
@@ -114,6 +117,8 @@ pub struct LinkDirection {
     pub from: Option<NodeSelector>,
     /// The receivers (default: all nodes).
     pub to: Option<NodeSelector>,
+    /// The protocol whose packets are affected (default: all).
+    pub protocol: Option<IpProtocol>,
 }
 
 /// An error of clocks: one of `ahead`, `back` and `drift`.
@@ -217,7 +222,8 @@ impl FaultSpec {
     pub(crate) const fn is_one_shot(&self) -> bool {
         matches!(
             self,
-            Self::Certificate(_)
+            Self::Blackhole(_)
+                | Self::Certificate(_)
                 | Self::Chaos(_)
                 | Self::Inject(_)
                 | Self::Metadata(_)
@@ -257,7 +263,8 @@ impl FaultSpec {
     pub(crate) fn selectors_mut(&mut self) -> Vec<&mut NodeSelector> {
         match self {
             Self::Chaos(_) => Vec::new(),
-            Self::Block(nodes)
+            Self::Blackhole(nodes)
+            | Self::Block(nodes)
             | Self::Crash(nodes)
             | Self::Isolate(nodes)
             | Self::Leave(nodes)
@@ -276,8 +283,8 @@ impl FaultSpec {
             | Self::Slow(SlowdownSpec { nodes, .. })
             | Self::Start(LateStartSpec { nodes, .. }) => vec![nodes],
             Self::Cut(CutSpec { a, b, .. }) | Self::Reject(CutSpec { a, b, .. }) => vec![a, b],
-            Self::Hold(LinkDirection { from, to })
-            | Self::Oneway(LinkDirection { from, to })
+            Self::Hold(LinkDirection { from, to, .. })
+            | Self::Oneway(LinkDirection { from, to, .. })
             | Self::Link(LinkSpec { from, to, .. }) => [from, to].into_iter().flatten().collect(),
             Self::Partition(sets) => sets.iter_mut().collect(),
             Self::Readdress(ReaddressSpec { node, to }) => vec![node, to],

@@ -26,6 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rand::seq::IteratorRandom;
+use serde::Serialize;
 
 use crate::admission::LinkId;
 use crate::membership::connections::{ContentDigest, ContentKind, PeerConnections, paginate};

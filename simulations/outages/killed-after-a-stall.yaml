@@ -1,0 +1,16 @@
+version: 1
+name: killed-after-a-stall
+about: >
+  A process runs out of memory. It stalls for a second and is then killed, so its kernel resets the
+  connections with unread data. All members still know within a second.
+cost: quick
+duration: 30s
+nodes:
+  count: 3
+  config: {zeebe.broker.cluster.clusterSize: 3}
+timeline:
+  - {at: 19s, pause: n3}
+  - {id: killed, at: 20s, crash: n3}
+expect:
+  eventually:
+    - {within: 1s, of: killed.start, seen: {who: n3, as: dead, by: n1..n2}}

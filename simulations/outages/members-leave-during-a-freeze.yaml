@@ -1,0 +1,19 @@
+version: 1
+name: members-leave-during-a-freeze
+about: >
+  One machine is frozen for two minutes. Meanwhile, five members leave and the others restart, so that no
+  tombstone is left. The frozen node does not bring the five back when it resumes.
+cost: quick
+duration: 200s
+nodes:
+  count: 10
+  contacts: n1..n3
+timeline:
+  - {at: 20s, pause: n5, for: 120s}
+  - {at: 40s, leave: n6..n10}
+  - {at: 60s, rolling_restart: {nodes: n1..n4, down: 2s, gap: 8s}}
+expect:
+  always:
+    - {never: {who: n6..n10, as: live, by: n1..n4}, from: 50s}
+  finally:
+    - {after: 55s, views: truth}

@@ -1,0 +1,20 @@
+version: 1
+name: connections-blackholed
+about: >
+  A firewall fails over and silently drops the packets of all existing connections. No node loses the
+  majority, and a change of metadata reaches all members within 5 s.
+cost: quick
+duration: 50s
+nodes:
+  count: 12
+  contacts: n1..n3
+  config: {zeebe.broker.cluster.clusterSize: 12}
+timeline:
+  - {id: failover, at: 20s, blackhole: all}
+  - {at: 20s, metadata: {nodes: n9, key: zone, value: east}}
+expect:
+  always:
+    - {quorum: {who: all, as: majority}, from: 10s}
+    - {never: {who: all, as: suspect}}
+  eventually:
+    - {within: 5s, of: failover.start, metadata: {who: n9, key: zone, value: east}}

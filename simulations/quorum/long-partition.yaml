@@ -1,0 +1,17 @@
+version: 1
+name: long-partition
+about: >
+  Two of five voters are cut off until both sides see each other as dead. They are in the minority after 4.5
+  s, and have the majority 3 s after the partition ends.
+cost: quick
+duration: 80s
+nodes:
+  count: 5
+  config: {zeebe.broker.cluster.clusterSize: 5}
+timeline:
+  - {id: split, at: 15s, partition: [n1..n3, n4..n5], for: 50s}
+expect:
+  always:
+    - {quorum: {who: n1..n3, as: majority}, from: 10s}
+    - {quorum: {who: n4..n5, as: minority}, from: split.start + 4600ms, until: split.end}
+    - {quorum: {who: all, as: majority}, from: split.end + 3s}

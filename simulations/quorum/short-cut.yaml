@@ -1,0 +1,16 @@
+version: 1
+name: short-cut
+about: >
+  A switch drops all packets between three voters for 3.5 s. All have the majority 1.5 s later, although TCP
+  is still backing off.
+cost: quick
+duration: 40s
+nodes:
+  count: 3
+  contacts: all
+  config: {zeebe.broker.cluster.clusterSize: 3}
+timeline:
+  - {id: cut, at: 20s, isolate: all, for: 3500ms}
+expect:
+  always:
+    - {quorum: {who: all, as: majority}, from: cut.end + 1500ms}

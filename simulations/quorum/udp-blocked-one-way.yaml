@@ -1,0 +1,14 @@
+version: 1
+name: udp-blocked-one-way
+about: >
+  No datagram reaches one of three voters. It probes the others over connections, and keeps the majority.
+cost: quick
+duration: 40s
+nodes:
+  count: 3
+  config: {zeebe.broker.cluster.clusterSize: 3}
+timeline:
+  - {at: 15s, oneway: {to: n1, protocol: udp}}
+expect:
+  always:
+    - {quorum: {who: all, as: majority}, from: 10s}
