@@ -318,6 +318,11 @@ zeebe:
       # ZEEBE_GATEWAY_CLUSTER_CLUSTERSIZE
       clusterSize:
 
+      # Member ids of up to 7 voters of the quorum, the same on all nodes. They replace those from clusterSize. Takes 1
+      # to 64 characters.
+      # ZEEBE_GATEWAY_CLUSTER_VOTERS
+      voters: []
+
       # Contact points: nodes at which this one joins.
       # ZEEBE_GATEWAY_CLUSTER_INITIALCONTACTPOINTS
       initialContactPoints: ["127.0.0.1:26502"]

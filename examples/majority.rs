@@ -9,9 +9,12 @@ use std::error::Error;
 use std::time::Duration;
 
 use phalanx::{Node, QuorumStatus, simulation};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 type BoxError = Box<dyn Error + Send + Sync>;
+
+/// The time that the previous owner of a job needs to notice that it has lost the job.
+const TAKEOVER_DELAY: Duration = Duration::from_secs(5);
 
 /// Works whenever this node is with the majority.
 async fn run(node: Node) -> Result<(), BoxError> {
@@ -24,7 +27,7 @@ async fn run(node: Node) -> Result<(), BoxError> {
         println!("{id} begins");
         tokio::select! {
             biased;
-            cut_off = quorum.wait_for(|now| *now == QuorumStatus::Minority) => drop(cut_off?),
+            cut_off = quorum.wait_for(|now| *now == QuorumStatus::Minority) => _ = cut_off?,
             () = work(&node) => {}
         }
         println!("{id} stops");
@@ -32,10 +35,16 @@ async fn run(node: Node) -> Result<(), BoxError> {
 }
 
 async fn work(node: &Node) {
+    let mut owner_since = None;
     loop {
         // After a pause of the process, this check fails before any work is done.
-        if node.quorum() == QuorumStatus::Majority {
-            // Do one step.
+        let has_majority = node.quorum() == QuorumStatus::Majority;
+        let view = node.live();
+        let owner = view.owner("nightly-report").map(|member| member.id());
+        if !has_majority || owner != Some(node.local().id()) {
+            owner_since = None;
+        } else if owner_since.get_or_insert_with(Instant::now).elapsed() >= TAKEOVER_DELAY {
+            // Do one step of the job.
         }
         sleep(Duration::from_millis(100)).await;
     }

@@ -101,8 +101,8 @@ pub use phalanx_node::transport::messages::ByteStream;
 #[doc(inline)]
 pub use phalanx_node::{
     EventStream, HandlerError, HandlerGuard, IncomingStream, IntoReply, LiveViewReceiver,
-    MessagingConfig, Messenger, Node, NodeBuilder, NodeConfig, NodeStopped, Request, StartError,
-    StopReason, StreamItem, wall_clock,
+    MessagingConfig, Messenger, Node, NodeBuilder, NodeConfig, NodeStopped, QuorumReceiver,
+    Request, StartError, StopReason, StreamItem, wall_clock,
 };
 #[doc(inline)]
 pub use phalanx_protocol::membership::{LiveMember, LiveView, QuorumStatus};

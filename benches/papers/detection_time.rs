@@ -12,7 +12,7 @@ use std::time::Duration;
 use phalanx_gossip::member::MemberState;
 use phalanx_simulation::{
     FaultEffect, FaultRule, InvariantViolation, LinkSet, LossModel, Network, NetworkOptions,
-    NodeId, StateChange, TrafficCount,
+    NodeId, StateChange, TrafficCount, plain_options,
 };
 
 use phalanx_protocol::membership::Event;
@@ -275,6 +275,34 @@ const BENCHMARKS: &[Benchmark] = &[
         runs: 4,
         measure: |seed| idle_traffic(100, seed, |sent| sent.bytes),
         limit: Percent(50, 111.5),
+    },
+    Benchmark {
+        name: "rest-voters-packets-3",
+        description: "3 voters at rest: datagrams and TCP frames a second and member",
+        runs: 4,
+        measure: |seed| idle_voter_traffic(3, seed, |sent| sent.packets),
+        limit: Percent(50, 7.0),
+    },
+    Benchmark {
+        name: "rest-voters-bytes-3",
+        description: "3 voters at rest: their bytes",
+        runs: 4,
+        measure: |seed| idle_voter_traffic(3, seed, |sent| sent.bytes),
+        limit: Percent(50, 400.0),
+    },
+    Benchmark {
+        name: "rest-voters-packets-7",
+        description: "7 voters at rest: datagrams and TCP frames",
+        runs: 4,
+        measure: |seed| idle_voter_traffic(7, seed, |sent| sent.packets),
+        limit: Percent(50, 16.0),
+    },
+    Benchmark {
+        name: "rest-voters-bytes-7",
+        description: "7 voters at rest: their bytes",
+        runs: 4,
+        measure: |seed| idle_voter_traffic(7, seed, |sent| sent.bytes),
+        limit: Percent(50, 950.0),
     },
     Benchmark {
         name: "blocked-lifeguard",
@@ -614,6 +642,30 @@ fn idle_traffic(
     network.run_for(Duration::from_secs(SECS))?;
     let during = sent(&network) - before;
     Ok(during as f64 / (u64::from(members) * SECS) as f64)
+}
+
+/// Returns how much each member sends per second over UDP and TCP, if all members are voters.
+fn idle_voter_traffic(
+    members: u32,
+    seed: u64,
+    count: fn(TrafficCount) -> u64,
+) -> Result<f64, InvariantViolation> {
+    const SECS: u64 = 120;
+    let mut network = Network::new(NetworkOptions::default(), seed);
+    let contact = plain_options(0).local.advertised;
+    for number in 0..members {
+        let mut options = plain_options(number);
+        options.voters = (0..members).map(|it| plain_options(it).local.id).collect();
+        network.add_node(options, None, vec![contact.into()]);
+    }
+    form(&mut network, seed, 15 * SECOND)?;
+    let sent = |network: &Network| {
+        let nodes = network.nodes().into_iter();
+        count(nodes.map(|node| network.traffic(node).all_sent()).sum())
+    };
+    let before = sent(&network);
+    network.run_for(Duration::from_secs(SECS))?;
+    Ok((sent(&network) - before) as f64 / (u64::from(members) * SECS) as f64)
 }
 
 /// Returns the false positives in one of 8 cells of Lifeguard's interval experiment.

@@ -11,6 +11,7 @@ use phalanx_gossip::member::{MemberId, Role};
 use phalanx_node::transport::Transport;
 use phalanx_node::{NodeConfig, NodeSecurity, TokenSource};
 use phalanx_protocol::crypto::JoinToken;
+use phalanx_protocol::membership::VOTERS_MAX;
 use phalanx_trust::{Secret, TlsConfig};
 
 /// Pairs of settings for the same thing. Only one of each pair may be set. With TLS, a node without
@@ -86,13 +87,14 @@ pub(super) fn build_config(
     validator.exclusive_settings();
     if section == Role::Broker {
         node.id = validator.broker_id();
-        if validator.setting(".zone").is_set() {
+        if validator.setting(".zone").is_set() && validator.setting(".voters").texts().is_empty() {
             // Each zone numbers its own brokers, so the size does not determine their ids.
             node.voters.clear();
         }
         validator.cluster_size(&node);
         validator.shift_ports(&mut node);
     }
+    validator.voters(&node);
     validator.contact_points(&mut node);
     validator.metadata(&mut node);
     validator.intervals(&mut node);
@@ -191,6 +193,15 @@ impl<'a> ConfigValidator<'a> {
             );
             let contacts = self.setting(".initialContactPoints").key;
             self.warning(size, text, &format!("list all brokers in {contacts}"));
+        }
+    }
+
+    fn voters(&mut self, node: &NodeConfig) {
+        let count = node.voters.len();
+        if count > VOTERS_MAX {
+            let text = format!("it lists {count} voters, and the limit is {VOTERS_MAX}");
+            let remedy = "choose 3, 5 or 7 members, and list the same ones on all nodes";
+            self.error(self.setting(".voters"), text, remedy);
         }
     }
 

@@ -83,6 +83,16 @@ groups:
           summary: "{{ $labels.instance }} is cut off from the majority"
           description: "For a minute, this node has had no quorum. Programs that need a quorum have stopped there."
           action: "phalanx members --admin URL shows how many voters answer, and which members are dead. Start those that do not run. Allow TCP and UDP on the cluster port between all nodes."
+      - alert: PhalanxVotersDiffer
+        expr: >-
+          phalanx_voter_mismatches > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has other voters than some members"
+          description: "In a partition, both sides may have quorum."
+          action: "phalanx doctor --admin URL names the members. Give all nodes the same clusterSize or voters."
       - alert: PhalanxMemberUntrusted
         expr: >-
           phalanx_members_untrusted > 0

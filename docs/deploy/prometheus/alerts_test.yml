@@ -400,3 +400,23 @@ tests:
               summary: "a:9600 is cut off from the majority"
               description: "For a minute, this node has had no quorum. Programs that need a quorum have stopped there."
               action: "phalanx members --admin URL shows how many voters answer, and which members are dead. Start those that do not run. Allow TCP and UDP on the cluster port between all nodes."
+  - name: PhalanxVotersDiffer
+    interval: 1m
+    input_series:
+      - series: 'phalanx_voter_mismatches{job="phalanx", instance="a:9600"}'
+        values: '1x20'
+    alert_rule_test:
+      - alertname: PhalanxVotersDiffer
+        eval_time: 10m
+        exp_alerts: []
+      - alertname: PhalanxVotersDiffer
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "phalanx"
+              instance: "a:9600"
+            exp_annotations:
+              summary: "a:9600 has other voters than some members"
+              description: "In a partition, both sides may have quorum."
+              action: "phalanx doctor --admin URL names the members. Give all nodes the same clusterSize or voters."

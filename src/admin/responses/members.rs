@@ -1,5 +1,6 @@
 //! Members, and the connections between them.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -51,6 +52,10 @@ pub struct MemberView {
     /// Only in `/members`: the quorum status of the responding node, if it tracks a quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum: Option<QuorumView>,
+    /// Only in `/members`: the members that have other voters than the responding node, each with
+    /// its voters.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub voter_mismatches: BTreeMap<String, Vec<String>>,
 }
 
 /// The quorum status of a node.
@@ -184,6 +189,7 @@ impl MemberView {
             udp_unreachable: member.is_udp_unreachable(),
             cluster: None,
             quorum: None,
+            voter_mismatches: BTreeMap::new(),
         }
     }
 

@@ -170,6 +170,8 @@ const BROKER_CLUSTER: &[SettingSpec] = &[
     row("nodeIdProvider.type", ValueKind::Choice(&["fixed"]), "fixed", "Source of node ids. fixed means nodeId, and there is no other."),
     row("clusterSize", ValueKind::Int { min: 1, max: NODE_ID_MAX }, "1", "Number of brokers of the cluster. If it is set, the first 7 are the voters of the quorum.")
         .writes(set_cluster_size),
+    row("voters", ValueKind::MemberId, "", "Member ids of up to 7 voters of the quorum, the same on all nodes. They replace those from clusterSize.").list()
+        .writes(set_voters),
     row("initialContactPoints", ValueKind::ContactPoint, "", "Contact points: nodes at which this one joins.").list()
         .writes(set_contact_points),
 ];
@@ -179,6 +181,8 @@ const GATEWAY_CLUSTER: &[SettingSpec] = &[
         .writes(|to, it| to.node.id = MemberId::new(&it.text()).ok()),
     row("clusterSize", ValueKind::Int { min: 1, max: NODE_ID_MAX }, "", "Number of brokers of the cluster. If it is set, the first 7 are the voters of the quorum.")
         .writes(set_cluster_size),
+    row("voters", ValueKind::MemberId, "", "Member ids of up to 7 voters of the quorum, the same on all nodes. They replace those from clusterSize.").list()
+        .writes(set_voters),
     row("initialContactPoints", ValueKind::ContactPoint, "127.0.0.1:26502", "Contact points: nodes at which this one joins.").list()
         .writes(set_contact_points),
     row("host", ValueKind::Host, "0.0.0.0", "Address on which the node listens for TCP and UDP; [::] for IPv6.")
@@ -324,6 +328,14 @@ fn set_cluster_size(draft: &mut ConfigDraft, size: &Setting) {
     if !size.source.is_default() {
         let id = |number: usize| MemberId::new(&number.to_string()).expect("digits are an id");
         draft.node.voters = (0..brokers.min(VOTERS_MAX)).map(id).collect();
+    }
+}
+
+/// Replaces the voters from `clusterSize`, whose row comes earlier.
+fn set_voters(draft: &mut ConfigDraft, voters: &Setting) {
+    let ids = voters.texts();
+    if !ids.is_empty() {
+        draft.node.voters = ids.iter().flat_map(|id| MemberId::new(id)).collect();
     }
 }
 

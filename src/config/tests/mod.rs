@@ -167,6 +167,22 @@ fn cluster_size_setting_yields_at_most_seven_voters() {
 }
 
 #[test]
+fn voters_setting_replaces_cluster_size_voters() {
+    for (section, others) in [
+        (Role::Broker, "ZEEBE_BROKER_CLUSTER_CLUSTERSIZE=5"),
+        (Role::Broker, "ZEEBE_BROKER_CLUSTER_ZONE=east"),
+        (Role::Gateway, "ZEEBE_GATEWAY_CLUSTER_CLUSTERSIZE=5"),
+    ] {
+        let name = format!("ZEEBE_{}_CLUSTER_VOTERS", section.as_str().to_uppercase());
+        let loaded = load_with(section, &format!("{others} {name}=east_0,west_0")).unwrap();
+        let voters: Vec<_> = loaded.node.voters.iter().map(ToString::to_string).collect();
+        assert_eq!(voters, ["east_0", "west_0"], "{others}");
+        let too_many = load_with(section, &format!("{name}=1,2,3,4,5,6,7,8"));
+        assert!(format!("{:?}", too_many.unwrap_err()).contains("VOTERS"));
+    }
+}
+
+#[test]
 fn example_config_equals_defaults() {
     for section in SECTIONS {
         let defaults = load(section, None, std::iter::empty()).unwrap();

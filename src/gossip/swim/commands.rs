@@ -114,6 +114,22 @@ impl Swim {
         }
     }
 
+    /// Pings a voter by datagram. Its ack has no effect on failure detection, and only causes
+    /// [`VoterAcked`](super::SwimAction::VoterAcked). A dead voter also gets its accusation, so
+    /// that it can refute. Does nothing if one of the two has no UDP socket, or if the address is
+    /// not validated.
+    pub fn ping_voter(&mut self, id: &MemberId, nonce: u64) {
+        let members = &self.view.members;
+        let is_pinged = |index: &_| {
+            let member = members.member(*index);
+            member.is_validated() && member.record().udp && self.local().record().udp
+        };
+        if let Some(index) = members.find(id.as_str()).filter(is_pinged) {
+            self.prober.record_voter_nonce(nonce);
+            self.messages().ping_without_updates(index, nonce);
+        }
+    }
+
     /// Marks a member as [flapping](super::Member::is_flapping), or removes the mark. Returns
     /// whether that is a change. The mark has no effect on failure detection.
     pub fn set_flapping(&mut self, id: &MemberId, flapping: bool) -> bool {

@@ -11,10 +11,11 @@
 //!
 //! | part | files | owns |
 //! |---|---|---|
-//! | `MembershipView` | `state/view` | this node's view of all members; it consists of the next four parts |
+//! | `MembershipView` | `state/view` | this node's view of all members; it consists of the next five parts |
 //! | `LocalRecord` | `state/local_record` | this node's own record, and its refutations |
 //! | `MemberTable` | `state/members`, `state/index`, `state/intern` | the other members, including tombstones |
 //! | `Suspicions` | `state/suspicion` | the accusers of each suspect, and when each suspicion ends |
+//! | `StaleMembers` | `state/stale` | members that have not acked since this node was suspended |
 //! | `UntrustedMembers` | `state/untrusted` | members that other nodes trust and this node does not |
 //! | `ProbeOrder` | `probe/order` | the validated live members, and which one to probe next |
 //! | `UnvalidatedMembers` | `probe/unvalidated` | the live members whose address is not validated yet |
@@ -188,11 +189,23 @@ impl Swim {
         if late_by > self.context.config.effective_probe_interval() / 2 {
             self.prober.awareness.worsen(1);
         }
+        // Others keep a tombstone for at least this time, unless they restart.
+        if late_by >= self.context.config.id_reservation_time() {
+            self.handle_suspension();
+        }
         self.finish(now);
+    }
+
+    /// Reports that this node may not have run for a long time. It pings all members, and passes
+    /// none of them on to others until it has acked.
+    pub fn handle_suspension(&mut self) {
+        let live = self.view.members.live().map(|(index, _)| index);
+        self.view.stale.mark(live, self.prober.next_seq());
     }
 
     /// Does everything that is due by `now`.
     pub fn handle_timeout(&mut self, now: Timestamp) {
+        self.ping_stale_members();
         self.advance_leave(now);
         self.advance_suspicions(now);
         while let Some(result) = self.probes(now).advance() {
@@ -358,12 +371,17 @@ impl Swim {
                 self.messages().send_ack(from, from_generation, probe, mac);
                 self.probes(now).ping_back(from);
             }
+            GossipMessage::Ack { probe: nonce, .. } if self.prober.is_voter_nonce(nonce) => {
+                let from = self.view.members.member(from).id().clone();
+                self.context.push(SwimAction::VoterAcked { from, nonce });
+            }
             GossipMessage::Ack {
                 probe,
                 generation,
                 view,
                 ..
             } if generation == own_generation => {
+                self.view.stale.handle_ack(from, probe);
                 if self.probes(now).handle_ack(probe, from, mac) {
                     self.updates(now).set_udp_unreachable(from, false);
                 }
@@ -410,6 +428,9 @@ impl Swim {
 
     /// Handles the result of [`SwimAction::FallbackProbe`], a probe over a connection.
     pub fn handle_fallback(&mut self, now: Timestamp, probe: u64, outcome: FallbackOutcome) {
+        if matches!(outcome, FallbackOutcome::Acked { .. }) {
+            self.probes(now).handle_witness(probe);
+        }
         let target = self.prober.probes.handle_fallback(probe, outcome);
         if let (Some(target), FallbackOutcome::Acked { view }) = (target, outcome) {
             self.syncs

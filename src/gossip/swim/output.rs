@@ -72,6 +72,13 @@ pub enum SwimAction {
     },
     /// This node has validated the address of this member for the first time.
     Validated(MemberId),
+    /// A voter has acked the ping of [`super::Swim::ping_voter`].
+    VoterAcked {
+        /// The voter.
+        from: MemberId,
+        /// The nonce of the ping.
+        nonce: u64,
+    },
     /// Send one datagram, or a frame if either end has no datagram socket. Including header and
     /// tag, the datagram is at most `datagram_len_max` bytes long.
     Send {

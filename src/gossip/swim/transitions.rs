@@ -9,7 +9,9 @@ use super::spread::leave::LeaveStep;
 use super::state::apply::{MemberChange, QueueEffect, UpdateHandler};
 use super::state::index::MemberIndex;
 use super::state::suspicion::SuspicionStep;
-use super::{BROADCAST_FANOUT, Event, MEMBERS_MAX, Swim, SwimAction, SwimTimer};
+use super::{
+    BROADCAST_FANOUT, BROADCAST_MEMBERS_MAX, Event, MEMBERS_MAX, Swim, SwimAction, SwimTimer,
+};
 use crate::wire::update::{AccusationKind, UpdateRef};
 use phalanx_time::Timestamp;
 
@@ -112,6 +114,7 @@ impl Swim {
             self.order.remove(index);
         }
         if change.has_ended() {
+            self.view.stale.remove(index);
             self.syncs.forget(index);
             self.dissemination.cancel_notification(index);
             self.leave.forget(index);
@@ -164,6 +167,22 @@ impl Swim {
         self.dissemination.queue.push(MemberIndex::LOCAL, record);
     }
 
+    /// Pings the stale members after a suspension. In a large cluster, this skips members without
+    /// UDP, because each ping would need a connection. The usual probes reach them later.
+    pub(crate) fn ping_stale_members(&mut self) {
+        let Some((members, seq)) = self.view.stale.poll_ping() else {
+            return;
+        };
+        let is_small = members.len() <= BROADCAST_MEMBERS_MAX;
+        for index in members {
+            let member = self.view.members.member(index);
+            let uses_udp = member.record().udp && self.local().record().udp;
+            if member.is_validated() && (uses_udp || is_small) {
+                self.messages().ping_without_updates(index, seq);
+            }
+        }
+    }
+
     /// Runs the next step of this node's leave, if it is due.
     pub(crate) fn advance_leave(&mut self, now: Timestamp) {
         match self.leave.step(now, self.context.config.probe_timeout) {
@@ -194,7 +213,9 @@ impl Swim {
                     let relay = if is_first {
                         None
                     } else {
-                        self.probes(now).sample_alive(suspect)
+                        let mut probes = self.probes(now);
+                        let known = probes.known_relay(suspect);
+                        known.or_else(|| probes.sample_alive(suspect))
                     };
                     let seq = self.prober.next_seq();
                     self.messages().check_suspect(suspect, seq, relay);

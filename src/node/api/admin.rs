@@ -17,7 +17,7 @@ use phalanx_gossip::member::{ClusterInfo, MemberId, MemberState};
 use phalanx_gossip::swim::Member;
 use phalanx_protocol::membership::{
     ConnectivityCheckError, ForgetError, KeyStatus, Membership, MembershipStats, PeerCheckReport,
-    PeerProbeStats, QuorumCount, RotateError, UntrustedMember, VerifiedIdentity,
+    PeerProbeStats, QuorumCount, RotateError, UntrustedMember, VerifiedIdentity, VoterMismatch,
 };
 use phalanx_trust::{CertLoadError, TlsContext};
 
@@ -140,6 +140,13 @@ impl<'a> AdminHandle<'a> {
     pub fn quorum_count(&self) -> Option<QuorumCount> {
         let shared = &self.0.shared;
         shared.core().quorum().count(shared.clock.now())
+    }
+
+    /// Returns the members that are known to have other voters than this node, by id.
+    #[must_use]
+    pub fn voter_mismatches(&self) -> Vec<VoterMismatch> {
+        let core = self.0.shared.core();
+        core.quorum().mismatches().cloned().collect()
     }
 
     /// Returns members that others see, but that this node does not trust, by id.

@@ -3,7 +3,9 @@
 use tokio::sync::{oneshot, watch};
 
 use super::node::Node;
+use crate::error::NodeStopped;
 use crate::state::command::DriverCommand;
+use crate::state::shared::{NodeStatus, wait_stopped};
 use phalanx_protocol::membership::{EnvironmentChange, Membership, QuorumStatus};
 
 impl Node {
@@ -46,7 +48,7 @@ impl Node {
     ///
     /// ```no_run
     /// # mod phalanx { pub use phalanx_node::*; pub use phalanx_protocol::membership::QuorumStatus; }
-    /// # async fn example(node: phalanx::Node) -> Result<(), tokio::sync::watch::error::RecvError> {
+    /// # async fn example(node: phalanx::Node) -> Result<(), phalanx::NodeStopped> {
     /// use phalanx::QuorumStatus;
     ///
     /// let mut quorum = node.watch_quorum();
@@ -58,9 +60,12 @@ impl Node {
     /// # }
     /// ```
     #[must_use]
-    pub fn watch_quorum(&self) -> watch::Receiver<QuorumStatus> {
+    pub fn watch_quorum(&self) -> QuorumReceiver {
         self.start_quorum_tracking();
-        self.shared.quorum.subscribe()
+        let mut latest = self.shared.quorum.subscribe();
+        latest.mark_changed();
+        let progress = self.shared.status.subscribe();
+        QuorumReceiver { latest, progress }
     }
 
     /// Starts to poll the voters. Logs a warning if none are configured.
@@ -79,5 +84,64 @@ impl Node {
         } else {
             self.shared.quorum.warn_without_voters();
         }
+    }
+}
+
+/// Receives the quorum status of a node. See [`Node::watch_quorum`].
+///
+/// All methods return copies, so a program cannot block the node by keeping a result. A slow reader
+/// may miss a status, but never the newest one. The receiver does not keep the node running.
+#[derive(Clone, Debug)]
+pub struct QuorumReceiver {
+    latest: watch::Receiver<QuorumStatus>,
+    progress: watch::Receiver<NodeStatus>,
+}
+
+impl QuorumReceiver {
+    /// Waits until there is a status that was not read yet. The first call returns at once. This
+    /// method is cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// [`NodeStopped`] has the reason why the node has stopped. Before that error, the reader gets
+    /// the last status, which is [`QuorumStatus::Minority`].
+    pub async fn changed(&mut self) -> Result<(), NodeStopped> {
+        tokio::select! {
+            biased;
+            Ok(()) = self.latest.changed() => Ok(()),
+            reason = wait_stopped(&mut self.progress) => Err(NodeStopped(reason)),
+        }
+    }
+
+    /// Waits until the condition holds for the newest status, and returns that status. This method
+    /// is cancel-safe.
+    ///
+    /// # Errors
+    ///
+    /// [`NodeStopped`] if the node has stopped, and the condition does not hold for
+    /// [`QuorumStatus::Minority`].
+    pub async fn wait_for(
+        &mut self,
+        mut condition: impl FnMut(&QuorumStatus) -> bool,
+    ) -> Result<QuorumStatus, NodeStopped> {
+        loop {
+            let status = self.borrow_and_update();
+            if condition(&status) {
+                return Ok(status);
+            }
+            self.changed().await?;
+        }
+    }
+
+    /// Returns the newest status.
+    #[must_use]
+    pub fn borrow(&self) -> QuorumStatus {
+        *self.latest.borrow()
+    }
+
+    /// Returns the newest status, and marks it as read.
+    #[must_use]
+    pub fn borrow_and_update(&mut self) -> QuorumStatus {
+        *self.latest.borrow_and_update()
     }
 }

@@ -19,6 +19,7 @@ pub struct MetricsSnapshot {
     pub(super) origin: Option<ClusterOrigin>,
     pub(super) untrusted: usize,
     pub(super) quorum: Option<QuorumCount>,
+    pub(super) voter_mismatches: usize,
 }
 
 impl MetricsSnapshot {
@@ -34,6 +35,7 @@ impl MetricsSnapshot {
             origin: admin.cluster().origin,
             untrusted: admin.untrusted().len(),
             quorum: admin.quorum_count(),
+            voter_mismatches: admin.voter_mismatches().len(),
         }
     }
 }

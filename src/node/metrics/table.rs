@@ -64,6 +64,11 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
         |snapshot| snapshot.quorum.map_or(0.0, |count| count.responding as f64),
     ),
     gauge(
+        "phalanx_voter_mismatches",
+        "Members that have other voters than this node. Above 0, both sides of a partition may have quorum.",
+        |snapshot| snapshot.voter_mismatches as f64,
+    ),
+    gauge(
         "phalanx_members_flapping",
         "Flapping members. `phalanx_members` also counts them, by their current state.",
         |snapshot| {

@@ -1,12 +1,17 @@
 //! [`QuorumPublisher`]: publishes the quorum status to handles, and logs its changes.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, OnceLock, PoisonError};
+use std::time::Duration;
 
 use tokio::sync::watch;
 
-use phalanx_protocol::membership::{Membership, QuorumStatus};
+use phalanx_gossip::member::MemberId;
+use phalanx_protocol::membership::{Membership, QuorumStatus, QuorumTracker};
 use phalanx_time::Timestamp;
+
+/// The time between two warnings about members with other voters.
+const MISMATCH_WARNING_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Publishes the latest quorum status to all handles of a node.
 #[derive(Debug, Default)]
@@ -16,6 +21,8 @@ pub(crate) struct QuorumPublisher {
     warned: OnceLock<()>,
     /// True from the time at which the quorum is gained until it is lost.
     has_majority: AtomicBool,
+    /// When the log last warned of members with other voters.
+    mismatch_warned_at: Mutex<Option<Timestamp>>,
 }
 
 impl QuorumPublisher {
@@ -38,9 +45,30 @@ impl QuorumPublisher {
     pub(crate) fn warn_without_voters(&self) {
         self.warned.get_or_init(|| {
                 tracing::warn!(
-                    "this node cannot know whether it is with the majority, because it has no voters. Set clusterSize, or call NodeBuilder::voters"
+                    "this node cannot know whether it is with the majority, because it has no voters. Set clusterSize or voters, or call NodeBuilder::voters"
                 );
             });
+    }
+
+    /// Warns if a member has other voters, unless the last warning is recent.
+    fn warn_of_mismatch(&self, quorum: &QuorumTracker, now: Timestamp) {
+        let Some(mismatch) = quorum.mismatches().next() else {
+            return;
+        };
+        let warned_at = self.mismatch_warned_at.lock();
+        let mut warned_at = warned_at.unwrap_or_else(PoisonError::into_inner);
+        if warned_at.is_some_and(|at| now < at + MISMATCH_WARNING_INTERVAL) {
+            return;
+        }
+        *warned_at = Some(now);
+        let ours: Vec<_> = quorum.voters().map(MemberId::as_str).collect();
+        let theirs: Vec<_> = mismatch.voters.iter().map(MemberId::as_str).collect();
+        tracing::warn!(
+            member = %mismatch.member,
+            ours = %ours.join(","),
+            theirs = %theirs.join(","),
+            "a member has other voters than this node, so both sides of a partition may have the majority. Give all nodes the same clusterSize or voters"
+        );
     }
 
     /// Returns a receiver for the latest status and each later one.
@@ -51,6 +79,7 @@ impl QuorumPublisher {
     /// Notifies all readers if the quorum status has changed.
     pub(crate) fn update_from(&self, core: &Membership, now: Timestamp) {
         let voters = core.quorum();
+        self.warn_of_mismatch(voters, now);
         let status = voters.status(now);
         self.latest
             .send_if_modified(|latest| std::mem::replace(latest, status) != status);

@@ -141,10 +141,10 @@ impl NodeState {
 
     pub(crate) fn set_stopped(&self, reason: StopReason) {
         self.live.stop();
+        self.quorum.stop();
         self.status.send_modify(|status| {
             status.stop_reason.get_or_insert(reason);
         });
-        self.quorum.stop();
     }
 
     pub(crate) fn snapshot(&self, core: &Membership) -> Arc<[Member]> {

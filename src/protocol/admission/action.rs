@@ -265,6 +265,17 @@ pub enum JoinVerdict {
     /// address first. If another generation authenticates there, the joiner is refused with
     /// [`RefusalCode::MemberIdInUse`].
     CheckOldAddress(OldAddressCheck),
+    /// A later generation of this id may be alive at another address. Admission connects to that
+    /// address first. If that generation authenticates there, the joiner must not replace it.
+    CheckLaterGeneration {
+        /// The address.
+        check: OldAddressCheck,
+        /// The generation with which the joiner must retry if no node responds.
+        min: Generation,
+        /// True if the joiner then gets the view, which has the signed record of the later
+        /// generation. Otherwise, it is refused with [`RefusalCode::MemberIdInUse`].
+        gets_view: bool,
+    },
     /// The joiner is refused for now. It may retry after this time.
     Postpone(RefusalCode, Duration),
     /// The id is free, or belongs to the joiner.

@@ -184,6 +184,7 @@ impl Membership {
                 let (mut context, parts) = self.split();
                 // If the whole machine was suspended, the monotonic clock stopped too.
                 parts.quorum.clear_acks();
+                context.swim.handle_suspension();
                 parts.identities.set_wall_clock(&mut context, wall_clock);
             }
         }

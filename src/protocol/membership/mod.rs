@@ -95,12 +95,13 @@ pub use output::{
     TransportChoice, Wakeup,
 };
 pub use phalanx_gossip::member::ContactPoint;
+pub use phalanx_gossip::wire::frame::VOTERS_MAX;
 pub use replication::barrier::{BARRIER_SUBJECT, PropagationBarrier};
 pub use replication::fetcher::FETCHES_MAX;
 pub use replication::gossip_keys::{KeyManager, KeyStatus, RotateError};
 pub use replication::metadata::MemberMetadata;
 pub use status::live_view::{LiveMember, LiveView};
-pub use status::quorum::{QuorumCount, QuorumStatus, QuorumTracker, VOTERS_MAX};
+pub use status::quorum::{QuorumCount, QuorumStatus, QuorumTracker, VoterMismatch};
 
 use crate::admission::Admission;
 pub use crate::admission::VerifiedIdentity;
@@ -109,7 +110,6 @@ pub use crate::admission::{
     VerificationId,
 };
 use crate::crypto::{SecretGenerator, Seed};
-use connections::PeerJob;
 #[cfg(any(test, feature = "fault-injection"))]
 use phalanx_gossip::fault_injection::FaultSwitch;
 use phalanx_gossip::member::{Generation, MemberId};
@@ -471,13 +471,12 @@ impl Membership {
         parts.joining.heal(context, &parts.local);
         parts.flap_damper.handle_timeout(context);
         parts.local.handle_timeout(context);
-        if parts.local.is_running()
-            && let Some((seq, mut voters)) = parts.quorum.poll_probe(now, &context.options.local.id)
-        {
-            voters.retain(|id| context.is_live(id));
-            for voter in voters {
-                self.with_connection(&voter, PeerJob::Probe(seq));
-            }
+        let is_running = parts.local.is_running();
+        for (peer, job) in parts.connections.handle_silence(context) {
+            self.resume_job(&peer, job);
+        }
+        if is_running {
+            self.probe_voters();
         }
         self.run_to_quiescence();
     }

@@ -15,6 +15,8 @@ mod membership;
 mod metadata;
 mod network;
 mod quorum;
+#[cfg(feature = "scenarios")]
+mod quorum_availability;
 mod testbed;
 
 use std::time::Duration;

@@ -181,6 +181,44 @@ fn quorum_status_is_correct_under_faults() {
     run_for_cluster_sizes(&(1..=2));
 }
 
+#[test]
+fn kept_quorum_status_does_not_block_node() {
+    for_each_seed([1], async |network| {
+        let node = network.node("1").voters(["1", "2"]).start().await?;
+        let other = network.node("2").voters(["1", "2"]).start().await?;
+        let mut quorum = node.watch_quorum();
+        let kept = quorum.wait_for(|now| *now == Majority).await?;
+        other.abort().await;
+        let lost = quorum.wait_for(|now| *now == Minority).await?;
+        assert_eq!((kept, lost), (Majority, Minority));
+
+        node.abort().await;
+        let stopped = quorum.wait_for(|now| *now == Majority).await.unwrap_err();
+        assert_eq!(stopped.0, node.stopped().await);
+        Ok(())
+    });
+}
+
+#[test]
+fn different_voters_show_in_metrics() {
+    for_each_seed([1], async |network| {
+        let old = network.node("0").voters(["0"]).start().await?;
+        let new = network.node("1").voters(["0", "1", "2"]).start().await?;
+        let has_mismatches = |node: &Node, count: u32| {
+            let line = format!("\nphalanx_voter_mismatches {count}\n");
+            node.metrics_text().contains(&line)
+        };
+        sleep(secs(10)).await;
+        assert!(has_mismatches(&old, 1) && has_mismatches(&new, 1));
+
+        old.abort().await;
+        let updated = network.node("0").voters(["0", "1", "2"]).start().await?;
+        sleep(secs(10)).await;
+        assert!(has_mismatches(&updated, 0) && has_mismatches(&new, 0));
+        Ok(())
+    });
+}
+
 /// `cargo test --release -p phalanx-simulation --lib tests::quorum -- --ignored`
 #[test]
 #[ignore = "takes minutes without --release"]

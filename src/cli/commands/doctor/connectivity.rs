@@ -10,13 +10,22 @@ use super::shared_key_note;
 use crate::cli::client::{self, ClientError};
 use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::{OutputFormat, columns, print, print_json};
-use phalanx_admin::{CertificatesView, NextCertificateView, PeerCheckView};
+use phalanx_admin::{CertificatesView, MemberView, NextCertificateView, PeerCheckView};
 
 /// Asks a running node to make all members connect to each other.
 pub(super) async fn run(admin: &Uri, format: OutputFormat) -> Result<ExitStatus, ClientError> {
     let reports: Vec<PeerCheckView> =
         client::request_cluster_wide(admin, "/doctor", None, format).await?;
-    let exit = print_peer_checks(&reports, format, "verifies");
+    let mut exit = print_peer_checks(&reports, format, "verifies");
+    let members: Vec<MemberView> = client::get(admin, "/members").await?;
+    for (member, voters) in members.iter().flat_map(|own| &own.voter_mismatches) {
+        eprintln!(
+            "problem: member {member} has other voters than this node ({}), so both sides of a partition may have the \
+             majority. Give all nodes the same clusterSize or voters",
+            voters.join(", ")
+        );
+        exit = ExitStatus::CheckFailed;
+    }
     // Without TLS, there are no certificates.
     if let Ok(certificates) = client::get::<CertificatesView>(admin, "/certificates").await {
         let mut by_key = BTreeMap::<&str, Vec<&str>>::new();

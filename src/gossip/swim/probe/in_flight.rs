@@ -316,6 +316,13 @@ impl InFlightProbes {
         Some(&probe.target_id)
     }
 
+    /// Returns the target of the probe that has sent a ping-req with this nonce to this relay.
+    pub(crate) fn target_of_relay(&self, nonce: u64, relay: MemberIndex) -> Option<MemberIndex> {
+        let is_match =
+            |probe: &&Probe| probe.relay_nonce == Some(nonce) && probe.relays.contains(&relay);
+        Some(self.in_flight.iter().find(is_match)?.target)
+    }
+
     /// Returns the target of the latest probe in flight.
     pub(crate) fn last_target(&self) -> Option<&MemberId> {
         self.in_flight.last().map(|probe| &probe.target_id)

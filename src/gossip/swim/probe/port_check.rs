@@ -26,6 +26,11 @@
 //! member for one probe interval. The evidence is void when a process listens at the port, or when
 //! X acks a ping that was sent later. A newer record of X does not make it void, because another
 //! member may have delayed that record. In this case, this node checks the port again.
+//!
+//! A proxy beside this node that restarts also closes connections and refuses new ones. With UDP,
+//! the final check then reaches X. Without UDP it does not, so the proof needs a *witness*: a member
+//! that acks a probe frame which was sent after the connection closed. Only a port check after that
+//! ack counts.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,6 +44,8 @@ use phalanx_time::Timestamp;
 /// The most port checks that run at the same time. At most a quarter of them are for members of one
 /// key group.
 const PORT_CHECKS_MAX: usize = 256;
+/// The number of members that are probed to find a witness.
+const WITNESSES: usize = 3;
 
 /// The running port checks, and the evidence about each member.
 #[derive(Debug, Default)]
@@ -58,6 +65,16 @@ struct ExitEvidence {
     /// The latest sequence number at the time of the evidence. Only an ack with a higher one shows
     /// that the member still runs.
     seq: u64,
+    witness: Witness,
+}
+
+/// Whether a member has shown that the connections of this node work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Witness {
+    NotNeeded,
+    Awaited,
+    /// Its ack has arrived. Port checks with a higher sequence number than this one count.
+    Acked(u64),
 }
 
 impl PortChecks {
@@ -151,7 +168,60 @@ impl ProbeHandler<'_> {
             self.record_alive(member, seq);
         }
         let has_ended = state == PortState::Refused && is_proof && is_live;
-        has_ended.then_some(ProbeResult::ProcessEnded(member))
+        (has_ended && self.rule_out_own_proxy(member, seq))
+            .then_some(ProbeResult::ProcessEnded(member))
+    }
+
+    /// Returns whether a refused port check can count, although this node's own proxy may have
+    /// refused it. If that needs a witness, probes some members.
+    fn rule_out_own_proxy(&mut self, member: MemberIndex, check: u64) -> bool {
+        let view = self.sender.view;
+        let target = view.members.member(member);
+        if view.local.member().record().udp && target.record().udp && !target.is_udp_unreachable() {
+            return true;
+        }
+        match self.prober.ports.evidence.get_mut(&member) {
+            Some(ExitEvidence {
+                witness: Witness::Acked(seq),
+                ..
+            }) => return check > *seq,
+            Some(evidence) => evidence.witness = Witness::Awaited,
+            None => return false,
+        }
+        let probe = self.prober.next_seq();
+        let sampled = self
+            .order
+            .sample(&mut self.sender.context.rng, 4 * WITNESSES);
+        let witnesses: Vec<_> = sampled
+            .into_iter()
+            .filter(|other| self.evidence(*other).is_none_or(|it| !it.is_proof))
+            .take(WITNESSES)
+            .collect();
+        for witness in witnesses {
+            let to = view.members.member(witness).id().clone();
+            self.sender
+                .context
+                .push(SwimAction::FallbackProbe { to, probe });
+        }
+        false
+    }
+
+    /// Handles the ack to a probe frame. Checks the ports again whose evidence has waited for it.
+    pub(crate) fn handle_witness(&mut self, probe: u64) {
+        if !self.prober.is_sequence(probe) {
+            return;
+        }
+        let evidence = self.prober.ports.evidence.iter();
+        let witnessed: Vec<_> = evidence
+            .filter(|(_, it)| it.witness == Witness::Awaited && it.seq < probe)
+            .map(|(member, _)| *member)
+            .collect();
+        for member in witnessed {
+            let witness = Witness::Acked(self.prober.next_seq());
+            let evidence = self.prober.ports.evidence.entry(member);
+            evidence.and_modify(|evidence| evidence.witness = witness);
+            self.recheck_port(member);
+        }
     }
 
     /// Records that a member still runs, because it has responded to this sequence number. Do not
@@ -170,6 +240,7 @@ impl ProbeHandler<'_> {
             is_proof,
             until: self.now + ttl,
             seq: self.prober.next_seq(),
+            witness: Witness::NotNeeded,
         };
         self.prober.ports.evidence.insert(member, evidence);
     }

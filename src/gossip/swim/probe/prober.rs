@@ -19,6 +19,7 @@
 //! notifies the target of the suspicion. A death can be private too, for similar reasons (see
 //! [`Prober::may_accuse`]).
 
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use rand::RngExt;
@@ -44,6 +45,8 @@ use phalanx_time::Timestamp;
 const UNHEALTHY_SCORE: u32 = 3;
 /// The number of members in [`Prober::responders`].
 const RESPONDERS_MAX: usize = 4;
+/// The number of nonces in [`Prober::voter_nonces`]. It covers all quorum probes that still count.
+const VOTER_NONCES_MAX: usize = 8;
 
 /// The failure detector: this node's own probes, relayed probes, and local health.
 #[derive(Debug)]
@@ -65,6 +68,10 @@ pub struct Prober {
     refuted_at: Option<Timestamp>,
     /// The members that responded to a ping most recently, the latest one first.
     responders: Vec<MemberIndex>,
+    /// For each member that direct pings do not reach, the relay that has last reached it.
+    known_relays: BTreeMap<MemberIndex, MemberIndex>,
+    /// The nonces of the latest pings to voters.
+    voter_nonces: VecDeque<u64>,
     /// The last sequence number that was used.
     last_seq: u64,
     /// The nonces of ping-reqs.
@@ -90,6 +97,8 @@ impl Prober {
             late_groups: Vec::new(),
             refuted_at: None,
             responders: Vec::new(),
+            known_relays: BTreeMap::new(),
+            voter_nonces: VecDeque::new(),
             last_seq: 0,
             relay_nonces: ProbeNonces::new(b"Phalanx probe v1", seed),
             challenge_nonces: ProbeNonces::new(b"Phalanx reach v1", seed),
@@ -120,8 +129,25 @@ impl Prober {
     /// Returns the sequence number that an ack refers to, if there is one. A nonce is random, so
     /// its value does not show when it was sent.
     fn sequence_of(&self, seq: u64, from: MemberIndex) -> Option<u64> {
-        let counted = (seq <= self.last_seq).then_some(seq);
+        let counted = self.is_sequence(seq).then_some(seq);
         self.unvalidated.sequence_of(seq, from).or(counted)
+    }
+
+    /// Returns whether a number has come from [`Prober::next_seq`], and is not a nonce.
+    pub(crate) const fn is_sequence(&self, seq: u64) -> bool {
+        seq <= self.last_seq
+    }
+
+    /// Records the nonce of a ping to a voter.
+    pub(crate) fn record_voter_nonce(&mut self, nonce: u64) {
+        if !self.is_voter_nonce(nonce) {
+            self.voter_nonces.push_front(nonce);
+            self.voter_nonces.truncate(VOTER_NONCES_MAX);
+        }
+    }
+
+    pub(crate) fn is_voter_nonce(&self, nonce: u64) -> bool {
+        self.voter_nonces.contains(&nonce)
     }
 
     /// Returns the target of the probe in flight whose ping-req has this nonce.
@@ -137,6 +163,8 @@ impl Prober {
         self.peer_stats.forget(id);
         self.ports.forget(index);
         self.burst.forget(index);
+        self.known_relays
+            .retain(|target, relay| *target != index && *relay != index);
         self.responders.retain(|responder| *responder != index);
     }
 
@@ -356,7 +384,11 @@ impl ProbeHandler<'_> {
         if is_burst_ack {
             self.prober.record_responder(from);
         }
+        if let Some(target) = self.prober.probes.target_of_relay(seq, from) {
+            self.prober.known_relays.insert(target, from);
+        }
         if let Some(probe) = self.prober.probes.handle_ack(seq, from) {
+            self.prober.known_relays.remove(&from);
             let round_trip = probe.age(self.now);
             self.sender.context.stats.round_trips.record(round_trip);
             self.prober
@@ -474,7 +506,8 @@ impl ProbeHandler<'_> {
     }
 
     /// Chooses relays. The first one is the member that has responded most recently, because a
-    /// missing nack means something only if the relay is known to be up. The others are random.
+    /// missing nack means something only if the relay is known to be up. The next one is the
+    /// relay that has last reached the target, because few may have a path. The others are random.
     /// Alive members come before suspects, and members that respond by datagram come before others.
     fn choose_relays(&mut self, target: MemberIndex) -> Vec<MemberIndex> {
         let context = &mut *self.sender.context;
@@ -489,9 +522,9 @@ impl ProbeHandler<'_> {
         let responder = self.prober.responders.iter().copied().find(|responder| {
             *responder != target && members.version(*responder).state == MemberState::Alive
         });
-        if let Some(responder) = responder {
-            relays.retain(|relay| *relay != responder);
-            relays.insert(0, responder);
+        for preferred in self.known_relay(target).into_iter().chain(responder) {
+            relays.retain(|relay| *relay != preferred);
+            relays.insert(0, preferred);
         }
         relays.truncate(count);
         relays
@@ -517,6 +550,7 @@ impl ProbeHandler<'_> {
             }
             ProbeOutcome::Failed { nacks_missing } => {
                 self.sender.context.stats.probes_failed += 1;
+                self.prober.known_relays.remove(&target);
                 self.prober.burst.record_failure(self.now);
                 let may_accuse = self.prober.may_accuse(probe.started()) && !probe.follows_burst;
                 let is_public = may_accuse || probe.has_nack();
@@ -538,6 +572,12 @@ impl ProbeHandler<'_> {
             }
             ProbeOutcome::Refused => None,
         }
+    }
+
+    /// Returns the relay that has last reached a member, if it is live.
+    pub(crate) fn known_relay(&self, target: MemberIndex) -> Option<MemberIndex> {
+        let relay = self.prober.known_relays.get(&target).copied();
+        relay.filter(|relay| self.sender.view.members.version(*relay).state.is_live())
     }
 
     /// Returns a random member that is alive, except this one.

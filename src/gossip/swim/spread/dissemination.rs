@@ -186,6 +186,17 @@ impl MessageSender<'_> {
         self.ping_for(None, to, probe);
     }
 
+    /// Sends a ping to a member that may be gone, so it uses up no transmissions of updates.
+    pub(crate) fn ping_without_updates(&mut self, to: MemberIndex, probe: u64) {
+        let ping = GossipMessage::Ping {
+            probe,
+            view: self.view.hash(),
+            origin: None,
+        };
+        let body = self.start_body(to, &ping);
+        self.push_bodies(to, vec![body], false);
+    }
+
     /// Sends a ping. `origin` names the requester if this node is a relay.
     pub(crate) fn ping_for(
         &mut self,

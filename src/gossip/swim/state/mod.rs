@@ -6,6 +6,7 @@ pub(super) mod index;
 pub(super) mod intern;
 pub(super) mod local_record;
 pub(super) mod members;
+pub(super) mod stale;
 pub(super) mod suspicion;
 pub(super) mod untrusted;
 pub(super) mod view;

@@ -22,6 +22,7 @@ use foldhash::HashSet;
 use super::index::MemberIndex;
 use super::local_record::LocalRecord;
 use super::members::{Member, MemberTable};
+use super::stale::StaleMembers;
 use super::suspicion::Suspicions;
 use super::untrusted::UntrustedMembers;
 use crate::member::{Generation, Incarnation, MemberRecord, MemberState, MemberVersion};
@@ -45,6 +46,7 @@ pub struct ViewDiff {
 pub struct MembershipView {
     pub(crate) local: LocalRecord,
     pub(crate) members: MemberTable,
+    pub(crate) stale: StaleMembers,
     pub(crate) suspicions: Suspicions,
     pub(crate) untrusted: UntrustedMembers,
 }
@@ -55,6 +57,7 @@ impl MembershipView {
         Self {
             local: LocalRecord::new(now, local),
             members: MemberTable::default(),
+            stale: StaleMembers::default(),
             suspicions: Suspicions::default(),
             untrusted: UntrustedMembers::default(),
         }
@@ -129,8 +132,7 @@ impl MembershipView {
         if !digest_has_local {
             diff.give.push(page_entry(local));
         }
-        let live = self.members.live();
-        let lacking = live.filter(|(index, _)| !in_digest.contains(index));
+        let lacking = self.fresh().filter(|(index, _)| !in_digest.contains(index));
         diff.give
             .extend(lacking.map(|(_, member)| page_entry(member)));
         diff
@@ -148,8 +150,10 @@ impl MembershipView {
                 if *id == self.local.member().id_hash() {
                     return Some(page_entry(self.local.member()));
                 }
-                let member = self.members.member(*by_hash.get(id)?);
-                member.state().is_live().then(|| page_entry(member))
+                let index = *by_hash.get(id)?;
+                let member = self.members.member(index);
+                let is_fresh = member.state().is_live() && !self.stale.contains(index);
+                is_fresh.then(|| page_entry(member))
             })
             .collect()
     }
@@ -166,7 +170,9 @@ impl MembershipView {
     /// Returns the entries of all live members for a join, beginning with this node.
     #[must_use]
     pub fn all_entries(&self) -> Vec<PageEntry> {
-        self.live().map(page_entry).collect()
+        let others = self.fresh().map(|(_, member)| member);
+        let all = self.local_unless_left().into_iter().chain(others);
+        all.map(page_entry).collect()
     }
 
     /// Returns whether a record of this version would change the view. If not, you need not verify
@@ -261,6 +267,12 @@ impl MembershipView {
     fn live(&self) -> impl Iterator<Item = &Member> {
         let others = self.members.live().map(|(_, member)| member);
         self.local_unless_left().into_iter().chain(others)
+    }
+
+    /// Returns the other live members that are not [stale](super::stale).
+    fn fresh(&self) -> impl Iterator<Item = (MemberIndex, &Member)> {
+        let live = self.members.live();
+        live.filter(|(index, _)| !self.stale.contains(*index))
     }
 
     fn local_unless_left(&self) -> Option<&Member> {

@@ -379,7 +379,8 @@ impl SwimCluster {
                 | SwimAction::TombstoneRemoved(_)
                 | SwimAction::TombstoneExpired(_)
                 | SwimAction::NeedsGeneration { .. }
-                | SwimAction::Validated(_) => {}
+                | SwimAction::Validated(_)
+                | SwimAction::VoterAcked { .. } => {}
             }
         }
         self.check_invariants(from);

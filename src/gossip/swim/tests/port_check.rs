@@ -222,3 +222,40 @@ fn relayed_ack_does_not_disprove_process_exit() {
     receive(&mut swim, START, "a", &ack(u64::MAX / 3), &[]);
     assert!(is_proven(&mut swim, START, Refused));
 }
+
+#[test]
+fn proof_without_udp_needs_later_witness() {
+    let without_udp = |name| MemberRecord {
+        udp: false,
+        ..record(name, 1, 0)
+    };
+    let mut swim = swim_with_members(SwimConfig::lan(), &["a", "b"].map(without_udp));
+    let earlier = swim.prober.next_seq();
+    lose_link(&mut swim, START, Closed);
+    assert!(!is_proven(&mut swim, START, Refused));
+    let probe = drain(&mut swim).iter().find_map(|action| match action {
+        SwimAction::FallbackProbe { to, probe } if to.as_str() == "b" => Some(*probe),
+        _ => None,
+    });
+    let acked = FallbackOutcome::Acked { view: 0 };
+    swim.handle_fallback(START, earlier, acked);
+    assert_eq!(port_check(&drain(&mut swim), "a"), None);
+    swim.handle_fallback(START, probe.expect("b is probed"), acked);
+    assert!(is_proven(&mut swim, START, Refused));
+}
+
+#[test]
+fn voter_ack_does_not_reach_failure_detection() {
+    let mut swim = swim_with_four_peers();
+    let later = START + SECOND;
+    swim.ping_voter(&id("a"), u64::MAX / 3);
+    drain(&mut swim);
+    receive(&mut swim, later, "a", &ack(u64::MAX / 3), &[]);
+    let acked = SwimAction::VoterAcked {
+        from: id("a"),
+        nonce: u64::MAX / 3,
+    };
+    assert_eq!(drain(&mut swim), [acked]);
+    assert!(!swim.prober.may_accuse(later));
+    assert_eq!(swim.prober.late_ack_at, None);
+}

@@ -32,7 +32,7 @@ use super::codec::{self, DecodeError};
 use super::hello::{CHAIN_LEN_MAX, JoinId, SignedIdentity};
 use super::metadata::{DeltaRequest, MetadataDelta, SaltedMetadata};
 use super::refusal::RefusalCode;
-use crate::member::{ClusterOrigin, IdentityDigest, MEMBER_ID_LEN_MAX, MetadataDigest};
+use crate::member::{ClusterOrigin, IdentityDigest, MEMBER_ID_LEN_MAX, MemberId, MetadataDigest};
 
 /// The first two bytes of every frame.
 pub const FRAME_MAGIC: [u8; 2] = *b"PH";
@@ -51,6 +51,8 @@ pub const WANTED_IDENTITIES_MAX: usize = 128;
 pub const WANTED_MEMBERS_MAX: usize = PAGE_LEN_MAX / 9;
 /// The most members in one request for metadata.
 pub const WANTED_METADATA_MAX: usize = 32;
+/// The maximum number of voters. It is low, because every voter probes every other one.
+pub const VOTERS_MAX: usize = 7;
 
 /// The kind of [`Frame::Body`]. Its payload is the body itself, without further encoding.
 const BODY: u8 = 0x32;
@@ -59,7 +61,7 @@ const REFUSED: u8 = 0x02;
 
 /// The kind and the name of each frame. The order is that of the variants of [`Frame`], because
 /// bincode encodes a variant as its index.
-const KINDS: [(u8, &str); 31] = [
+const KINDS: [(u8, &str); 32] = [
     (0x32, "Body"),
     (0x06, "Bye"),
     (0x23, "Digest"),
@@ -91,6 +93,7 @@ const KINDS: [(u8, &str); 31] = [
     (0x28, "WantMetadata"),
     (0x38, "WantMetadataDelta"),
     (0x39, "MetadataDelta"),
+    (0x33, "Voters"),
 ];
 
 /// One message on a connection.
@@ -285,6 +288,9 @@ pub enum Frame {
         /// True if this is the last frame of the response.
         last: bool,
     },
+    /// The voters of the sender, at most [`VOTERS_MAX`]. A node that has voters sends them on each
+    /// new connection between members.
+    Voters(Vec<MemberId>),
 }
 
 /// A frame is too long to be sent. Close its connection, because the peer may wait for it.
@@ -454,6 +460,7 @@ impl Frame {
             Self::WantMetadata(_) => "WantMetadata",
             Self::WantMetadataDelta(_) => "WantMetadataDelta",
             Self::MetadataDelta { .. } => "MetadataDelta",
+            Self::Voters(_) => "Voters",
         }
     }
 
@@ -485,6 +492,7 @@ impl Frame {
             Self::MetadataDelta { deltas, .. } => {
                 deltas.len() <= WANTED_METADATA_MAX && deltas.iter().all(MetadataDelta::is_valid)
             }
+            Self::Voters(ids) => ids.len() <= VOTERS_MAX,
             _ => true,
         };
         let what = self.name();

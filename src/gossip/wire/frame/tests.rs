@@ -135,6 +135,7 @@ pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
         Frame::WantMetadata(vec![MetadataDigest([7; 16]); WANTED_METADATA_MAX]),
         Frame::WantMetadataDelta(vec![delta_request("1")]),
         delta_frame(1, 2, "key"),
+        Frame::Voters(vec![MemberId::new("1").unwrap()]),
     ]
 }
 

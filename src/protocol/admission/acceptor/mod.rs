@@ -80,6 +80,8 @@ struct PendingJoin {
     stage: PendingJoinStage,
     /// True if the joiner only wants to know whether a join would succeed.
     is_dry_run: bool,
+    /// `min` and `gets_view` of [`JoinVerdict::CheckLaterGeneration`], if that was the verdict.
+    outdated: Option<(Generation, bool)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -148,6 +150,15 @@ impl Acceptor {
             return;
         }
         match verdict {
+            JoinVerdict::CheckLaterGeneration {
+                check,
+                min,
+                gets_view,
+            } => {
+                let pending = self.pending.get_mut(&join).expect("the join is pending");
+                pending.outdated = Some((min, gets_view && !pending.is_dry_run));
+                self.handle_verdict(context, links, join, JoinVerdict::CheckOldAddress(check));
+            }
             JoinVerdict::CheckOldAddress(old)
                 if !self.try_reserve_dial(context.now, join, old.addr) =>
             {
@@ -350,12 +361,12 @@ impl Acceptor {
             && pending.peer.id == found.id
             && pending.peer.generation != found.generation
         {
-            self.refuse(
-                context,
-                links,
-                join,
-                JoinRefusal::new(RefusalCode::MemberIdInUse),
-            );
+            if matches!(pending.outdated, Some((_, true))) {
+                self.check_address(context, links, join);
+            } else {
+                let refusal = JoinRefusal::new(RefusalCode::MemberIdInUse);
+                self.refuse(context, links, join, refusal);
+            }
         }
         links.close(context, link, LinkClosure::Bye(RefusalCode::WrongMember));
     }
@@ -375,9 +386,10 @@ impl Acceptor {
                 OldAddressCheck {
                     retry_delay: None, ..
                 },
-            )) if dialed == link => {
-                self.check_address(context, links, join);
-            }
+            )) if dialed == link => match self.pending[&join].outdated {
+                Some((min, _)) => self.demand_generation(context, links, join, min),
+                None => self.check_address(context, links, join),
+            },
             Some(PendingJoinStage::CheckingOldAddress(
                 dialed,
                 OldAddressCheck {
@@ -612,6 +624,7 @@ impl PendingJoin {
             encoded,
             stage: PendingJoinStage::Authorizing,
             is_dry_run,
+            outdated: None,
         })
     }
 }

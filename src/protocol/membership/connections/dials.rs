@@ -5,9 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use super::jobs::PeerJob;
+use super::liveness::STALL_TIMEOUT;
 use crate::admission::{AmplificationLimit, LinkId};
 use crate::membership::context::MembershipContext;
 use phalanx_gossip::member::MemberId;
+use phalanx_time::Timestamp;
 
 /// The maximum number of jobs that wait for one connection. Further ones are dropped, like lost
 /// datagrams.
@@ -29,6 +31,8 @@ pub(in crate::membership) struct PendingDials {
 struct JobDial {
     link: LinkId,
     jobs: Vec<PeerJob>,
+    /// When a quorum probe first waited for it.
+    voter_probe_at: Option<Timestamp>,
 }
 
 impl PendingDials {
@@ -48,7 +52,29 @@ impl PendingDials {
 
     /// Records a dial to a member, and the jobs that wait for the connection.
     pub(super) fn start(&mut self, id: &MemberId, link: LinkId, jobs: Vec<PeerJob>) {
-        self.for_jobs.insert(id.clone(), JobDial { link, jobs });
+        let dial = JobDial {
+            link,
+            jobs,
+            voter_probe_at: None,
+        };
+        self.for_jobs.insert(id.clone(), dial);
+    }
+
+    /// Records that a quorum probe waits for the dial to a member.
+    pub(super) fn record_voter_probe(&mut self, now: Timestamp, id: &MemberId) {
+        if let Some(dial) = self.for_jobs.get_mut(id) {
+            dial.voter_probe_at.get_or_insert(now);
+        }
+    }
+
+    /// Stops tracking a dial for which quorum probes have waited too long, and returns its jobs.
+    /// The dial itself continues, because the network may only be slow.
+    pub(super) fn take_if_slow(&mut self, now: Timestamp, id: &MemberId) -> Option<Vec<PeerJob>> {
+        let since = self.for_jobs.get(id)?.voter_probe_at?;
+        if now < since + STALL_TIMEOUT {
+            return None;
+        }
+        self.for_jobs.remove(id).map(|dial| dial.jobs)
     }
 
     /// Returns whether a member is being dialed for a purpose other than messages.
@@ -63,8 +89,7 @@ impl PendingDials {
         };
         // Requests are never dropped, because a fetcher waits for them. There is at most one of
         // each kind.
-        let has_capacity =
-            dial.jobs.len() < JOBS_MAX || matches!(job, PeerJob::Identities | PeerJob::Metadata);
+        let has_capacity = dial.jobs.len() < JOBS_MAX || job.is_fetch();
         if has_capacity && !dial.jobs.contains(&job) {
             dial.jobs.push(job);
         }

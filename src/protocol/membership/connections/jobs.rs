@@ -25,6 +25,15 @@ pub(in crate::membership) enum PeerJob {
     Sync,
     /// The connectivity check request with this id.
     PeerCheck(u64),
+    /// A quorum probe with this nonce.
+    VoterProbe(u64),
+}
+
+impl PeerJob {
+    /// Returns whether a fetcher waits for this job, so that it must never be dropped.
+    pub(super) const fn is_fetch(&self) -> bool {
+        matches!(self, Self::Identities | Self::Metadata)
+    }
 }
 
 /// The work on a connection.
@@ -67,7 +76,7 @@ pub(in crate::membership) enum ContentKind {
 pub(in crate::membership) type ContentDigest = [u8; 16];
 
 /// A request for contents that the other end has not answered completely.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(in crate::membership) struct FetchRequest {
     pub(in crate::membership) kind: ContentKind,
     /// The contents that have not arrived yet.

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `jobs` | the work on a connection, and the jobs that wait for one |
 //! | `dials` | the members that are being dialed, and the jobs that wait for them |
+//! | `liveness` | the connections that owe an ack, and those that are stalled |
 //! | `messages` | message connections, which the driver takes over |
 //! | `sync`, `sync_round` | the frames of a sync, and its progress |
 //! | `refusals` | the number of refusals for each reason |
@@ -22,10 +23,15 @@
 //!
 //! If there is no connection to a member, a job for it waits while the member is being dialed. The
 //! number of waiting jobs is limited.
+//!
+//! Jobs use the connection that was used last. So a second connection stays idle, and the member
+//! has no unread data on it. If its process is killed, the kernel closes this connection with a FIN,
+//! even if it resets the other one.
 
 pub(super) mod connectivity;
 mod dials;
 mod jobs;
+mod liveness;
 mod messages;
 mod refusals;
 mod sync;
@@ -55,6 +61,7 @@ pub(super) use sync_round::DIGEST_ENTRIES_MAX;
 pub(super) use sync_round::DigestStep;
 
 use dials::PendingDials;
+use liveness::LivenessCheck;
 use refusals::RefusalCounters;
 
 /// The maximum number of connections with members. Above it, this node closes the least recently
@@ -63,6 +70,8 @@ const LINKS_MAX: usize = 128;
 /// The number of key groups to which this node keeps an idle connection, to detect when their
 /// processes end.
 const MONITORED_GROUPS_MAX: usize = 64;
+/// The maximum number of connections with one member. Both ends may dial two at the same time.
+const LINKS_PER_MEMBER_MAX: usize = 4;
 
 /// The authenticated connections of this node.
 #[derive(Debug, Default)]
@@ -71,6 +80,8 @@ pub struct PeerConnections {
     /// The unfinished work of each connection. Only few connections have any, so it is fast to
     /// search all of it at every input.
     work: BTreeMap<LinkId, Vec<ConnectionWork>>,
+    /// The connections that owe an ack or are stalled. These are few, too.
+    checks: BTreeMap<LinkId, LivenessCheck>,
     pub(super) dials: PendingDials,
     unfinished: VecDeque<UnfinishedWork>,
     sync_stats: SyncStats,
@@ -196,6 +207,21 @@ impl PeerConnections {
             .map(|(.., link)| link)
     }
 
+    /// Returns a connection to close if there are too many with this member.
+    pub(super) fn surplus_with(&self, id: &MemberId) -> Option<LinkId> {
+        let oldest = self.member_links(id).min().map(|(_, link)| link);
+        oldest.filter(|_| self.member_links(id).count() > LINKS_PER_MEMBER_MAX)
+    }
+
+    /// Returns the connections with a member that carry frames, each with its last use.
+    fn member_links(&self, id: &MemberId) -> impl Iterator<Item = (Timestamp, LinkId)> {
+        self.with_member(id)
+            .filter_map(|(link, open)| match open.purpose {
+                LinkUse::Member { last_used } => Some((last_used, link)),
+                LinkUse::Join | LinkUse::Messages => None,
+            })
+    }
+
     /// Counts the connections with members by key group.
     fn count_by_key_group(&self, swim: &Swim) -> BTreeMap<Option<KeyGroup>, usize> {
         let mut groups = BTreeMap::new();
@@ -249,6 +275,7 @@ impl PeerConnections {
         let Some(connection) = self.open.remove(&link) else {
             return;
         };
+        self.checks.remove(&link);
         let PeerLink {
             peer,
             generation,
@@ -340,33 +367,65 @@ impl PeerConnections {
     ) -> Option<(LinkId, PeerJob)> {
         let member = context.swim.member(id.as_str())?;
         // Only a connection that this node dials proves that the member is at its address.
-        let needs_dialed = !member.is_validated() && matches!(job, PeerJob::Probe(_));
+        let is_voter_probe = matches!(job, PeerJob::VoterProbe(_));
+        let is_probe = is_voter_probe || matches!(job, PeerJob::Probe(_));
+        let needs_dialed = !member.is_validated() && is_probe;
         if let Some(link) = self.find_link(context.now, id, needs_dialed) {
             return Some((link, job));
         }
+        // TCP backs off while a path is cut, so a new dial succeeds sooner when it is back. Probes
+        // move to the new dial. Other jobs fail, because they have no deadline of their own.
+        let mut jobs = Vec::new();
+        if is_voter_probe && let Some(waiting) = self.dials.take_if_slow(context.now, id) {
+            let failed;
+            (jobs, failed) = waiting
+                .into_iter()
+                .partition(|job| matches!(job, PeerJob::Probe(_)));
+            // Older probes have ended.
+            jobs.drain(..jobs.len().saturating_sub(2));
+            self.fail_jobs(id, failed);
+        }
         if let Err(job) = self.dials.enqueue(id, job) {
+            jobs.push(job);
             match self.dials.reserve_dial(context, id) {
                 Some(addr) => {
                     let link = context.admission.dial_member(context.now, id, addr);
-                    self.dials.start(id, link, vec![job]);
+                    self.dials.start(id, link, jobs);
                 }
-                None => self.unfinished.push_back(UnfinishedWork {
-                    peer: id.clone(),
-                    code: RefusalCode::Unreachable,
-                    lost: None,
-                    work: Vec::new(),
-                    jobs: vec![job],
-                }),
+                None => self.fail_jobs(id, jobs),
             }
+        }
+        if is_voter_probe {
+            self.dials.record_voter_probe(context.now, id);
         }
         None
     }
 
-    /// Opens an idle connection with a member if there is none and the limit allows it. When it
-    /// closes, the member's process has probably ended.
+    fn fail_jobs(&mut self, id: &MemberId, jobs: Vec<PeerJob>) {
+        self.unfinished.push_back(UnfinishedWork {
+            peer: id.clone(),
+            code: RefusalCode::Unreachable,
+            lost: None,
+            work: Vec::new(),
+            jobs,
+        });
+    }
+
+    /// Opens an idle connection with a member if the limit allows it. When it closes, the member's
+    /// process has probably ended. With UDP, a cluster that is small enough keeps a second
+    /// connection, on which this node sends no requests.
     pub(super) fn ensure_monitored(&mut self, context: &mut MembershipContext<'_>, id: &MemberId) {
-        let is_connected = self.is_connected(id) || self.dials.is_dialed(id);
-        if is_connected || self.count_by_key_group(context.swim).len() >= MONITORED_GROUPS_MAX {
+        let is_needed = match self.member_links(id).count() {
+            0 => self.count_by_key_group(context.swim).len() < MONITORED_GROUPS_MAX,
+            1 => {
+                let member = context.swim.member(id.as_str());
+                let uses_udp =
+                    member.is_some_and(|it| it.record().udp) && context.options.local.udp;
+                uses_udp && context.swim.view().live_len() <= MONITORED_GROUPS_MAX
+            }
+            _ => false,
+        };
+        if !is_needed || self.dials.is_dialed(id) {
             return;
         }
         if let Some(addr) = self.dials.reserve_dial(context, id) {
@@ -394,15 +453,14 @@ impl PeerConnections {
         self.with_member(id).any(|(_, open)| open.is_member_link())
     }
 
+    /// Returns the connection with a member that was used last and is not stalled.
     fn find_link(&mut self, now: Timestamp, id: &MemberId, needs_dialed: bool) -> Option<LinkId> {
-        let mut open = self.open.iter_mut().filter(|(_, open)| open.peer == *id);
-        open.find_map(|(link, open)| match &mut open.purpose {
-            LinkUse::Member { last_used } if link.is_dialed() || !needs_dialed => {
-                *last_used = now;
-                Some(*link)
-            }
-            _ => None,
-        })
+        let (_, link) = self
+            .member_links(id)
+            .filter(|(_, link)| !self.is_stalled(*link) && (link.is_dialed() || !needs_dialed))
+            .max()?;
+        self.open.get_mut(&link)?.purpose = LinkUse::Member { last_used: now };
+        Some(link)
     }
 }
 
@@ -450,6 +508,7 @@ impl PeerConnections {
             .values()
             .flatten()
             .filter_map(ConnectionWork::deadline)
+            .chain(self.checks.values().filter_map(|check| check.deadline))
             .min()
     }
 
@@ -481,7 +540,7 @@ impl PeerConnections {
     }
 
     /// Returns the connections with a request for this kind of content, and the members at the
-    /// other ends.
+    /// other ends. Stalled connections do not count.
     pub(super) fn requests(
         &self,
         content: ContentKind,
@@ -489,7 +548,7 @@ impl PeerConnections {
         let is_match = move |work: &ConnectionWork| matches!(work, ConnectionWork::Fetch(it) if it.kind == content);
         self.work
             .iter()
-            .filter(move |(_, work)| work.iter().any(is_match))
+            .filter(move |(link, work)| work.iter().any(is_match) && !self.is_stalled(**link))
             .map(|(link, _)| (*link, &self.open[link].peer))
     }
 }

@@ -42,7 +42,8 @@ pub struct SyncStats {
 
 // Syncs.
 impl PeerConnections {
-    /// Starts a sync on a connection. Returns false if one with this member already runs.
+    /// Starts a sync on a connection. Returns false if one with this member already runs on a
+    /// connection that is not stalled.
     pub(in crate::membership) fn start_sync(&mut self, link: LinkId, deadline: Timestamp) -> bool {
         let Some(open) = self.open.get(&link) else {
             return false;
@@ -51,7 +52,7 @@ impl PeerConnections {
         let mut peers = self
             .work
             .iter()
-            .filter(|(_, work)| work.iter().any(is_sync))
+            .filter(|(link, work)| work.iter().any(is_sync) && !self.is_stalled(**link))
             .map(|(link, _)| &self.open[link].peer);
         if peers.any(|peer| *peer == open.peer) {
             return false;

@@ -38,6 +38,7 @@ impl Membership {
             return Ok(());
         };
         let peer = peer.clone();
+        connections.record_frame(context, link, &peer, &frame);
         let is_joining = connections.join(link).is_some();
         let identities = &mut parts.identities;
         let is_valid = match frame {
@@ -130,8 +131,12 @@ impl Membership {
                 true
             }
             Frame::ProbeAck { probe, view } => {
-                let key_group = context.swim.key_group(peer.as_str());
-                parts.quorum.handle_ack(&peer, key_group, probe);
+                if context.is_live(&peer) {
+                    parts.quorum.handle_ack(&peer, probe);
+                } else if parts.quorum.is_probe(probe) {
+                    // A dead voter responds. In a sync, each end refutes its death.
+                    parts.keys.start_sync(context, connections, link);
+                }
                 let outcome = FallbackOutcome::Acked { view };
                 context.swim.handle_fallback(context.now, probe, outcome);
                 true
@@ -155,6 +160,10 @@ impl Membership {
                 }
                 parts.keys.offer(context, identities, link, &peer, &key_ids);
                 reply_to_sync(context, link, view);
+                true
+            }
+            Frame::Voters(ids) => {
+                parts.quorum.compare_voters(&peer, generation, ids);
                 true
             }
             Frame::WantMetadata(digests) => {

@@ -148,21 +148,43 @@ impl Membership {
         }
     }
 
-    /// Does a job on a connection to a member. If there is no connection, it opens one.
+    /// Sends the next quorum probe to the voters, if it is due.
+    pub(super) fn probe_voters(&mut self) {
+        let (mut context, parts) = self.split();
+        for (voter, nonce) in parts.quorum.probe(&mut context) {
+            self.with_connection(&voter, PeerJob::VoterProbe(nonce));
+        }
+    }
+
+    /// Does a job on a connection to a member. If there is no connection, it opens one. If the
+    /// connection stalls, the job is repeated once on another.
     pub(super) fn with_connection(&mut self, id: &MemberId, job: PeerJob) {
+        let (mut context, parts) = self.split();
+        if let Some((link, job)) = parts.connections.with_connection(&mut context, id, job) {
+            parts.connections.watch_job(&mut context, link, &job);
+            self.start_job(link, job);
+        }
+    }
+
+    /// Does a job that is not repeated, because it has already waited for a new connection or is a
+    /// repetition itself.
+    pub(super) fn resume_job(&mut self, id: &MemberId, job: PeerJob) {
+        let (mut context, parts) = self.split();
+        if let Some((link, job)) = parts.connections.with_connection(&mut context, id, job) {
+            self.start_job(link, job);
+        }
+    }
+
+    fn start_job(&mut self, link: LinkId, job: PeerJob) {
         let (mut context, parts) = self.split();
         let context = &mut context;
         let connections = &mut parts.connections;
-        let Some((link, job)) = connections.with_connection(context, id, job) else {
-            return;
-        };
         match job {
             PeerJob::Body(body) => context.send(link, Frame::Body(body)),
             PeerJob::Identities => parts.identities.pending.request(context, connections, link),
             PeerJob::Metadata => parts.metadata.request(context, connections, link),
-            PeerJob::Probe(probe) => {
-                let view = context.swim.view().hash();
-                context.send(link, Frame::Probe { probe, view });
+            PeerJob::Probe(probe) | PeerJob::VoterProbe(probe) => {
+                connections.send_probe(context, link, probe)
             }
             PeerJob::Sync => parts.keys.start_sync(context, connections, link),
             PeerJob::PeerCheck(request) => {
@@ -318,14 +340,17 @@ impl Membership {
             let keys = &mut parts.keys;
             keys.offer(&mut context, &parts.identities, link, id, &peer.key_ids);
         }
+        parts.quorum.send_voters(&mut context, link);
         for job in jobs {
-            self.with_connection(id, job);
+            self.resume_job(id, job);
         }
         let (mut context, parts) = self.split();
         let connections = &mut parts.connections;
-        if let Some(surplus) = connections.eviction_candidate(context.swim) {
+        let surplus = connections.surplus_with(id);
+        if let Some(surplus) = surplus.or_else(|| connections.eviction_candidate(context.swim)) {
             connections.close(&mut context, surplus, None);
         }
+        connections.probe_stalled(&mut context, id);
         parts.joining.send_view(&mut context, connections, link);
     }
 }
@@ -368,6 +393,7 @@ impl Membership {
                 parts.connections.dials.forget(id);
                 parts.datagrams.forget(id);
                 parts.metadata.forget(id);
+                parts.quorum.forget(id);
                 parts.flap_damper.forget(context, id);
             }
             SwimAction::LeaveFinished { acks } => parts.local.finish_leave(context, acks),
@@ -384,6 +410,11 @@ impl Membership {
             SwimAction::Validated(id) => {
                 if let Some(member) = context.swim.member(id.as_str()) {
                     parts.joining.handle_found(member.record());
+                }
+            }
+            SwimAction::VoterAcked { from, nonce } => {
+                if context.is_live(&from) {
+                    parts.quorum.handle_datagram_ack(&from, nonce);
                 }
             }
             SwimAction::Send { to, body } => {
@@ -467,6 +498,7 @@ impl Parts {
                         let fault = PeerCheckFailure::new(code, "it could not be asked");
                         self.connectivity.handle_no_reply(&peer, request, fault);
                     }
+                    PeerJob::VoterProbe(_) => self.quorum.handle_dial_failed(&peer, code),
                 }
             }
             if let Some((generation, end)) = lost {
@@ -579,6 +611,7 @@ impl Parts {
                 // Another node may have responded at its address before. Now the member may be
                 // there again.
                 self.connections.dials.forget(id);
+                self.quorum.forget_before(id, generation);
                 if matches!(event, Event::MemberJoined(_)) {
                     self.joining.handle_peer_joined();
                 }
@@ -613,6 +646,10 @@ impl Parts {
                         let identities = &self.identities;
                         self.joining.handle_dead(context, identities, record);
                     }
+                }
+                // A member that is only silent may still run with its voters.
+                if has_ended || matches!(event, Event::MemberLeft(_)) {
+                    self.quorum.forget(&record.id);
                 }
                 self.connections
                     .close_all(context, &record.id, record.generation);

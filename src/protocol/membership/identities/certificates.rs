@@ -165,7 +165,8 @@ impl<'a> MemberCertificates<'a> {
         let claims = verified.claims();
         if claims.id == self.options.local.id {
             let own = self.options.certificate;
-            return if own.is_some_and(|own| own.leaf == claims.leaf) {
+            let has_own_key = own.is_some_and(|own| own.key == *verified.key());
+            return if has_own_key || verified.is_id_bound() {
                 IdAvailability::Granted
             } else {
                 IdAvailability::Refused

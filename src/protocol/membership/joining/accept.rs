@@ -41,9 +41,6 @@ pub(in crate::membership) fn authorize_joiner(
     if certificates.is_member(peer) && existing.record().addr == record.addr {
         return JoinVerdict::Proceed;
     }
-    if existing.record().generation >= record.generation {
-        return JoinVerdict::Retry(existing.record().generation.next());
-    }
     let at = existing.record().addr;
     let is_same_address = at == record.addr || existing.state() == MemberState::Left;
     let old = OldAddressCheck {
@@ -54,6 +51,20 @@ pub(in crate::membership) fn authorize_joiner(
         },
         retry_delay: None,
     };
+    let generation = existing.record().generation;
+    if generation > record.generation && !is_same_address {
+        // A joiner that has been a member does not stop because of a refusal, which any member
+        // could send. It stops when it sees the signed record of the later generation.
+        let gets_view = peer.origin.is_some() && certificates.may_use_id(peer);
+        return JoinVerdict::CheckLaterGeneration {
+            check: old,
+            min: generation.next(),
+            gets_view,
+        };
+    }
+    if generation >= record.generation {
+        return JoinVerdict::Retry(generation.next());
+    }
     match certificates.claim_of(peer) {
         IdAvailability::Granted if is_same_address => JoinVerdict::Proceed,
         IdAvailability::Granted => JoinVerdict::CheckOldAddress(old),
@@ -107,7 +118,9 @@ impl JoinCoordinator {
             identities,
             keys,
         } = deps;
-        if !identities.certificates(context).may_use_id(peer) {
+        let known = context.swim.member(peer.id.as_str());
+        let is_outdated = known.is_some_and(|known| known.record().generation > peer.generation);
+        if is_outdated || !identities.certificates(context).may_use_id(peer) {
             return connections.close(context, link, Some(RefusalCode::MemberIdInUse));
         }
         if context.is_tls() && !ring.keys.is_empty() {

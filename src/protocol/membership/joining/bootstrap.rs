@@ -64,7 +64,8 @@ pub(super) enum BootstrapResult {
     TlsModeMismatch,
     /// A node refused this one, but another round may succeed.
     Refused,
-    /// Every address of every contact point refused this node permanently.
+    /// Every address of every contact point refused this node permanently, or one of them said that
+    /// its id is in use.
     RefusedPermanently {
         /// The refusal to report.
         code: RefusalCode,
@@ -349,6 +350,20 @@ impl Bootstrap {
         if self.ready_on_tls_mismatch && !refusals.is_empty() && is_tls_mismatch && !is_busy {
             return BootstrapResult::TlsModeMismatch;
         }
+        // Other contact points cannot change this result. They may even be unreachable for ever,
+        // because they had the same id and have ended.
+        let id_in_use: Vec<_> = refusals
+            .iter()
+            .filter(|(_, code, ..)| *code == RefusalCode::MemberIdInUse)
+            .collect();
+        if let Some(&&(addr, code, true, correlation)) = id_in_use.last() {
+            return BootstrapResult::RefusedPermanently {
+                code,
+                addr,
+                by: id_in_use.len(),
+                correlation,
+            };
+        }
         let is_permanent = refusals.len() == others
             && refusals.iter().all(|(_, _, is_permanent, _)| *is_permanent);
         match refusals.last() {
@@ -530,6 +545,24 @@ mod tests {
             Some(BootstrapResult::Joined),
             "no contact point but itself"
         );
+    }
+
+    #[test]
+    fn id_in_use_ends_round_despite_unreachable_contact() {
+        let in_use = ContactOutcome::Refused {
+            code: RefusalCode::MemberIdInUse,
+            is_permanent: true,
+            correlation: None,
+        };
+        let outcomes = [(2, in_use), (3, ContactOutcome::Unreachable)];
+        let expected = BootstrapResult::RefusedPermanently {
+            code: RefusalCode::MemberIdInUse,
+            addr: addr(2),
+            by: 1,
+            correlation: None,
+        };
+        let end = BootstrapRound::start(&[&[2], &[3]]).end(&outcomes);
+        assert_eq!(end, Some(expected));
     }
 
     #[test]

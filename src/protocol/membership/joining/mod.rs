@@ -424,7 +424,9 @@ impl JoinCoordinator {
                 addr,
                 by,
                 correlation,
-            } if !self.survives_refusal(context.now, by) && !context.options.join_retry_refused => {
+            } if !self.survives_refusal(context.now, code, by)
+                && !context.options.join_retry_refused =>
+            {
                 self.bootstrap.stop();
                 local.stop(context, code, Some(addr), correlation);
             }
@@ -438,12 +440,14 @@ impl JoinCoordinator {
     /// Returns whether the node continues, although all `by` others refuse it for a permanent
     /// reason. A node that is ready continues, because the node that started later must end. But if
     /// several others started concurrently and all refuse it, this node ends. It was only the first
-    /// one to find that it was alone.
-    fn survives_refusal(&self, now: Timestamp, by: usize) -> bool {
+    /// one to find that it was alone. It also ends at any later time if several others know another
+    /// process with its id.
+    fn survives_refusal(&self, now: Timestamp, code: RefusalCode, by: usize) -> bool {
         let is_starting = self
             .alone_since
             .is_some_and(|since| now < since + STARTUP_WINDOW);
-        self.has_known_peer || (self.is_ready && !(is_starting && by > 1))
+        let is_outvoted = by > 1 && (is_starting || code == RefusalCode::MemberIdInUse);
+        self.has_known_peer || (self.is_ready && !is_outvoted)
     }
 
     /// Records that the node knows another member.

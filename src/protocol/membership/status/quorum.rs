@@ -1,14 +1,16 @@
 //! [`QuorumTracker`] determines whether this node can reach a majority of the voters.
 //!
 //! The voters are a fixed list of member ids. Members that die stay on it, because a cluster that
-//! shrinks the list by itself can split into two majorities. The node probes all voters together,
-//! with the frame that failure detection uses over connections:
+//! shrinks the list by itself can split into two majorities. The node pings all voters together:
 //!
 //! ```text
 //! this node                               each voter
-//!   |--- Probe, seq 7 ----------------------->|
-//!   |<-- ProbeAck, seq 7 ---------------------|   counts from the time of the probe
+//!   |--- Ping, nonce ------------------------>|
+//!   |<-- Ack, nonce --------------------------|   counts from the time of the probe
 //! ```
+//!
+//! A voter that has not acked the previous ping also gets a `Probe` frame with the nonce, because
+//! datagrams may not reach it. Dead voters are probed only while no majority acks.
 //!
 //! | the newest probe that a majority has acked | [`QuorumStatus`] |
 //! |---|---|
@@ -19,23 +21,27 @@
 //! A process that was paused needs no special treatment. Its acks are too old, and it had no time
 //! to probe again.
 //!
-//! An ack counts only for the peer of an authenticated connection, so no member can ack for
-//! another. Each key group counts as one voter.
+//! With TLS, the MAC of a datagram or the connection authenticates the sender, so no member can ack
+//! for another. Voters count by id and not by key group. Voters that share a certificate have two
+//! keys during each renewal, and would lose the majority otherwise.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::admission::LinkId;
 use crate::membership::Membership;
-use phalanx_gossip::member::MemberId;
-use phalanx_gossip::swim::KeyGroup;
+use crate::membership::context::MembershipContext;
+use phalanx_gossip::member::{Generation, MemberId, MemberState};
+use phalanx_gossip::wire::frame::Frame;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
-/// The maximum number of voters. It is low, because every voter probes every other one.
-pub const VOTERS_MAX: usize = 7;
+/// The maximum number of members whose different voters are stored.
+const MISMATCHES_MAX: usize = 64;
 /// The time between two probes.
 const PROBE_INTERVAL: Duration = Duration::from_millis(900);
 /// The time for which an ack counts, from the time of its probe.
@@ -110,52 +116,65 @@ impl fmt::Display for QuorumCount {
     }
 }
 
+/// A member that has other voters than this node. In a partition, both may have the majority.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct VoterMismatch {
+    /// The member.
+    pub member: MemberId,
+    /// Its voters, in the order of their ids.
+    pub voters: Vec<MemberId>,
+    generation: Generation,
+}
+
 /// The voters and their acks.
 #[derive(Debug)]
 pub struct QuorumTracker {
+    /// The voters, in the order of their ids.
     voters: Vec<Voter>,
     /// The time of the next probe. `None` if this node does not need the quorum status.
     next_at: Option<Timestamp>,
-    /// The sequence number of the next probe. It counts down, because the probes of failure
-    /// detection count up.
-    next_seq: u64,
     /// The latest probes, up to [`PROBES_MAX`]. The newest one is last.
     probes: VecDeque<QuorumProbe>,
     /// The time of the newest probe that a majority has acked.
     quorum_at: Option<Timestamp>,
+    mismatches: BTreeMap<MemberId, VoterMismatch>,
 }
 
 #[derive(Debug)]
 struct Voter {
     id: MemberId,
-    ack: Option<VoterAck>,
+    /// The time of the newest probe that it has acked.
+    acked: Option<Timestamp>,
+    /// True if it has acked by datagram since the last probe.
+    has_acked_ping: bool,
+    /// True if a node at its address has refused this one since the voter was last live. The
+    /// address may belong to another cluster now, so only partition healing dials it.
+    is_refusing: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct QuorumProbe {
-    seq: u64,
+    nonce: u64,
     sent_at: Timestamp,
-}
-
-/// The ack of a voter for the newest probe that it has acked.
-#[derive(Clone, Copy, Debug)]
-struct VoterAck {
-    sent_at: Timestamp,
-    /// `None` for this node itself.
-    key_group: Option<KeyGroup>,
 }
 
 impl QuorumTracker {
     /// Creates the list of voters. If this node is a voter, it probes the others from the start.
     pub(in crate::membership) fn new(now: Timestamp, ids: &[MemberId], own: &MemberId) -> Self {
         let distinct: BTreeSet<_> = ids.iter().cloned().collect();
-        let voter = |id| Voter { id, ack: None };
+        let voter = |id| Voter {
+            id,
+            acked: None,
+            has_acked_ping: false,
+            is_refusing: false,
+        };
         Self {
             voters: distinct.into_iter().map(voter).collect(),
             next_at: ids.contains(own).then_some(now),
-            next_seq: u64::MAX,
             probes: VecDeque::new(),
             quorum_at: None,
+            mismatches: BTreeMap::new(),
         }
     }
 
@@ -172,45 +191,92 @@ impl QuorumTracker {
         }
     }
 
-    /// If a probe is due, returns its sequence number and all voters. This node's own ack counts
-    /// immediately.
-    pub(in crate::membership) fn poll_probe(
+    /// Pings the voters if a probe is due. Returns those that also need a `Probe` frame, each with
+    /// the nonce.
+    pub(in crate::membership) fn probe(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+    ) -> Vec<(MemberId, u64)> {
+        let previous = self.probes.back().map(|probe| probe.sent_at);
+        let needs_dead = self.quorum_at < previous;
+        let secrets = &mut *context.secrets;
+        let new_nonce = || u64::from_be_bytes(*secrets.nonce().first_chunk().expect("32 bytes"));
+        let Some(nonce) = self.poll_probe(context.now, &context.options.local.id, new_nonce) else {
+            return Vec::new();
+        };
+        let mut by_frame = Vec::new();
+        for voter in &mut self.voters {
+            let has_acked_ping = std::mem::take(&mut voter.has_acked_ping);
+            let Some(member) = context.swim.member(voter.id.as_str()) else {
+                continue;
+            };
+            let is_probed = if member.state() == MemberState::Dead {
+                let is_trusted = || context.swim.view().untrusted().all(|it| it.id != voter.id);
+                needs_dead && member.is_validated() && !voter.is_refusing && is_trusted()
+            } else {
+                voter.is_refusing = false;
+                member.state().is_live()
+            };
+            if is_probed {
+                context.swim.ping_voter(&voter.id, nonce);
+                if !has_acked_ping {
+                    by_frame.push((voter.id.clone(), nonce));
+                }
+            }
+        }
+        by_frame
+    }
+
+    /// Starts a probe if one is due, and returns its nonce. This node's own ack counts immediately.
+    fn poll_probe(
         &mut self,
         now: Timestamp,
         own: &MemberId,
-    ) -> Option<(u64, Vec<MemberId>)> {
+        new_nonce: impl FnOnce() -> u64,
+    ) -> Option<u64> {
         self.next_at.take_if(|at| *at <= now)?;
         self.next_at = Some(now + PROBE_INTERVAL);
-        let seq = self.next_seq;
+        let nonce = new_nonce();
         let sent_at = now;
-        self.next_seq -= 1;
         if self.probes.len() == PROBES_MAX {
             self.probes.pop_front();
         }
-        self.probes.push_back(QuorumProbe { seq, sent_at });
-        self.handle_ack(own, None, seq);
-        let ids = self.voters.iter().map(|voter| voter.id.clone());
-        Some((seq, ids.collect()))
+        self.probes.push_back(QuorumProbe { nonce, sent_at });
+        self.handle_ack(own, nonce);
+        Some(nonce)
+    }
+
+    /// Returns whether this is the nonce of a probe whose acks still count.
+    pub(in crate::membership) fn is_probe(&self, nonce: u64) -> bool {
+        self.probes.iter().any(|probe| probe.nonce == nonce)
     }
 
     /// Handles an ack. It has no effect if the sender is not a voter, or if the probe is too old or
     /// was never sent.
-    pub(in crate::membership) fn handle_ack(
-        &mut self,
-        from: &MemberId,
-        key_group: Option<KeyGroup>,
-        seq: u64,
-    ) {
-        let probe = self.probes.iter().find(|probe| probe.seq == seq);
-        let voter = self.voters.iter_mut().find(|voter| voter.id == *from);
-        let (Some(QuorumProbe { sent_at, .. }), Some(voter)) = (probe.copied(), voter) else {
+    pub(in crate::membership) fn handle_ack(&mut self, from: &MemberId, nonce: u64) {
+        let probe = self.probes.iter().find(|probe| probe.nonce == nonce);
+        let (Some(probe), Some(voter)) = (probe.copied(), self.voter_mut(from)) else {
             return;
         };
-        if voter.ack.is_none_or(|ack| ack.sent_at < sent_at) {
-            voter.ack = Some(VoterAck { sent_at, key_group });
-        }
+        voter.acked = voter.acked.max(Some(probe.sent_at));
         // The times are sorted, so this is the newest probe that a majority has acked.
         self.quorum_at = self.ack_times().get(self.voters.len() / 2).copied();
+    }
+
+    /// Handles an ack that has come by datagram.
+    pub(in crate::membership) fn handle_datagram_ack(&mut self, from: &MemberId, nonce: u64) {
+        if let Some(voter) = self.voter_mut(from) {
+            voter.has_acked_ping = true;
+        }
+        self.handle_ack(from, nonce);
+    }
+
+    /// Handles a failed dial for a quorum probe.
+    pub(in crate::membership) fn handle_dial_failed(&mut self, id: &MemberId, code: RefusalCode) {
+        use RefusalCode::{Busy, HandshakeTimeout, Unreachable};
+        if let Some(voter) = self.voter_mut(id) {
+            voter.is_refusing |= !matches!(code, Busy | HandshakeTimeout | Unreachable);
+        }
     }
 
     /// Discards all acks, because an unknown time may have passed since.
@@ -218,17 +284,80 @@ impl QuorumTracker {
         self.quorum_at = None;
         self.probes.clear();
         for voter in &mut self.voters {
-            voter.ack = None;
+            voter.acked = None;
         }
     }
 
-    /// Returns the time of the newest probe that each key group has acked, in descending order.
+    fn voter_mut(&mut self, id: &MemberId) -> Option<&mut Voter> {
+        self.voters.iter_mut().find(|voter| voter.id == *id)
+    }
+
+    /// Returns the time of the newest probe that each voter has acked, in descending order.
     fn ack_times(&self) -> Vec<Timestamp> {
-        let mut acks: Vec<_> = self.voters.iter().filter_map(|voter| voter.ack).collect();
-        acks.sort_by_key(|ack| Reverse(ack.sent_at));
-        let mut groups = BTreeSet::new();
-        acks.retain(|ack| groups.insert(ack.key_group));
-        acks.iter().map(|ack| ack.sent_at).collect()
+        let mut times: Vec<_> = self.voters.iter().filter_map(|voter| voter.acked).collect();
+        times.sort_by_key(|at| Reverse(*at));
+        times
+    }
+}
+
+// The voters of other members.
+impl QuorumTracker {
+    /// Tells the other end of a new connection the voters of this node, if it has any.
+    pub(in crate::membership) fn send_voters(
+        &self,
+        context: &mut MembershipContext<'_>,
+        link: LinkId,
+    ) {
+        if !self.voters.is_empty() {
+            context.send(link, Frame::Voters(self.voters().cloned().collect()));
+        }
+    }
+
+    /// Compares the voters of a member with those of this node. A node without voters never has the
+    /// majority, so it conflicts with no other.
+    pub(in crate::membership) fn compare_voters(
+        &mut self,
+        member: &MemberId,
+        generation: Generation,
+        mut voters: Vec<MemberId>,
+    ) {
+        voters.sort_unstable();
+        voters.dedup();
+        self.forget(member);
+        let is_conflict =
+            !voters.is_empty() && !self.voters.is_empty() && !self.voters().eq(&voters);
+        if is_conflict && self.mismatches.len() < MISMATCHES_MAX {
+            let mismatch = VoterMismatch {
+                member: member.clone(),
+                voters,
+                generation,
+            };
+            self.mismatches.insert(member.clone(), mismatch);
+        }
+    }
+
+    /// Forgets the voters of a member whose process has ended.
+    pub(in crate::membership) fn forget(&mut self, member: &MemberId) {
+        self.mismatches.remove(member);
+    }
+
+    /// Forgets the voters of a member if they belong to a generation before this one.
+    pub(in crate::membership) fn forget_before(&mut self, id: &MemberId, generation: Generation) {
+        let mismatch = self.mismatches.get(id);
+        if mismatch.is_some_and(|mismatch| mismatch.generation < generation) {
+            self.forget(id);
+        }
+    }
+
+    /// Returns the voters of this node, in the order of their ids.
+    pub fn voters(&self) -> impl Iterator<Item = &MemberId> {
+        self.voters.iter().map(|voter| &voter.id)
+    }
+
+    /// Returns up to 64 members that have other voters than this node, in the order of their ids.
+    /// Only members that have had a connection with this node are known.
+    pub fn mismatches(&self) -> impl Iterator<Item = &VoterMismatch> {
+        self.mismatches.values()
     }
 }
 
@@ -287,10 +416,6 @@ mod tests {
         (0..count).map(id).collect()
     }
 
-    fn key_group(row: usize) -> Option<KeyGroup> {
-        Some(KeyGroup::Member(u32::try_from(row).unwrap()))
-    }
-
     /// Times in milliseconds, each with the numbers of the voters that ack the probes of member 0
     /// then.
     type AckSchedule = &'static [(Range<u64>, &'static [usize])];
@@ -313,11 +438,11 @@ mod tests {
                 }
             };
             record(&voters);
-            if let Some((seq, _)) = voters.poll_probe(now, &ids[0]) {
+            if let Some(nonce) = voters.poll_probe(now, &ids[0], || millis) {
                 record(&voters);
                 let responders = responding.iter().filter(|(when, _)| when.contains(&millis));
                 for row in responders.flat_map(|(_, responders)| *responders) {
-                    voters.handle_ack(&ids[*row], key_group(*row), seq);
+                    voters.handle_ack(&ids[*row], nonce);
                 }
                 record(&voters);
             }
@@ -428,26 +553,24 @@ mod tests {
     }
 
     #[test]
-    fn quorum_counts_only_voters_with_distinct_keys() {
+    fn quorum_counts_each_voter_id_once() {
         let ids = ids(6);
-        let shared_key = Some(KeyGroup::Key([7; 32]));
-        let honest = key_group(3);
-        // The voter, its key group, and the difference between the current probe and the acked one.
-        type Ack = (usize, Option<KeyGroup>, u64);
+        // The voter, and the difference between the nonce of the probe and the acked one.
+        type Ack = (usize, u64);
         let rows: [(&[Ack], usize); 6] = [
             (&[], 1),
-            (&[(1, shared_key, 0), (2, shared_key, 0)], 2),
-            (&[(1, shared_key, 0), (3, honest, 0)], 3),
-            (&[(1, shared_key, 0), (1, honest, 0)], 2),
+            (&[(1, 0), (2, 0)], 3),
+            (&[(1, 0), (3, 0)], 3),
+            (&[(1, 0), (1, 0)], 2),
             // The sender is not a voter, or the probe was never sent.
-            (&[(5, honest, 0)], 1),
-            (&[(3, honest, 1)], 1),
+            (&[(5, 0)], 1),
+            (&[(3, 1)], 1),
         ];
         for (acks, responding) in rows {
             let mut voters = QuorumTracker::new(START, &ids[..5], &ids[0]);
-            let (seq, _) = voters.poll_probe(START, &ids[0]).unwrap();
-            for (row, group, later) in acks {
-                voters.handle_ack(&ids[*row], *group, seq - later);
+            let nonce = voters.poll_probe(START, &ids[0], || 7).unwrap();
+            for (row, difference) in acks {
+                voters.handle_ack(&ids[*row], nonce - difference);
             }
             let status = if responding > 2 { Majority } else { Unknown };
             let expected = QuorumCount {
@@ -457,6 +580,22 @@ mod tests {
             };
             assert_eq!(voters.count(START), Some(expected), "{acks:?}");
         }
+    }
+
+    #[test]
+    fn voter_mismatch_lasts_until_member_restarts() {
+        let ids = ids(4);
+        let generation = Generation::new(5);
+        let mut tracker = QuorumTracker::new(START, &ids[..3], &ids[0]);
+        let reversed = ids[..3].iter().rev().cloned().collect();
+        for (voters, mismatches) in [(reversed, 0), (Vec::new(), 0), (ids.clone(), 1)] {
+            tracker.compare_voters(&ids[1], generation, voters);
+            assert_eq!(tracker.mismatches().count(), mismatches);
+        }
+        tracker.forget_before(&ids[1], generation);
+        assert_eq!(tracker.mismatches().count(), 1);
+        tracker.forget_before(&ids[1], generation.next());
+        assert_eq!(tracker.mismatches().count(), 0);
     }
 
     #[test]

@@ -101,6 +101,29 @@ fn reload(broker: &BrokerProcess, chain: &Path, pem: &str) {
 }
 
 #[test]
+fn doctor_and_log_report_different_voters() {
+    let fixture = BrokerFixture::new(2);
+    let start = |(id, voters): (usize, &str)| {
+        let mut variables = fixture.variables(id, &BrokerSecurity::Plain, &[0, 1]);
+        variables.push(("ZEEBE_BROKER_CLUSTER_VOTERS", voters.to_owned()));
+        fixture.start_with_env(id, &variables)
+    };
+    let brokers = [(0, "0"), (1, "0,1,2")].map(start);
+    wait_for_view(&brokers.each_ref(), &alive(0..2));
+    wait_until("the log warns", TIMEOUT, || {
+        let log = brokers[0].process.stderr();
+        log.contains("has other voters").then_some(()).ok_or(log)
+    });
+    let admin = format!("http://127.0.0.1:{}", fixture.admin_port(0));
+    let output = phalanx(&[]).args(["doctor", "--admin", &admin]).output();
+    let output = output.unwrap();
+    let errors = String::from_utf8_lossy(&output.stderr);
+    let finding = "member 1 has other voters than this node (0, 1, 2)";
+    assert!(errors.contains(finding), "{errors}");
+    assert_eq!(output.status.code(), Some(1));
+}
+
+#[test]
 fn connectivity_check_passes_in_healthy_cluster() {
     let fixture = BrokerFixture::new(3);
     for security in [fixture.certificates(), vec![BrokerSecurity::Plain; 3]] {

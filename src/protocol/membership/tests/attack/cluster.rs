@@ -80,6 +80,11 @@ impl AttackCluster {
 
     /// Replaces a node by one with a new id and address, which has not joined yet.
     pub(super) fn start(&mut self, n: usize) {
+        self.start_as(n, &format!("node-{}", self.serial + 1));
+    }
+
+    /// Replaces a node by one with this id and a new address, which has not joined yet.
+    pub(super) fn start_as(&mut self, n: usize, id: &str) {
         let ends = self.links.keys().filter(|(node, _)| *node == n);
         for (_, link) in ends.copied().collect::<Vec<_>>() {
             self.close(n, link);
@@ -89,7 +94,7 @@ impl AttackCluster {
         self.serial += 1;
         let [high, low] = self.serial.to_be_bytes();
         let mut options = tests::node(None).options;
-        options.local.id = MemberId::new(&format!("node-{}", self.serial)).unwrap();
+        options.local.id = MemberId::new(id).unwrap();
         options.local.advertised = SocketAddr::from(([10, 1, high, low], 26_502));
         options.certificate = self.trust.as_ref().map(LocalCertificate::from);
         options.params.tagged = self.trust.is_some();

@@ -66,6 +66,7 @@ pub(super) fn attack_with_frame(
         | Frame::Probe { .. }
         | Frame::Refused { .. }
         | Frame::Sync { .. }
+        | Frame::Voters(_)
         | Frame::Want(_)
         | Frame::WantIdentities(_)
         | Frame::WantMetadata(_)
@@ -249,6 +250,10 @@ pub(super) fn forge(mut frame: Frame, values: &mut BoundaryValues) -> Vec<Frame>
             *chain = values.chain();
         }
         Frame::Page { .. } => return page(values),
+        Frame::Voters(ids) => {
+            let count = values.count(&[crate::membership::VOTERS_MAX]);
+            *ids = (0..count).map(|_| values.id()).collect();
+        }
         Frame::Probe { probe, view } | Frame::ProbeAck { probe, view } => {
             *probe = values.number(*probe);
             *view = values.number(*view);

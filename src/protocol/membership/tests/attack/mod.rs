@@ -6,6 +6,7 @@
 
 mod boundary_values;
 mod cluster;
+mod duplicate_id;
 mod frames;
 mod metadata;
 

@@ -1,0 +1,195 @@
+//! Detects connections that are open but deliver nothing, for example because a firewall has
+//! forgotten them.
+//!
+//! A `Probe` frame precedes the work on a connection. Its ack is short and comes first, so a long
+//! response on a slow link does not look like silence.
+//!
+//! ```text
+//!          Probe                  silent for STALL_TIMEOUT           silent for handshake_timeout
+//! idle ───────────> waiting ──────────────────────────> stalled ────────────────────────> closed
+//!   └──<── acked ─────┘└──────────<── any frame ───────────┘
+//! ```
+//!
+//! A stalled connection gets no new work, and its unconfirmed jobs are repeated on another one. It
+//! stays open for now, because the member may only be paused. If its process is then killed, the
+//! end of the connection is evidence of that.
+
+use std::time::Duration;
+
+use super::jobs::{ConnectionWork, ContentKind, FetchRequest, PeerJob};
+use super::{LinkUse, PeerConnections, UnfinishedWork};
+use crate::admission::LinkId;
+use crate::membership::context::MembershipContext;
+use phalanx_gossip::member::MemberId;
+use phalanx_gossip::swim::LinkEnd;
+use phalanx_gossip::wire::frame::Frame;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_time::Timestamp;
+
+/// The time without a frame after which a connection with an unacked probe is stalled. It covers
+/// two TCP retransmissions on most links, and leaves time to dial before the acks of voters expire.
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// The number of a probe that only tests the connection. Failure detection counts from 1.
+const LIVENESS_PROBE: u64 = 0;
+/// The maximum number of unconfirmed jobs that are stored for one connection.
+const UNCONFIRMED_MAX: usize = 16;
+
+/// The state of a connection that has unacked probes or is stalled.
+#[derive(Debug, Default)]
+pub(super) struct LivenessCheck {
+    unacked_probes: u32,
+    /// When the connection becomes stalled, or is closed. `None` if no probe is unacked.
+    pub(super) deadline: Option<Timestamp>,
+    is_stalled: bool,
+    /// The jobs that may not have arrived.
+    unconfirmed: Vec<PeerJob>,
+}
+
+impl PeerConnections {
+    /// Sends a `Probe` frame, and starts to wait for its ack.
+    pub(in crate::membership) fn send_probe(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        link: LinkId,
+        probe: u64,
+    ) {
+        let check = self.checks.entry(link).or_default();
+        let deadline = if check.is_stalled {
+            context.deadline()
+        } else {
+            context.now + STALL_TIMEOUT
+        };
+        check.deadline.get_or_insert(deadline);
+        check.unacked_probes = check.unacked_probes.saturating_add(1);
+        let view = context.swim.view().hash();
+        context.send(link, Frame::Probe { probe, view });
+    }
+
+    /// Prepares to repeat a job if the connection stalls. Call this before you send its frames.
+    pub(in crate::membership) fn watch_job(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        link: LinkId,
+        job: &PeerJob,
+    ) {
+        let needs_probe = match job {
+            PeerJob::Probe(_) | PeerJob::VoterProbe(_) => false,
+            // Gossip tolerates loss, so one probe is enough for many bodies.
+            PeerJob::Body(_) => !self.checks.contains_key(&link),
+            _ => true,
+        };
+        if needs_probe {
+            self.send_probe(context, link, LIVENESS_PROBE);
+        }
+        let unconfirmed = &mut self.checks.entry(link).or_default().unconfirmed;
+        if (unconfirmed.len() < UNCONFIRMED_MAX || job.is_fetch()) && !unconfirmed.contains(job) {
+            unconfirmed.push(job.clone());
+        }
+    }
+
+    /// Records that a connection has delivered a frame.
+    pub(in crate::membership) fn record_frame(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        link: LinkId,
+        peer: &MemberId,
+        frame: &Frame,
+    ) {
+        let Some(check) = self.checks.get_mut(&link) else {
+            return;
+        };
+        let was_stalled = std::mem::take(&mut check.is_stalled);
+        let acks = u32::from(matches!(frame, Frame::ProbeAck { .. }));
+        check.unacked_probes = check.unacked_probes.saturating_sub(acks);
+        check.deadline = Some(context.now + STALL_TIMEOUT);
+        if check.unacked_probes == 0 {
+            self.checks.remove(&link);
+        }
+        if was_stalled {
+            self.probe_stalled(context, peer);
+        }
+    }
+
+    /// Probes the idle connections with a member that count as stalled only because another one
+    /// was. Each of them then recovers or is closed.
+    pub(in crate::membership) fn probe_stalled(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        peer: &MemberId,
+    ) {
+        let unprobed: Vec<_> = self
+            .checks
+            .iter()
+            .filter(|(link, check)| check.deadline.is_none() && self.open[*link].peer == *peer)
+            .map(|(link, _)| *link)
+            .collect();
+        for link in unprobed {
+            self.send_probe(context, link, LIVENESS_PROBE);
+        }
+    }
+
+    /// Handles the connections that have been silent for too long. Returns the jobs to repeat.
+    pub(in crate::membership) fn handle_silence(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+    ) -> Vec<(MemberId, PeerJob)> {
+        let now = context.now;
+        let mut repeated = Vec::new();
+        let is_due = |check: &LivenessCheck| check.deadline.is_some_and(|at| at <= now);
+        while let Some((&link, check)) = self.checks.iter_mut().find(|(_, check)| is_due(check)) {
+            let peer = self.open[&link].peer.clone();
+            if check.is_stalled {
+                // The `Bye` precedes the FIN, so the member never takes this for a crash.
+                self.remove(link, Some(LinkEnd::Lost));
+                context.admission.close(now, link, None);
+                self.probe_stalled(context, &peer);
+                continue;
+            }
+            check.is_stalled = true;
+            check.deadline = Some(context.deadline());
+            for job in std::mem::take(&mut check.unconfirmed) {
+                match job {
+                    PeerJob::Identities => self.repeat_fetch(link, &peer, ContentKind::Identities),
+                    PeerJob::Metadata => self.repeat_fetch(link, &peer, ContentKind::Metadata),
+                    job => repeated.push((peer.clone(), job)),
+                }
+            }
+            self.stall_idle_links(now, &peer);
+        }
+        repeated
+    }
+
+    /// Returns whether a connection must get no new work.
+    pub(super) fn is_stalled(&self, link: LinkId) -> bool {
+        self.checks.get(&link).is_some_and(|check| check.is_stalled)
+    }
+
+    /// Gives the contents of a request back to its fetcher. The request stays, because its response
+    /// may still arrive.
+    fn repeat_fetch(&mut self, link: LinkId, peer: &MemberId, kind: ContentKind) {
+        if let Some(request) = self.request(link, kind) {
+            let request = FetchRequest::clone(request);
+            self.unfinished.push_back(UnfinishedWork {
+                peer: peer.clone(),
+                code: RefusalCode::Unreachable,
+                lost: None,
+                work: vec![ConnectionWork::Fetch(request)],
+                jobs: Vec::new(),
+            });
+        }
+    }
+
+    /// Marks the older connections with a member as stalled too, because a firewall forgets all of
+    /// them at once. Nothing is sent on them while the member may be paused.
+    fn stall_idle_links(&mut self, now: Timestamp, peer: &MemberId) {
+        for (link, open) in self.open.iter().filter(|(_, open)| open.peer == *peer) {
+            if matches!(open.purpose, LinkUse::Member { last_used } if last_used + STALL_TIMEOUT <= now)
+            {
+                self.checks.entry(*link).or_insert_with(|| LivenessCheck {
+                    is_stalled: true,
+                    ..LivenessCheck::default()
+                });
+            }
+        }
+    }
+}

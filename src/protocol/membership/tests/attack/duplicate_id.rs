@@ -1,0 +1,50 @@
+//! Two processes have the same member id, because one was started while the other was cut off.
+
+use std::time::Duration;
+
+use super::cluster::AttackCluster;
+use phalanx_gossip::member::MemberId;
+
+const OLD: usize = 1;
+const NEW: usize = 3;
+
+fn join(cluster: &mut AttackCluster, node: usize, contact: usize) {
+    let contact = cluster.addr(contact);
+    let (mut context, parts) = cluster.nodes[node].split();
+    parts.joining.join_contact(&mut context, contact);
+    cluster.nodes[node].run_to_quiescence();
+}
+
+/// Nodes 0 and 1 are one side of a partition, and nodes 2 and 3 the other.
+#[test]
+fn earlier_generation_stops_after_heal() {
+    let heals: [&[(usize, usize)]; 4] = [
+        &[(OLD, 2)],
+        &[(0, 2)],
+        &[(NEW, 0), (2, 0)],
+        &[(OLD, 2), (NEW, 0), (0, 2)],
+    ];
+    for (tls, joins) in [false, true]
+        .into_iter()
+        .flat_map(|tls| heals.map(|it| (tls, it)))
+    {
+        let mut cluster = AttackCluster::new(tls);
+        for (node, id) in ["a", "twin", "b", "twin"].into_iter().enumerate() {
+            cluster.start_as(node, id);
+            cluster.advance(Duration::from_secs(1));
+        }
+        join(&mut cluster, OLD, 0);
+        join(&mut cluster, NEW, 2);
+        cluster.advance(Duration::from_secs(5));
+        let generation = cluster.nodes[NEW].local().record().generation;
+
+        for (node, contact) in joins {
+            join(&mut cluster, *node, *contact);
+        }
+        cluster.advance(Duration::from_secs(15));
+        let is_stopped = [OLD, NEW].map(|node| cluster.nodes[node].parts.local.is_stopped());
+        assert_eq!(is_stopped, [true, false], "TLS {tls}, {joins:?}");
+        let known = cluster.nodes[2].member(&MemberId::new("twin").unwrap());
+        assert_eq!(known.unwrap().record().generation, generation);
+    }
+}

@@ -1,0 +1,79 @@
+//! A node that can reach a majority of the voters never reports `Minority`, and regains the
+//! majority soon after a cut. The seed chooses the size of the cluster, its certificates and
+//! whether it has UDP.
+
+use std::ops::Range;
+use std::path::Path;
+
+use crate::scenario::{LoadedScenario, SimRunner, run};
+
+const SIZES: [u32; 4] = [3, 5, 7, 12];
+
+/// Returns a scenario in which connections are forgotten, certificates are renewed and nodes
+/// restart. Then follow a short cut and a long partition.
+fn scenario(seed: u64) -> String {
+    let size = SIZES[(seed % 4) as usize];
+    let (tls, shared) = [(false, false), (true, false), (true, true)][(seed % 3) as usize];
+    let udp = seed % 5 != 4;
+    let (after_cut, after_partition) = if udp { ("1500ms", "3s") } else { ("5s", "5s") };
+    let renewal = format!(
+        "- {{at: 25s, certificate: {{nodes: all, certificate: {{shared: {shared}, valid: 9000h}}, in_place: true, every: 2s}}}}"
+    );
+    let renewal = if tls { renewal.as_str() } else { "" };
+    let cut_millis = 2_000 + seed * 37 % 2_000;
+    let blackhole_millis = 15_000 + seed * 53 % 1_000;
+    let last_cut_off = size.min(7) / 2;
+    format!(
+        "
+version: 1
+name: quorum-availability
+about: {size} brokers, TLS {tls}, shared certificate {shared}, UDP {udp}
+duration: 175s
+nodes:
+  count: {size}
+  contacts: n1..n3
+  tls: {tls}
+  certificate: {{shared: {shared}}}
+  config: {{zeebe.broker.cluster.clusterSize: {size}, zeebe.broker.network.udpEnabled: {udp}}}
+timeline:
+  - {{id: failover, at: {blackhole_millis}ms, blackhole: all}}
+  - {{at: {blackhole_millis}ms, metadata: {{nodes: n3, key: zone, value: east}}}}
+  {renewal}
+  - {{at: 55s, rolling_restart: {{nodes: all, down: 1s, gap: 3s}}}}
+  - {{id: cut, at: 110s, isolate: all, for: {cut_millis}ms}}
+  - {{id: split, at: 125s, partition: [n1..n{last_cut_off}, rest], for: 40s}}
+expect:
+  always:
+    - {{never_quorum: {{who: all, as: minority}}, until: cut.start}}
+    - {{quorum: {{who: all, as: majority}}, from: cut.end + {after_cut}, until: split.start}}
+    - {{quorum: {{who: n1..n{last_cut_off}, as: minority}}, from: split.start + 4501ms, until: split.end}}
+    - {{quorum: {{who: n{size}, as: majority}}, from: split.start}}
+    - {{quorum: {{who: all, as: majority}}, from: split.end + {after_partition}}}
+  eventually:
+    - {{within: 5s, of: failover.start, metadata: {{who: n3, key: zone, value: east}}}}
+"
+    )
+}
+
+fn assert_quorum_is_available(seeds: Range<u64>) {
+    let failure = |seed| {
+        let loaded = LoadedScenario::parse(&scenario(seed), Path::new("generated.yaml")).unwrap();
+        let case = loaded.case(seed);
+        let failure = run(&case, &mut SimRunner::new(&case)).failure?;
+        Some(format!("seed {seed}, {}: {failure}", loaded.scenario.about))
+    };
+    let failures: Vec<_> = seeds.filter_map(failure).collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn reachable_majority_is_never_lost() {
+    assert_quorum_is_available(0..6);
+}
+
+/// `cargo test --release -p phalanx-simulation --features scenarios --lib tests::quorum -- --ignored`
+#[test]
+#[ignore = "takes minutes without --release"]
+fn reachable_majority_is_never_lost_for_200_seeds() {
+    assert_quorum_is_available(0..200);
+}
