@@ -144,12 +144,7 @@ impl Cache {
             let mut entries = self.entries.lock().await;
             let live = self.live();
             let owner = |key: &String| live.owner(key).map(LiveMember::id);
-            let Some(to) = entries
-                .keys()
-                .filter_map(owner)
-                .filter(|id| *id != own.id())
-                .next()
-            else {
+            let Some(to) = entries.keys().filter_map(owner).find(|id| *id != own.id()) else {
                 return;
             };
             let mut moving = entries.clone();

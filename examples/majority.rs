@@ -27,7 +27,9 @@ async fn run(node: Node) -> Result<(), BoxError> {
         println!("{id} begins");
         tokio::select! {
             biased;
-            cut_off = quorum.wait_for(|now| *now == QuorumStatus::Minority) => _ = cut_off?,
+            cut_off = quorum.wait_for(|now| *now == QuorumStatus::Minority) => {
+                cut_off?;
+            }
             () = work(&node) => {}
         }
         println!("{id} stops");

@@ -6,7 +6,7 @@ use phalanx_config::{ConfigError, FlagValue, LoadedConfig};
 use phalanx_gossip::member::Role;
 
 /// The sources of a node's settings besides the environment.
-#[derive(Debug, Default, PartialEq, Eq, clap::Args)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
 pub(crate) struct SettingArgs {
     /// The configuration file. Environment variables override it, and flags override both.
     #[arg(long, value_name = "FILE")]

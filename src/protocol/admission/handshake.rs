@@ -281,7 +281,7 @@ impl LinkHandshake {
         };
         self.opened
             .correlation
-            .or_else(|| dialer.map(Hello::correlation))
+            .or_else(|| dialer.map(CorrelationId::from_hello))
     }
 
     /// Returns the purpose of the connection, or `None` before the dialer has sent its hello.

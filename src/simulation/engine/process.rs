@@ -18,8 +18,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::clock::ClockAnchor;
-use super::input::{DriverResponse, EndpointId, NodeInput, TcpEvent, TcpSegment};
+use super::input::{DriverResponse, NodeInput, TcpEvent, TcpSegment};
 use super::tls::HostCredentials;
+use crate::model::tcp::EndpointId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::DEFAULT_RELOAD_INTERVAL;
 use phalanx_node::security::rotation::CertRotation;

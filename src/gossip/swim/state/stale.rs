@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use super::members::MemberIndex;
+use super::index::MemberIndex;
 
 /// The live members whose records this node does not pass on.
 #[derive(Debug, Default)]

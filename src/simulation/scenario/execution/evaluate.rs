@@ -178,7 +178,7 @@ impl<'c> ExpectationEvaluator<'c> {
     }
 
     /// Checks the quorum status of running nodes within the windows that constrain it.
-    fn check_quorum(&self, now: Duration, runner: &dyn Runner) -> Result<(), ScenarioFailure> {
+    fn check_quorum(&self, now: Duration, runner: &SimRunner) -> Result<(), ScenarioFailure> {
         for (index, expectation) in self.case.scenario.expect.always.iter().enumerate() {
             let (ExpectedQuorum { who, status }, is_required) = match &expectation.what {
                 EventPredicate::Quorum(expected) => (expected, true),

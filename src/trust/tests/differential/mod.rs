@@ -143,8 +143,7 @@ fn is_accepted_by_webpki(built: &BuiltChain, role: PeerRole) -> bool {
     let anchors: Vec<_> = built
         .listed
         .iter()
-        .map(anchor_from_trusted_cert)
-        .flatten()
+        .flat_map(anchor_from_trusted_cert)
         .collect();
     let usage = match role {
         PeerRole::Client => KeyUsage::client_auth(),

@@ -85,8 +85,7 @@ impl KeyAttack {
         let before: Vec<_> = self
             .honest
             .iter()
-            .map(|node| key_ids(&self.network, *node))
-            .flatten()
+            .flat_map(|node| key_ids(&self.network, *node))
             .collect();
         let rotate = self
             .network
