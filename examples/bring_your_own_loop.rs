@@ -13,12 +13,12 @@ use std::time::Duration;
 use phalanx_gossip::member::{MemberId, MemberState, Metadata, Role};
 use phalanx_gossip::swim::{PortState, SwimConfig};
 use phalanx_gossip::wire::frame::Frame;
-use phalanx_gossip::wire::hello::{LinkSecurity, Side};
+use phalanx_gossip::wire::hello::{ConnectionSide, LinkSecurity};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::admission::{DialBackPolicy, LinkChange, LinkId, OpenedLink};
-use phalanx_protocol::crypto::Seed;
+use phalanx_protocol::crypto::RngSeed;
 use phalanx_protocol::membership::{
-    ContactPoint, LocalMember, Membership, MembershipOptions, Output,
+    ContactPoint, LocalMemberConfig, Membership, MembershipOptions, MembershipOutput,
 };
 use phalanx_time::Timestamp;
 
@@ -41,7 +41,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-struct Host {
+struct MemberHost {
     addr: SocketAddr,
     core: Membership,
     /// For each connection, the host at the other end, and the id that this host uses for the
@@ -51,7 +51,7 @@ struct Host {
     wakeup: Option<Timestamp>,
 }
 
-impl Host {
+impl MemberHost {
     fn sees(&self, count: usize, state: MemberState) -> bool {
         let members = self.core.members();
         members.filter(|member| member.state() == state).count() == count
@@ -59,7 +59,7 @@ impl Host {
 }
 
 /// An input of a host.
-enum Input {
+enum HostInput {
     Datagram(SocketAddr, Vec<u8>),
     Port(u64, PortState),
     Frame(LinkId, Frame),
@@ -70,8 +70,8 @@ enum Input {
 #[derive(Default)]
 struct EventLoop {
     now: Timestamp,
-    hosts: Vec<Host>,
-    inputs: VecDeque<(usize, Input)>,
+    hosts: Vec<MemberHost>,
+    inputs: VecDeque<(usize, HostInput)>,
 }
 
 impl EventLoop {
@@ -79,7 +79,7 @@ impl EventLoop {
         let number = u8::try_from(self.hosts.len())?;
         let addr = SocketAddr::from(([10, 0, 0, number], 26_502));
         let options = MembershipOptions {
-            local: LocalMember {
+            local: LocalMemberConfig {
                 id: MemberId::new(id)?,
                 role: Role::Broker,
                 advertised: addr,
@@ -104,8 +104,8 @@ impl EventLoop {
             voters: Vec::new(),
         };
         // A real program takes 32 random bytes from the operating system.
-        let seed = Seed::new([number; 32]);
-        self.hosts.push(Host {
+        let seed = RngSeed::new([number; 32]);
+        self.hosts.push(MemberHost {
             addr,
             core: Membership::new(self.now, options, seed),
             links: BTreeMap::new(),
@@ -130,17 +130,17 @@ impl EventLoop {
         }
     }
 
-    fn handle_input(&mut self, host: usize, input: Input) {
+    fn handle_input(&mut self, host: usize, input: HostInput) {
         let core = &mut self.hosts[host].core;
         let now = self.now;
         match input {
             // A real program ignores a datagram that cannot be decoded, and closes a connection
             // after a frame that breaks the protocol.
-            Input::Datagram(from, payload) => drop(core.handle_datagram(now, from, &payload)),
-            Input::Frame(link, frame) => drop(core.handle_frame(now, link, frame)),
-            Input::Link(link, change) => core.handle_link(now, link, change),
-            Input::Port(check, state) => core.handle_port(now, check, state),
-            Input::Resolved(contact, addrs) => core.handle_resolved(now, &contact, &addrs),
+            HostInput::Datagram(from, payload) => drop(core.handle_datagram(now, from, &payload)),
+            HostInput::Frame(link, frame) => drop(core.handle_frame(now, link, frame)),
+            HostInput::Link(link, change) => core.handle_link(now, link, change),
+            HostInput::Port(check, state) => core.handle_port(now, check, state),
+            HostInput::Resolved(contact, addrs) => core.handle_resolved(now, &contact, &addrs),
         }
         self.drain(host);
     }
@@ -158,7 +158,7 @@ impl EventLoop {
     fn drain(&mut self, host: usize) {
         loop {
             match self.hosts[host].core.poll_output() {
-                Output::Wait(wakeup) => {
+                MembershipOutput::Wait(wakeup) => {
                     self.hosts[host].wakeup = wakeup.map(|wakeup| wakeup.at);
                     return;
                 }
@@ -167,56 +167,56 @@ impl EventLoop {
         }
     }
 
-    fn handle_output(&mut self, host: usize, output: Output) {
+    fn handle_output(&mut self, host: usize, output: MembershipOutput) {
         match output {
-            Output::CheckPort { check, addr } => {
+            MembershipOutput::CheckPort { check, addr } => {
                 let state = match self.host_at(addr) {
                     Some(_) => PortState::Open,
                     None => PortState::Refused,
                 };
-                self.inputs.push_back((host, Input::Port(check, state)));
+                self.inputs.push_back((host, HostInput::Port(check, state)));
             }
-            Output::Event(event) => println!("{} member {host}: {event:?}", self.now),
+            MembershipOutput::Event(event) => println!("{} member {host}: {event:?}", self.now),
             // Flap damping hides these events from the application.
-            Output::SuppressedEvent(_) => {}
-            Output::Transmit { to, payload } => {
-                let input = Input::Datagram(self.hosts[host].addr, payload);
+            MembershipOutput::SuppressedEvent(_) => {}
+            MembershipOutput::Transmit { to, payload } => {
+                let input = HostInput::Datagram(self.hosts[host].addr, payload);
                 self.inputs
                     .extend(self.host_at(to).map(|peer| (peer, input)));
             }
-            Output::Resolve(contact) => {
+            MembershipOutput::Resolve(contact) => {
                 let addrs = contact.to_string().parse().into_iter().collect();
                 self.inputs
-                    .push_back((host, Input::Resolved(contact, addrs)));
+                    .push_back((host, HostInput::Resolved(contact, addrs)));
             }
-            Output::Open { link, addr, .. } => self.connect(host, link, addr),
-            Output::Send(link, frame) => {
+            MembershipOutput::Open { link, addr, .. } => self.connect(host, link, addr),
+            MembershipOutput::Send(link, frame) => {
                 let peer_link = self.hosts[host].links.get(&link);
-                let input = peer_link.map(|(peer, link)| (*peer, Input::Frame(*link, frame)));
+                let input = peer_link.map(|(peer, link)| (*peer, HostInput::Frame(*link, frame)));
                 self.inputs.extend(input);
             }
-            Output::Close(link) => {
+            MembershipOutput::Close(link) => {
                 let peer_link = self.hosts[host].links.remove(&link);
                 let input = peer_link.map(|(peer, link)| {
                     (
                         peer,
-                        Input::Link(link, LinkChange::Closed(RefusalCode::Unreachable)),
+                        HostInput::Link(link, LinkChange::Closed(RefusalCode::Unreachable)),
                     )
                 });
                 self.inputs.extend(input);
             }
-            Output::ConnectFailed { .. } | Output::HandOver { .. } => {
+            MembershipOutput::ConnectFailed { .. } | MembershipOutput::HandOver { .. } => {
                 unreachable!("nobody connects for messages here")
             }
-            Output::ConnectivityChecked(_)
-            | Output::VerifyChain { .. }
-            | Output::DryRunFinished(_) => {
+            MembershipOutput::ConnectivityChecked(_)
+            | MembershipOutput::VerifyChain { .. }
+            | MembershipOutput::DryRunFinished(_) => {
                 unreachable!("this example runs no checks and no dry runs")
             }
-            Output::SignIdentity(_) | Output::VerifyIdentity { .. } => {
+            MembershipOutput::SignIdentity(_) | MembershipOutput::VerifyIdentity { .. } => {
                 unreachable!("there are no certificates without TLS")
             }
-            Output::Wait(_) => unreachable!("the drain ends there"),
+            MembershipOutput::Wait(_) => unreachable!("the drain ends there"),
         }
     }
 
@@ -227,8 +227,8 @@ impl EventLoop {
         // chooses it.
         let peer_link = LinkId::accepted(self.hosts[peer].accepted);
         for (host, link, peer, peer_link, side) in [
-            (host, link, peer, peer_link, Side::Dialer),
-            (peer, peer_link, host, link, Side::Listener),
+            (host, link, peer, peer_link, ConnectionSide::Dialer),
+            (peer, peer_link, host, link, ConnectionSide::Listener),
         ] {
             self.hosts[host].links.insert(link, (peer, peer_link));
             let opened = OpenedLink {
@@ -238,7 +238,7 @@ impl EventLoop {
                 correlation: None,
             };
             let change = LinkChange::Opened(opened);
-            self.inputs.push_back((host, Input::Link(link, change)));
+            self.inputs.push_back((host, HostInput::Link(link, change)));
         }
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use phalanx::{LiveView, MemberId, Node, Request};
 
 /// Stands in for a database table, or for the API of a cloud.
-type Registry = Arc<Mutex<Vec<String>>>;
+type AddressRegistry = Arc<Mutex<Vec<String>>>;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -20,7 +20,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 }
 
 pub(crate) async fn run() -> Result<Vec<String>, Box<dyn Error>> {
-    let registry = Registry::default();
+    let registry = AddressRegistry::default();
     let mut nodes = Vec::new();
     for (id, zone) in [("1", "east"), ("2", "east"), ("3", "west"), ("4", "west")] {
         let builder = Node::builder().member_id(id).bind("127.0.0.1:0");
@@ -62,7 +62,7 @@ pub(crate) async fn run() -> Result<Vec<String>, Box<dyn Error>> {
 }
 
 /// Gives the addresses in the registry to a node, until it stops.
-async fn discover(node: Node, registry: Registry) {
+async fn discover(node: Node, registry: AddressRegistry) {
     loop {
         let addrs = registry.lock().expect("no holder panics").clone();
         if let Err(error) = node.set_contact_points(addrs).await {

@@ -40,7 +40,7 @@ const RENEW_INTERVAL: Duration = Duration::from_millis(500);
 const SEEDS: RangeInclusive<u64> = 1..=200;
 
 /// The work of one node for the shards.
-pub(crate) struct Shards {
+pub(crate) struct ShardWorker {
     node: Node,
     has_bug: bool,
     started: Instant,
@@ -50,7 +50,7 @@ pub(crate) struct Shards {
     leases: Mutex<BTreeMap<u8, Instant>>,
 }
 
-impl Shards {
+impl ShardWorker {
     /// Starts the work on a node. With the bug, the node can treat a shard as its own for too long.
     pub(crate) fn join(node: Node, has_bug: bool) -> Arc<Self> {
         let messenger = node.messenger();
@@ -153,7 +153,8 @@ pub(crate) async fn test(network: Testbed, has_bug: bool) -> Result<(), BoxError
     let mut shards = Vec::new();
     for number in 1..=NODES.into() {
         let node = network.node(number);
-        let start = async move { Ok::<_, StartError>(Shards::join(node.start().await?, has_bug)) };
+        let start =
+            async move { Ok::<_, StartError>(ShardWorker::join(node.start().await?, has_bug)) };
         // Only a node in its own process can be paused.
         let started = if number == paused {
             network.spawn(number, start).await?
@@ -170,7 +171,7 @@ pub(crate) async fn test(network: Testbed, has_bug: bool) -> Result<(), BoxError
 }
 
 /// Waits until two nodes hold the same shard, by their own clocks.
-async fn two_owners(shards: &[Arc<Shards>]) -> u8 {
+async fn two_owners(shards: &[Arc<ShardWorker>]) -> u8 {
     loop {
         let mut seen = BTreeSet::new();
         let mut leases = shards.iter().flat_map(|node| node.leases().into_keys());
@@ -184,7 +185,7 @@ async fn two_owners(shards: &[Arc<Shards>]) -> u8 {
 async fn pause_and_partition(
     network: &Testbed,
     paused: u64,
-    shards: &[Arc<Shards>],
+    shards: &[Arc<ShardWorker>],
 ) -> Result<(), BoxError> {
     expect_all_owned(shards).await?;
     sleep(Duration::from_millis(network.random(500))).await;
@@ -202,7 +203,7 @@ async fn pause_and_partition(
 }
 
 /// Waits until each shard has an owner among these nodes.
-async fn expect_all_owned(shards: &[Arc<Shards>]) -> Result<(), BoxError> {
+async fn expect_all_owned(shards: &[Arc<ShardWorker>]) -> Result<(), BoxError> {
     for _ in 0..600 {
         let owned = shards.iter().map(|node| node.leases().len());
         if owned.sum::<usize>() == usize::from(SHARDS) {
@@ -222,7 +223,7 @@ async fn run(number: u16) -> Result<(), BoxError> {
     for contact in 1..=NODES {
         builder = builder.contact_point(addr(contact));
     }
-    let shards = Shards::join(builder.start().await?, false);
+    let shards = ShardWorker::join(builder.start().await?, false);
     let mut shown = Vec::new();
     loop {
         let leases: Vec<u8> = shards.leases().into_keys().collect();

@@ -187,7 +187,7 @@ pub mod messages {
     #[doc(inline)]
     pub use phalanx_node::transport::messages::{StreamReader, StreamWriter};
     #[doc(inline)]
-    pub use phalanx_node::{MessagingStats, Outcomes, RequestStats};
+    pub use phalanx_node::{MemberResults, MessagingStats, RequestStats};
 }
 
 /// The measurements of a node, for Prometheus and others: [`Node::metrics`],

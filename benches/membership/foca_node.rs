@@ -18,7 +18,7 @@ use rand::SeedableRng;
 use rand_pcg::Pcg64;
 use serde::{Deserialize, Serialize};
 
-use super::workload::{DATAGRAM_LEN_MAX, Workload, addr};
+use super::workload::{DATAGRAM_LEN_MAX, GossipWorkload, addr};
 
 /// The data of one of our records, as an identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,17 +58,17 @@ impl Identity for FocaIdentity {
 /// One foca instance with number 0 that knows members 1 to n.
 pub(crate) struct FocaNode {
     foca: Foca<FocaIdentity, PostcardCodec, Pcg64, NoCustomBroadcast>,
-    runtime: Outbox,
+    runtime: FocaOutbox,
 }
 
 /// Receives the datagrams to send, and keeps only the last one and the count.
 #[derive(Default)]
-struct Outbox {
+struct FocaOutbox {
     bytes: Vec<u8>,
     sent: usize,
 }
 
-impl Runtime<FocaIdentity> for &mut Outbox {
+impl Runtime<FocaIdentity> for &mut FocaOutbox {
     fn notify(&mut self, notification: Notification<'_, FocaIdentity>) {
         black_box(notification);
     }
@@ -90,10 +90,10 @@ impl FocaNode {
         let size = NonZeroU32::new(u32::try_from(members).expect("few members"));
         let mut config = Config::new_lan(size.expect("at least one"));
         config.max_packet_size = NonZeroUsize::new(DATAGRAM_LEN_MAX).expect("not zero");
-        config.num_indirect_probes = NonZeroUsize::new(Workload::FAN_OUT).expect("not zero");
+        config.num_indirect_probes = NonZeroUsize::new(GossipWorkload::FAN_OUT).expect("not zero");
         let rng = Pcg64::seed_from_u64(1);
         let mut foca = Foca::new(FocaIdentity::new(0), config, rng, PostcardCodec);
-        let mut runtime = Outbox::default();
+        let mut runtime = FocaOutbox::default();
         let others = (1..=members).map(|number| Member::alive(FocaIdentity::new(number)));
         foca.apply_many(others, false, &mut runtime)
             .expect("members are taken in");

@@ -23,8 +23,8 @@ use cap::Cap;
 
 use foca_node::FocaNode;
 use phalanx_node::PhalanxNode;
-use rounds::{Comparison, time};
-use workload::{BATCH, DATAGRAM_LEN_MAX, Workload};
+use rounds::{BenchComparison, time};
+use workload::{BATCH, DATAGRAM_LEN_MAX, GossipWorkload};
 
 #[global_allocator]
 static ALLOCATOR: Cap<System> = Cap::new(System, usize::MAX);
@@ -51,8 +51,8 @@ fn main() {
 }
 
 /// Runs all comparisons for one number of members.
-fn compare(members: usize, updates: usize) -> [Comparison; 4] {
-    let workload = Workload::new(members, updates);
+fn compare(members: usize, updates: usize) -> [BenchComparison; 4] {
+    let workload = GossipWorkload::new(members, updates);
     let mut ours = PhalanxNode::new(members);
     let mut theirs = FocaNode::new(members);
     assert_eq!((ours.members(), theirs.members()), (members, members));
@@ -69,7 +69,11 @@ fn compare(members: usize, updates: usize) -> [Comparison; 4] {
 }
 
 /// A full datagram whose updates are all known already.
-fn known_updates(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNode) -> Comparison {
+fn known_updates(
+    workload: &GossipWorkload,
+    ours: &mut PhalanxNode,
+    theirs: &mut FocaNode,
+) -> BenchComparison {
     let our_data: Vec<_> = workload
         .subjects
         .iter()
@@ -90,7 +94,7 @@ fn known_updates(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaN
         "     {} members: datagrams of {our_len} and {their_len} bytes",
         workload.members
     );
-    Comparison::run(
+    BenchComparison::run(
         format!("known-updates-{}", workload.members),
         &mut || {
             time(8 * BATCH, |index| {
@@ -106,7 +110,11 @@ fn known_updates(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaN
 }
 
 /// A ping without updates, and its ack.
-fn ping(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNode) -> Comparison {
+fn ping(
+    workload: &GossipWorkload,
+    ours: &mut PhalanxNode,
+    theirs: &mut FocaNode,
+) -> BenchComparison {
     ours.drain_backlog();
     theirs.drain_backlog();
     ours.handle_datagram(&phalanx_node::ping(0));
@@ -115,7 +123,7 @@ fn ping(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNode) -> C
     let their_ping = foca_node::ping();
     theirs.take_sent();
     let count = 64 * BATCH;
-    Comparison::run(
+    BenchComparison::run(
         format!("ping-{}", workload.members),
         &mut || {
             let elapsed = time(count, |_| ours.handle_datagram(&our_ping));
@@ -131,10 +139,14 @@ fn ping(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNode) -> C
 }
 
 /// A full datagram whose updates are all new.
-fn new_updates(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNode) -> Comparison {
+fn new_updates(
+    workload: &GossipWorkload,
+    ours: &mut PhalanxNode,
+    theirs: &mut FocaNode,
+) -> BenchComparison {
     let mut our_updates = workload.new_updates(1);
     let mut their_updates = workload.new_updates(1);
-    Comparison::run(
+    BenchComparison::run(
         format!("new-updates-{}", workload.members),
         &mut || {
             let batch: Vec<_> = our_updates.by_ref().take(BATCH).collect();
@@ -160,10 +172,14 @@ fn new_updates(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNod
 /// One gossip tick, which sends a full datagram to each of two members. A datagram of new updates
 /// comes in before every few ticks, after the earlier updates have been sent. Therefore both sides
 /// have the same updates to send.
-fn gossip_tick(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNode) -> Comparison {
+fn gossip_tick(
+    workload: &GossipWorkload,
+    ours: &mut PhalanxNode,
+    theirs: &mut FocaNode,
+) -> BenchComparison {
     let mut our_updates = workload.new_updates(LATER_INCARNATION);
     let mut their_updates = workload.new_updates(LATER_INCARNATION);
-    Comparison::run(
+    BenchComparison::run(
         format!("gossip-tick-{}", workload.members),
         &mut || {
             let ticks = our_updates
@@ -185,7 +201,7 @@ fn gossip_tick(workload: &Workload, ours: &mut PhalanxNode, theirs: &mut FocaNod
                     theirs.handle_datagram(&foca_node::gossip(subjects, incarnation));
                     theirs.take_sent();
                     let elapsed = mean((0..MEASURED_TICKS).map(|_| time(1, |_| theirs.gossip())));
-                    assert_eq!(theirs.take_sent(), MEASURED_TICKS * Workload::FAN_OUT);
+                    assert_eq!(theirs.take_sent(), MEASURED_TICKS * GossipWorkload::FAN_OUT);
                     elapsed
                 });
             mean(ticks)

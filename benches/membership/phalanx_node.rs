@@ -17,19 +17,19 @@ use phalanx_gossip::wire::datagram::{self, DatagramHeader, DatagramScope};
 use phalanx_gossip::wire::hash::cluster_hash;
 use phalanx_gossip::wire::message::{GossipBody, GossipMessage, encode_message};
 use phalanx_gossip::wire::update::encode_record;
-use phalanx_protocol::crypto::{GossipKeyPair, Keyring, SecretGenerator, Seed};
-use phalanx_protocol::membership::{Membership, MembershipTimer, Output, Wakeup};
+use phalanx_protocol::crypto::{GossipKeyPair, Keyring, RngSeed, SecretGenerator};
+use phalanx_protocol::membership::{Membership, MembershipOutput, MembershipTimer, NextWakeup};
 use phalanx_simulation::{Network, NetworkOptions, plain_options};
 use phalanx_time::Timestamp;
 
 use super::rounds::time;
-use super::workload::{DATAGRAM_LEN_MAX, Workload, addr};
+use super::workload::{DATAGRAM_LEN_MAX, GossipWorkload, addr};
 
 /// The measured `Membership`.
 pub(crate) struct PhalanxNode {
     membership: Membership,
     now: Timestamp,
-    wakeup: Option<Wakeup>,
+    wakeup: Option<NextWakeup>,
     outbox: Vec<(SocketAddr, Vec<u8>)>,
 }
 
@@ -84,7 +84,7 @@ impl PhalanxNode {
     }
 
     /// Measures the next `count` gossip ticks. Only ticks count that send one datagram to each of
-    /// [`Workload::FAN_OUT`] members and nothing else.
+    /// [`GossipWorkload::FAN_OUT`] members and nothing else.
     pub(crate) fn time_gossip_ticks(&mut self, count: usize) -> Duration {
         let mut sum = Duration::ZERO;
         let mut timed = 0;
@@ -92,7 +92,7 @@ impl PhalanxNode {
             let wakeup = self.wakeup.expect("there is always a next probe");
             let elapsed = time(1, |_| self.tick(wakeup.at));
             let is_gossip = wakeup.timer == MembershipTimer::Swim(swim::SwimTimer::Gossip);
-            if is_gossip && self.outbox.len() == Workload::FAN_OUT {
+            if is_gossip && self.outbox.len() == GossipWorkload::FAN_OUT {
                 sum += elapsed;
                 timed += 1;
             }
@@ -115,8 +115,8 @@ impl PhalanxNode {
     fn drain(&mut self) {
         loop {
             match self.membership.poll_output() {
-                Output::Transmit { to, payload } => self.outbox.push((to, payload)),
-                Output::Wait(wakeup) => {
+                MembershipOutput::Transmit { to, payload } => self.outbox.push((to, payload)),
+                MembershipOutput::Wait(wakeup) => {
                     self.wakeup = wakeup;
                     return;
                 }
@@ -211,7 +211,7 @@ pub(crate) fn print_mac_cost() {
         std::hint::black_box(own.agree(std::hint::black_box(&agreement)));
     });
     let pair = own.agree(&agreement).expect("both keys are valid");
-    let key = SecretGenerator::new(Seed::new([1; 32])).gossip_key();
+    let key = SecretGenerator::new(RngSeed::new([1; 32])).gossip_key();
     let ring = Keyring::new(Timestamp::ZERO, key, Duration::from_secs(30));
     let datagram = vec![7; DATAGRAM_LEN_MAX];
     let tag = ring.tag(&pair, &datagram);

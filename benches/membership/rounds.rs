@@ -10,13 +10,13 @@ const ROUNDS: usize = 21;
 pub(crate) type BatchTimer<'a> = &'a mut dyn FnMut() -> Duration;
 
 /// One comparison with the results of all its rounds.
-pub(crate) struct Comparison {
+pub(crate) struct BenchComparison {
     name: String,
     ours: Vec<Duration>,
     theirs: Vec<Duration>,
 }
 
-impl Comparison {
+impl BenchComparison {
     /// Runs both sides in turns. The first round only warms up and does not count.
     pub(crate) fn run(name: String, ours: BatchTimer<'_>, theirs: BatchTimer<'_>) -> Self {
         let mut comparison = Self {
@@ -51,7 +51,7 @@ impl Comparison {
     }
 }
 
-impl fmt::Display for Comparison {
+impl fmt::Display for BenchComparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ours = self.our_median();
         let theirs = percentile(&self.theirs, 50);

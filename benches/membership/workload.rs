@@ -13,14 +13,14 @@ pub(crate) const DATAGRAM_LEN_MAX: usize = 1_400;
 pub(crate) const BATCH: usize = 64;
 
 /// The members of a cluster, and the members that each datagram is about.
-pub(crate) struct Workload {
+pub(crate) struct GossipWorkload {
     /// The number of other members. The measured side has number 0.
     pub(crate) members: usize,
     /// The members in each of several datagrams, drawn at random.
     pub(crate) subjects: Vec<Vec<usize>>,
 }
 
-impl Workload {
+impl GossipWorkload {
     /// The number of members to which one gossip tick sends. This is the default of Zeebe's
     /// `gossipFanout`.
     pub(crate) const FAN_OUT: usize = 2;

@@ -25,21 +25,21 @@ const SECOND: Duration = Duration::from_secs(1);
 const SHORT_RUNS_MAX: u64 = 200;
 
 /// A measurement and its limit.
-struct Benchmark {
+struct DetectionBenchmark {
     name: &'static str,
     description: &'static str,
     /// The number of runs. Each has its own seed.
     runs: u64,
-    measure: Measurement,
-    limit: Limit,
+    measure: MeasureFn,
+    limit: BenchmarkLimit,
 }
 
 /// Runs a simulation with one seed, and returns the measured value.
-type Measurement = fn(u64) -> Result<f64, InvariantViolation>;
+type MeasureFn = fn(u64) -> Result<f64, InvariantViolation>;
 
 /// The limit that the figures of all runs must keep.
 #[derive(Clone, Copy)]
-enum Limit {
+enum BenchmarkLimit {
     /// The sum of the figures is at most this value. With fewer runs, the limit is lower in
     /// proportion.
     Sum(f64),
@@ -47,144 +47,144 @@ enum Limit {
     Percent(u32, f64),
 }
 
-use Limit::{Percent, Sum};
+use BenchmarkLimit::{Percent, Sum};
 
 /// All rows. Times are in seconds, after the fault.
-const BENCHMARKS: &[Benchmark] = &[
-    Benchmark {
+const BENCHMARKS: &[DetectionBenchmark] = &[
+    DetectionBenchmark {
         name: "grid",
         description: "one of 3 to 30 members has a bad link: runs in which others declare each other dead",
         runs: 10_000,
         measure: grid,
         limit: Sum(0.0),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "bad-links",
         description: "the same, with two and three bad links among 5 and 10 members",
         runs: 160,
         measure: bad_links,
         limit: Sum(0.0),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "reject-3",
         description: "a firewall rejects 3 of 10 members towards one other: runs with false deaths",
         runs: 40,
         measure: |seed| reject(10, 3, seed),
         limit: Sum(0.0),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "reject-7",
         description: "the same with 7 of 10",
         runs: 40,
         measure: |seed| reject(10, 7, seed),
         limit: Sum(19.0),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "noise",
         description: "20 members, 40 % loss on every link: runs with false deaths",
         runs: 48,
         measure: noise,
         limit: Sum(0.0),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "crash-2",
         description: "one of 2 processes killed: the other knows",
         runs: 40,
         measure: |seed| detection_time(Network::crash, 2, 1, seed),
         limit: Percent(100, 0.5),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "crash-3",
         description: "one of 3 killed: all know",
         runs: 40,
         measure: |seed| detection_time(Network::crash, 3, 1, seed),
         limit: Percent(100, 0.5),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "crash-100",
         description: "one of 100 killed",
         runs: 10,
         measure: |seed| detection_time(Network::crash, 100, 1, seed),
         limit: Percent(100, 0.5),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "crash-1000",
         description: "one of 1,000 killed",
         runs: 2,
         measure: |seed| detection_time(Network::crash, 1_000, 1, seed),
         limit: Percent(100, 1.0),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "crash-27-of-30",
         description: "27 of 30 killed at once",
         runs: 40,
         measure: |seed| detection_time(Network::crash, 30, 27, seed),
         limit: Percent(100, 1.0),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "crash-900-of-1000",
         description: "900 of 1,000 killed at once",
         runs: 2,
         measure: |seed| detection_time(Network::crash, 1_000, 900, seed),
         limit: Percent(100, 2.0),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "vanish-2",
         description: "one of 2 hosts falls silent: the other knows",
         runs: 40,
         measure: |seed| detection_time(Network::vanish, 2, 1, seed),
         limit: Percent(100, 5.5),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "vanish-3",
         description: "one of 3 falls silent: all know",
         runs: 100,
         measure: |seed| detection_time(Network::vanish, 3, 1, seed),
         limit: Percent(50, 5.0),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "vanish-10",
         description: "one of 10 falls silent",
         runs: 1_000,
         measure: |seed| detection_time(Network::vanish, 10, 1, seed),
         limit: Percent(50, 5.7),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "vanish-30",
         description: "one of 30 falls silent",
         runs: 60,
         measure: |seed| detection_time(Network::vanish, 30, 1, seed),
         limit: Percent(50, 6.7),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "vanish-100",
         description: "one of 100 falls silent",
         runs: 200,
         measure: |seed| detection_time(Network::vanish, 100, 1, seed),
         limit: Percent(50, 8.3),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "vanish-1000",
         description: "one of 1,000 falls silent",
         runs: 2,
         measure: |seed| detection_time(Network::vanish, 1_000, 1, seed),
         limit: Percent(100, 13.1),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "vanish-7-of-10",
         description: "7 of 10 fall silent at once",
         runs: 40,
         measure: |seed| detection_time(Network::vanish, 10, 7, seed),
         limit: Percent(100, 20.0),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "vanish-27-of-30",
         description: "27 of 30 fall silent at once",
         runs: 40,
         measure: |seed| detection_time(Network::vanish, 30, 27, seed),
         limit: Percent(100, 30.0),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "vanish-47-of-50",
         description: "47 of 50 fall silent at once",
         runs: 200,
@@ -192,126 +192,126 @@ const BENCHMARKS: &[Benchmark] = &[
         // About 2 % of all seeds take 30 to 37 s.
         limit: Percent(95, 30.0),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "vanish-90-of-100",
         description: "90 of 100 fall silent at once",
         runs: 10,
         measure: |seed| detection_time(Network::vanish, 100, 90, seed),
         limit: Percent(100, 30.0),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "pause-3",
         description: "one of 3 processes pauses for 4.5 s: runs in which it is declared dead",
         runs: 1_000,
         measure: |seed| pause(3, Duration::from_millis(4_500), seed),
         limit: Sum(0.0),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "pause-30",
         description: "one of 30 pauses for 6 s",
         runs: 20,
         measure: |seed| pause(30, 6 * SECOND, seed),
         limit: Sum(0.0),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "pause-100",
         description: "one of 100 pauses for 6 s",
         runs: 6,
         measure: |seed| pause(100, 6 * SECOND, seed),
         limit: Sum(0.0),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "flap-20-20",
         description: "a link is 20 s off and 20 s on for an hour: death and join events",
         runs: 4,
         measure: |seed| flap(20, 20, seed),
         limit: Percent(100, 2.0),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "flap-60-60",
         description: "60 s off and 60 s on",
         runs: 4,
         measure: |seed| flap(60, 60, seed),
         limit: Percent(100, 2.0),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "flap-8-30",
         description: "8 s off and 30 s on",
         runs: 4,
         measure: |seed| flap(8, 30, seed),
         limit: Percent(100, 2.0),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "churn",
         description: "100 members died earlier, then 2 and 2 are parted for a minute: whole again",
         runs: 20,
         measure: churn,
         limit: Percent(90, 5.0),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "rest-datagrams-3",
         description: "3 members at rest: datagrams a second and member",
         runs: 4,
         measure: |seed| idle_traffic(3, seed, |sent| sent.packets),
         limit: Percent(50, 2.005),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "rest-bytes-3",
         description: "3 members at rest: bytes of datagrams a second and member",
         runs: 4,
         measure: |seed| idle_traffic(3, seed, |sent| sent.bytes),
         limit: Percent(50, 107.5),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "rest-datagrams-100",
         description: "100 members at rest: datagrams",
         runs: 4,
         measure: |seed| idle_traffic(100, seed, |sent| sent.packets),
         limit: Percent(50, 2.005),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "rest-bytes-100",
         description: "100 members at rest: bytes",
         runs: 4,
         measure: |seed| idle_traffic(100, seed, |sent| sent.bytes),
         limit: Percent(50, 111.5),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "rest-voters-packets-3",
         description: "3 voters at rest: datagrams and TCP frames a second and member",
         runs: 4,
         measure: |seed| idle_voter_traffic(3, seed, |sent| sent.packets),
         limit: Percent(50, 7.0),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "rest-voters-bytes-3",
         description: "3 voters at rest: their bytes",
         runs: 4,
         measure: |seed| idle_voter_traffic(3, seed, |sent| sent.bytes),
         limit: Percent(50, 400.0),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "rest-voters-packets-7",
         description: "7 voters at rest: datagrams and TCP frames",
         runs: 4,
         measure: |seed| idle_voter_traffic(7, seed, |sent| sent.packets),
         limit: Percent(50, 16.0),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "rest-voters-bytes-7",
         description: "7 voters at rest: their bytes",
         runs: 4,
         measure: |seed| idle_voter_traffic(7, seed, |sent| sent.bytes),
         limit: Percent(50, 950.0),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "blocked-lifeguard",
         description: "Lifeguard's interval experiment, 8 of its cells twice: false positives",
         runs: 16,
         measure: |run| Ok(blocked(LifeguardFeatures::LIFEGUARD, run)),
         limit: Sum(61.0),
     },
-    Benchmark {
+    DetectionBenchmark {
         name: "blocked-swim",
         description: "the same with plain SWIM",
         runs: 16,
@@ -323,7 +323,7 @@ const BENCHMARKS: &[Benchmark] = &[
 /// Runs the rows whose names begin with one of these prefixes, or all of them. Succeeds if all
 /// pass.
 pub(crate) fn run(prefixes: &[&str], runs: Option<u64>, is_short: bool) -> ExitCode {
-    let is_chosen = |row: &&Benchmark| {
+    let is_chosen = |row: &&DetectionBenchmark| {
         let mut prefixes = prefixes.iter();
         prefixes.len() == 0 || prefixes.any(|word| row.name.starts_with(word))
     };
@@ -344,7 +344,7 @@ pub(crate) fn run(prefixes: &[&str], runs: Option<u64>, is_short: bool) -> ExitC
     }
 }
 
-impl Benchmark {
+impl DetectionBenchmark {
     /// Prints the row, and the seeds that miss the limit if it fails. Returns whether it passes.
     fn run(&self, runs: u64) -> bool {
         #[expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]

@@ -113,7 +113,7 @@ pub(crate) struct AnomalyPattern {
 
 /// The results of an interval experiment.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct IntervalCounts {
+pub(crate) struct IntervalExperimentCounts {
     /// The number of failure events about healthy members.
     pub(crate) false_positives: usize,
     /// The number of those events that happened at healthy members.
@@ -122,7 +122,7 @@ pub(crate) struct IntervalCounts {
     pub(crate) messages: u64,
 }
 
-impl std::iter::Sum for IntervalCounts {
+impl std::iter::Sum for IntervalExperimentCounts {
     fn sum<I: Iterator<Item = Self>>(all: I) -> Self {
         all.fold(Self::default(), |sum, one| Self {
             false_positives: sum.false_positives + one.false_positives,
@@ -157,13 +157,13 @@ pub(crate) fn interval(
     setup: LifeguardSetup,
     pattern: AnomalyPattern,
     seed: u64,
-) -> IntervalCounts {
-    let mut experiment = Experiment::new(setup, pattern.anomalous, seed);
+) -> IntervalExperimentCounts {
+    let mut experiment = LifeguardExperiment::new(setup, pattern.anomalous, seed);
     let before = experiment.sent();
     experiment.run_intervals(pattern);
     let false_positives =
         experiment.failures(|experiment, subject| !experiment.is_anomalous(subject));
-    IntervalCounts {
+    IntervalExperimentCounts {
         false_positives: false_positives.len(),
         at_healthy: false_positives
             .iter()
@@ -180,7 +180,7 @@ pub(crate) fn threshold(
     blocked: Duration,
     seed: u64,
 ) -> DetectionTimes {
-    let mut experiment = Experiment::new(setup, anomalous, seed);
+    let mut experiment = LifeguardExperiment::new(setup, anomalous, seed);
     let start = experiment.network.now();
     experiment.block_for(blocked);
     let rest = EXPERIMENT_DURATION.saturating_sub(blocked);
@@ -189,7 +189,7 @@ pub(crate) fn threshold(
             .network
             .run_until(rest, Duration::from_secs(1), Network::views_are_complete);
     healthy.expect("no invariant is violated");
-    let failures = experiment.failures(Experiment::is_anomalous);
+    let failures = experiment.failures(LifeguardExperiment::is_anomalous);
     let mut detections = DetectionTimes::default();
     for subject in &experiment.anomalous {
         let mut seen: Vec<_> = failures
@@ -208,7 +208,7 @@ pub(crate) fn threshold(
 }
 
 /// One run of an experiment.
-struct Experiment {
+struct LifeguardExperiment {
     network: Network,
     nodes: Vec<NodeId>,
     anomalous: Vec<NodeId>,
@@ -216,7 +216,7 @@ struct Experiment {
     transcript_start: usize,
 }
 
-impl Experiment {
+impl LifeguardExperiment {
     /// Creates a cluster that has formed and is idle, and chooses the anomalous members.
     fn new(setup: LifeguardSetup, anomalous: usize, seed: u64) -> Self {
         let options = NetworkOptions {

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use super::lifeguard::{
-    AnomalyPattern, DetectionTimes, IntervalCounts, LifeguardFeatures, LifeguardSetup, interval,
-    threshold,
+    AnomalyPattern, DetectionTimes, IntervalExperimentCounts, LifeguardFeatures, LifeguardSetup,
+    interval, threshold,
 };
 use super::parallel;
 
@@ -45,9 +45,9 @@ const PAPER: [[f64; 5]; 5] = [
 ];
 
 /// The results of one row.
-struct ResultRow {
+struct LifeguardTableRow {
     features: LifeguardFeatures,
-    sum: IntervalCounts,
+    sum: IntervalExperimentCounts,
     detections: DetectionTimes,
 }
 
@@ -61,7 +61,7 @@ pub(crate) fn run(full: bool, eager_gossip: bool, service_micros: u64) {
         "| | FP | FP- | FP % (paper) | FP- % (paper) | messages % (paper) | first detection, s: median, p99 (paper's median) | full |"
     );
     println!("|---|---|---|---|---|---|---|---|");
-    let mut rows: Vec<ResultRow> = Vec::new();
+    let mut rows: Vec<LifeguardTableRow> = Vec::new();
     for (features, paper) in LifeguardFeatures::ALL.into_iter().zip(PAPER) {
         let setup = LifeguardSetup {
             features,
@@ -73,14 +73,14 @@ pub(crate) fn run(full: bool, eager_gossip: bool, service_micros: u64) {
     }
 }
 
-fn measure(setup: LifeguardSetup, grid: &ParameterGrid) -> ResultRow {
+fn measure(setup: LifeguardSetup, grid: &ParameterGrid) -> LifeguardTableRow {
     let cells = grid.cells();
     let counts = parallel::map(&cells, |(seed, cell)| interval(setup, *cell, *seed));
     let (anomalous, blocked) = THRESHOLD;
     let detections = parallel::map(&anomalous, |anomalous| {
         threshold(setup, *anomalous, blocked, *anomalous as u64)
     });
-    ResultRow {
+    LifeguardTableRow {
         features: setup.features,
         sum: counts.into_iter().sum(),
         detections: detections.into_iter().sum(),
@@ -88,8 +88,8 @@ fn measure(setup: LifeguardSetup, grid: &ParameterGrid) -> ResultRow {
 }
 
 fn print(
-    swim: &IntervalCounts,
-    row: &ResultRow,
+    swim: &IntervalExperimentCounts,
+    row: &LifeguardTableRow,
     [fp, at_healthy, messages, first, full]: [f64; 5],
 ) {
     let percent = |of: usize, all: usize| match all {

@@ -18,7 +18,7 @@ const NEVER: Duration = Duration::from_secs(1_000_000);
 
 /// The settings of a group that may differ from the paper's experiments.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct SwimSetup {
+pub(crate) struct SwimExperimentSetup {
     /// The number of members.
     pub(crate) members: u32,
     /// The number of relays for an indirect probe, the paper's k.
@@ -32,7 +32,7 @@ pub(crate) fn suspicion_periods(members: u32) -> u32 {
     3 * f64::from(members + 1).ln().ceil() as u32
 }
 
-impl SwimSetup {
+impl SwimExperimentSetup {
     /// Returns the paper's own settings.
     pub(crate) fn new(members: u32) -> Self {
         Self {
@@ -70,7 +70,7 @@ pub(crate) struct SwimGroup {
 }
 
 impl SwimGroup {
-    pub(crate) fn new(setup: SwimSetup, seed: u64) -> Self {
+    pub(crate) fn new(setup: SwimExperimentSetup, seed: u64) -> Self {
         let mut group = Self::empty(seed);
         for _ in 0..setup.members {
             group.join(setup);
@@ -99,7 +99,7 @@ impl SwimGroup {
         }
     }
 
-    fn join(&mut self, setup: SwimSetup) {
+    fn join(&mut self, setup: SwimExperimentSetup) {
         let number = u32::try_from(self.nodes.len()).expect("few nodes");
         let mut options = plain_options(number);
         options.params = setup.swim_config();
@@ -149,7 +149,7 @@ impl SwimGroup {
 /// Returns how many datagrams each member sends per period in an idle group. The expected value is
 /// 2, a ping and an ack.
 pub(crate) fn load(members: u32, periods: u32) -> f64 {
-    let mut group = SwimGroup::new(SwimSetup::new(members), 1);
+    let mut group = SwimGroup::new(SwimExperimentSetup::new(members), 1);
     let before = group.datagrams();
     group.run(periods);
     let sent = (group.datagrams() - before) as f64;
@@ -158,7 +158,7 @@ pub(crate) fn load(members: u32, periods: u32) -> f64 {
 
 /// The results of a crash.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct CrashResult {
+pub(crate) struct CrashDetectionResult {
     /// The period after the crash in which the first probe failed, counted from 1.
     pub(crate) period: u32,
     /// The time from the first suspicion to the death, at the member that suspected first.
@@ -170,8 +170,8 @@ pub(crate) struct CrashResult {
 }
 
 /// Crashes one member after the other in a group of `members`, until a quarter is left.
-pub(crate) fn crashes(members: u32, seed: u64) -> Vec<CrashResult> {
-    let setup = SwimSetup::new(members);
+pub(crate) fn crashes(members: u32, seed: u64) -> Vec<CrashDetectionResult> {
+    let setup = SwimExperimentSetup::new(members);
     let mut group = SwimGroup::new(setup, seed);
     let count = group.nodes.len() * 3 / 4;
     (0..count)
@@ -188,7 +188,7 @@ pub(crate) fn crashes(members: u32, seed: u64) -> Vec<CrashResult> {
         .collect()
 }
 
-fn crash(group: &mut SwimGroup, setup: SwimSetup) -> Option<CrashResult> {
+fn crash(group: &mut SwimGroup, setup: SwimExperimentSetup) -> Option<CrashDetectionResult> {
     let start_index = group.transcript_len();
     let at = group.network.now();
     let subject = group.nodes.pop()?;
@@ -201,7 +201,7 @@ fn crash(group: &mut SwimGroup, setup: SwimSetup) -> Option<CrashResult> {
         .iter()
         .find(|change| change.observer == first.observer)?;
     let delay = |change: &StateChange| change.at.saturating_since(first.at);
-    Some(CrashResult {
+    Some(CrashDetectionResult {
         period: periods_begun(first.at.saturating_since(at)),
         suspicion: own.at.saturating_since(first.at),
         half: delay(&suspicions[suspicions.len() / 2]),
@@ -223,7 +223,7 @@ pub(crate) fn false_detections(loss: u32, relays: usize, periods: u32) -> f64 {
     let members = 32;
     let suspicion = NEVER;
     let mut group = SwimGroup::new(
-        SwimSetup {
+        SwimExperimentSetup {
             members,
             relays,
             suspicion,
@@ -259,7 +259,7 @@ pub(crate) fn expected_false_detections(loss: u32, relays: usize) -> f64 {
 /// 17 processes join one after the other within 80 s, while a tenth of all datagrams is lost.
 /// Returns how many members the first one sees after 175 s.
 pub(crate) fn group_under_loss(suspicion: Duration, seed: u64) -> usize {
-    let setup = SwimSetup {
+    let setup = SwimExperimentSetup {
         members: 17,
         relays: 1,
         suspicion,

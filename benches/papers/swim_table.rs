@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::parallel;
 use super::swim::{
-    CrashResult, PERIOD, crashes, expected_false_detections, false_detections, group_under_loss,
-    load, suspicion_periods,
+    CrashDetectionResult, PERIOD, crashes, expected_false_detections, false_detections,
+    group_under_loss, load, suspicion_periods,
 };
 
 /// The sizes of the paper's groups.
@@ -22,8 +22,8 @@ pub(crate) fn run() {
         let seeds: Vec<u64> = (1..=u64::from(2_800 / (members * 3))).collect();
         let crashes = parallel::map(&seeds, |seed| crashes(members, *seed)).concat();
         let [half, whole] = [
-            |crash: &CrashResult| crash.half,
-            |crash: &CrashResult| crash.all,
+            |crash: &CrashDetectionResult| crash.half,
+            |crash: &CrashDetectionResult| crash.all,
         ]
         .map(|of| median(crashes.iter().map(of).collect()));
         let (least, most) = crashes
@@ -73,7 +73,7 @@ pub(crate) fn run() {
     }
 }
 
-pub(crate) fn mean(crashes: &[CrashResult]) -> f64 {
+pub(crate) fn mean(crashes: &[CrashDetectionResult]) -> f64 {
     let sum: u32 = crashes.iter().map(|crash| crash.period).sum();
     f64::from(sum) / crashes.len() as f64
 }

@@ -18,7 +18,7 @@ use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 /// Reads a chain, and checks it like the chain of a peer in a handshake. Random bytes have no valid
 /// signature of the CA, so only the key of the one certificate that it has signed may be accepted.
 pub fn chain(bytes: &[u8]) {
-    let Fixture { trust, chain, now } = &*FIXTURE;
+    let CertFixture { trust, chain, now } = &*FIXTURE;
     let presented: Vec<_> = split_certificates(bytes);
     let claim = PeerClaims {
         member_id: Some("1"),
@@ -39,7 +39,7 @@ pub fn chain(bytes: &[u8]) {
 
 /// Reads a PEM file, and checks it like the next chain file of a node.
 pub fn pem(bytes: &[u8]) {
-    let Fixture { trust, now, .. } = &*FIXTURE;
+    let CertFixture { trust, now, .. } = &*FIXTURE;
     let _ = trust.candidate(bytes, *now);
     if let Ok(certificates) = certificates_from_pem(bytes) {
         assert!(!certificates.is_empty());
@@ -65,13 +65,13 @@ fn split_certificates(mut bytes: &[u8]) -> Vec<CertificateDer<'_>> {
     certificates
 }
 
-struct Fixture {
+struct CertFixture {
     trust: TlsContext,
     chain: Vec<CertificateDer<'static>>,
     now: Timestamp,
 }
 
-static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| {
+static FIXTURE: LazyLock<CertFixture> = LazyLock::new(|| {
     let [chain, key] = node_pem_files();
     let pem = TlsPem {
         certificate_chain: chain.as_bytes(),
@@ -88,7 +88,7 @@ static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| {
     // This time is in 2030. rcgen's certificates are valid from 1975 to 4096.
     let now = Timestamp::from_secs(1_900_000_000);
     let (trust, _) = TlsContext::from_pem(&pem, now).expect("certificates that were just made");
-    Fixture {
+    CertFixture {
         chain: trust.chain().to_vec(),
         trust,
         now,

@@ -7,7 +7,7 @@ use phalanx_gossip::member::{
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::datagram::{self, DatagramHeader, DatagramScope, KeyId, TAG_LEN};
 use phalanx_gossip::wire::frame::{
-    DigestEntry, FRAME_HEADER_LEN, Frame, FrameHeader, PageEntry, PeerCheck, PeerCheckFailure,
+    DigestEntry, FRAME_HEADER_LEN, Frame, FrameHeader, PeerCheck, PeerCheckFailure, SyncPageEntry,
     WireAccusationKind, WireKeyring,
 };
 use phalanx_gossip::wire::hello::{
@@ -214,7 +214,7 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
     let mut metadata = Metadata::default();
     metadata.insert("zone", "a").expect("short metadata");
     let encoded = encode_record(&record(), &[9; SIGNATURE_LEN]);
-    let page = PageEntry {
+    let page = SyncPageEntry {
         record: encoded.clone(),
         accusation: Some(WireAccusationKind::Suspect),
     };

@@ -21,7 +21,7 @@ pub mod messages;
 pub mod unauthenticated;
 
 /// A fuzz target with its seed inputs.
-pub struct Target {
+pub struct FuzzTarget {
     /// The name of the binary and of the folder in `corpus`.
     pub name: &'static str,
     /// Runs the target on arbitrary bytes.
@@ -32,7 +32,7 @@ pub struct Target {
 }
 
 /// All targets.
-pub const TARGETS: [Target; 7] = [
+pub const TARGETS: [FuzzTarget; 7] = [
     target("event_stream", event_stream::parse, event_stream::seeds),
     target("certificates", certificates::chain, certificates::seeds),
     target("datagrams", gossip::datagram, gossip::datagram_seeds),
@@ -46,6 +46,6 @@ pub const TARGETS: [Target; 7] = [
     ),
 ];
 
-const fn target(name: &'static str, run: fn(&[u8]), seeds: fn() -> Vec<Vec<u8>>) -> Target {
-    Target { name, run, seeds }
+const fn target(name: &'static str, run: fn(&[u8]), seeds: fn() -> Vec<Vec<u8>>) -> FuzzTarget {
+    FuzzTarget { name, run, seeds }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use phalanx_gossip::wire::hello::Side;
+use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_messages::wire::{
     HEADER_LEN, PayloadEncoding, RemoteFailure, RequestHead, SessionFrame, SessionFrameHeader,
 };
@@ -19,7 +19,7 @@ pub fn connection(bytes: &[u8]) {
     native_connection(bytes);
     let options = options();
     let now = Timestamp::default();
-    let mut session = MessageSession::new(now, Side::Listener, options);
+    let mut session = MessageSession::new(now, ConnectionSide::Listener, options);
     let mut out = SendBuffer::default();
     let mut buffer = BytesMut::new();
     for chunk in bytes.chunks(1_000) {
@@ -44,7 +44,7 @@ fn native_connection(bytes: &[u8]) {
         ..options()
     };
     let now = Timestamp::default();
-    let mut session = MessageSession::new(now, Side::Listener, options);
+    let mut session = MessageSession::new(now, ConnectionSide::Listener, options);
     let mut out = SendBuffer::default();
     let mut native = BTreeMap::new();
     for (header, frame) in frames(bytes) {

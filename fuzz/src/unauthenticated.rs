@@ -23,12 +23,12 @@ use phalanx_gossip::swim::{PortState, SwimConfig};
 use phalanx_gossip::wire::frame::{
     FRAME_HEADER_LEN, FRAME_MAGIC, FRAME_VERSION, Frame, FrameHeader,
 };
-use phalanx_gossip::wire::hello::{LinkSecurity, Side};
+use phalanx_gossip::wire::hello::{ConnectionSide, LinkSecurity};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::admission::{DialBackPolicy, LinkChange, LinkId, OpenedLink};
-use phalanx_protocol::crypto::Seed;
+use phalanx_protocol::crypto::RngSeed;
 use phalanx_protocol::membership::{
-    CertExpiryPolicy, LocalMember, Membership, MembershipOptions, Output,
+    CertExpiryPolicy, LocalMemberConfig, Membership, MembershipOptions, MembershipOutput,
 };
 use phalanx_time::Timestamp;
 
@@ -138,7 +138,7 @@ struct FuzzNode {
 impl FuzzNode {
     fn new(number: u8) -> Self {
         let options = MembershipOptions {
-            local: LocalMember {
+            local: LocalMemberConfig {
                 id: MemberId::new(&number.to_string()).expect("an id"),
                 role: Role::Broker,
                 advertised: addr(number),
@@ -166,7 +166,7 @@ impl FuzzNode {
         Self {
             now,
             wakeup: None,
-            core: Membership::new(now, options, Seed::new([number; 32])),
+            core: Membership::new(now, options, RngSeed::new([number; 32])),
             dialing: BTreeMap::new(),
             open: BTreeSet::new(),
             used_links: BTreeSet::new(),
@@ -182,9 +182,9 @@ impl FuzzNode {
             FuzzStep::Opened(number) => {
                 let link = LinkId(u64::from(*number));
                 let (side, peer) = match self.dialing.remove(&link) {
-                    Some(peer) => (Side::Dialer, peer),
+                    Some(peer) => (ConnectionSide::Dialer, peer),
                     None if link.is_dialed() || !self.used_links.insert(link) => return,
-                    None => (Side::Listener, addr(1)),
+                    None => (ConnectionSide::Listener, addr(1)),
                 };
                 self.open.insert(link);
                 let opened = OpenedLink {
@@ -234,20 +234,20 @@ impl FuzzNode {
     }
 
     /// Returns all outputs of the node.
-    fn outputs(&mut self) -> Vec<Output> {
+    fn outputs(&mut self) -> Vec<MembershipOutput> {
         let mut outputs = Vec::new();
         loop {
             match self.core.poll_output() {
-                Output::Wait(wakeup) => {
+                MembershipOutput::Wait(wakeup) => {
                     self.wakeup = wakeup.map(|wakeup| wakeup.at);
                     return outputs;
                 }
                 output => {
                     match &output {
-                        Output::Open { link, addr, .. } => {
+                        MembershipOutput::Open { link, addr, .. } => {
                             self.dialing.insert(*link, *addr);
                         }
-                        Output::Close(link) | Output::HandOver { link, .. } => {
+                        MembershipOutput::Close(link) | MembershipOutput::HandOver { link, .. } => {
                             self.dialing.remove(link);
                             self.open.remove(link);
                         }
@@ -299,14 +299,14 @@ pub fn seeds() -> Vec<Vec<u8>> {
                 let other = 1 - host;
                 for output in hosts[host].outputs() {
                     match output {
-                        Output::Resolve(contact) => {
+                        MembershipOutput::Resolve(contact) => {
                             let now = hosts[host].now;
                             hosts[host].core.handle_resolved(now, &contact, &[addr(0)]);
                         }
-                        Output::Transmit { payload, .. } => {
+                        MembershipOutput::Transmit { payload, .. } => {
                             steps.push_back((other, FuzzStep::Datagram(payload)));
                         }
-                        Output::Open { link, .. } => {
+                        MembershipOutput::Open { link, .. } => {
                             let end = LinkId::accepted(accepted[other]);
                             accepted[other] += 1;
                             remote_ends.insert((host, link), end);
@@ -314,19 +314,19 @@ pub fn seeds() -> Vec<Vec<u8>> {
                             steps.push_back((other, FuzzStep::Opened(link_number(end))));
                             steps.push_back((host, FuzzStep::Opened(link_number(link))));
                         }
-                        Output::Send(link, frame) => {
+                        MembershipOutput::Send(link, frame) => {
                             let encoded = frame.encode().expect("the frame fits");
                             let payload = encoded[FRAME_HEADER_LEN..].to_vec();
                             let end = link_number(remote_ends[&(host, link)]);
                             steps.push_back((other, FuzzStep::Frame(end, encoded[3], payload)));
                         }
-                        Output::Close(link) => {
+                        MembershipOutput::Close(link) => {
                             steps.push_back((
                                 other,
                                 FuzzStep::Closed(link_number(remote_ends[&(host, link)])),
                             ));
                         }
-                        Output::CheckPort { check, .. } => {
+                        MembershipOutput::CheckPort { check, .. } => {
                             let check = u8::try_from(check).expect("few checks");
                             steps.push_back((host, FuzzStep::Port(check, false)));
                         }

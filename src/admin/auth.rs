@@ -87,7 +87,7 @@ impl AccessPolicy {
 
 /// What the connection reveals about the client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct ClientInfo {
+pub(super) struct HttpClientInfo {
     /// True if it has a certificate of a CA in `management.server.ssl.trustCertificate`.
     pub(super) has_certificate: bool,
     /// Its address.
@@ -132,7 +132,7 @@ impl Authorizer {
     /// Authorizes a request.
     pub(super) fn authorize(
         &self,
-        client: ClientInfo,
+        client: HttpClientInfo,
         method: &Method,
         uri: &Uri,
         headers: &HeaderMap,
@@ -275,12 +275,12 @@ mod tests {
 
     use super::DenyReason::{ForeignHost, ForeignOrigin, NoToken};
     use super::*;
-    use ServerSetup::{Named, Open, Public, Token};
+    use AuthTestSetup::{Named, Open, Public, Token};
 
     const TOKEN: &str = "8d6bff1b2c0e4a7f93";
 
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-    enum ServerSetup {
+    enum AuthTestSetup {
         /// Has a certificate for `node-1` and `*.phalanx.svc`.
         Named,
         /// Requires no token.
@@ -294,7 +294,7 @@ mod tests {
     type Headers = &'static [(&'static str, &'static str)];
     /// The server, the method, the URI, the headers, and the expected decision.
     type AuthCase = (
-        ServerSetup,
+        AuthTestSetup,
         &'static str,
         &'static str,
         Headers,
@@ -387,7 +387,7 @@ mod tests {
                 if sends_token {
                     headers.insert(AUTHORIZATION, format!("Bearer {TOKEN}").parse().unwrap());
                 }
-                let client = ClientInfo {
+                let client = HttpClientInfo {
                     has_certificate,
                     addr: Some([127, 0, 0, 1].into()),
                 };
@@ -432,7 +432,7 @@ mod tests {
                 header_map.append(HeaderName::try_from(name).unwrap(), value.parse().unwrap());
             }
             let result = authorizer.authorize(
-                ClientInfo::default(),
+                HttpClientInfo::default(),
                 &method.parse().unwrap(),
                 &uri.parse().unwrap(),
                 &header_map,

@@ -50,7 +50,7 @@ pub(super) struct EventLogEntry {
 
 /// The events after a sequence number.
 #[derive(Debug)]
-pub(super) enum Backlog {
+pub(super) enum EventBacklog {
     /// These events. The list may be empty.
     Entries(Vec<Arc<EventLogEntry>>),
     /// Some events were evicted. The value counts all events after the sequence number.
@@ -104,12 +104,12 @@ impl EventLog {
 
     /// Returns the events after this sequence number. Refusals are in the list only as far as they
     /// are stored.
-    pub(super) fn after(&self, seq: u64) -> Backlog {
+    pub(super) fn after(&self, seq: u64) -> EventBacklog {
         let buffer = self.buffer();
         if seq < buffer.lost_through {
-            Backlog::Lagged(self.last().saturating_sub(seq))
+            EventBacklog::Lagged(self.last().saturating_sub(seq))
         } else {
-            Backlog::Entries(buffer.after(seq))
+            EventBacklog::Entries(buffer.after(seq))
         }
     }
 
@@ -188,10 +188,10 @@ mod tests {
         log
     }
 
-    fn seqs(backlog: Backlog) -> Result<Vec<u64>, u64> {
+    fn seqs(backlog: EventBacklog) -> Result<Vec<u64>, u64> {
         match backlog {
-            Backlog::Entries(entries) => Ok(entries.iter().map(|entry| entry.seq).collect()),
-            Backlog::Lagged(count) => Err(count),
+            EventBacklog::Entries(entries) => Ok(entries.iter().map(|entry| entry.seq).collect()),
+            EventBacklog::Lagged(count) => Err(count),
         }
     }
 

@@ -27,7 +27,7 @@ use tokio_rustls::TlsAcceptor;
 use super::context::{AdminState, RejectionCounts};
 use super::tls::{AdminCertificate, POLL_INTERVAL};
 use super::{AdminServer, TOKEN_DESCRIPTION, api};
-use crate::auth::ClientInfo;
+use crate::auth::HttpClientInfo;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::transport::pending_handshakes::{FIRST_BYTE_TIMEOUT, PendingHandshakes};
 use phalanx_node::{AdminHandle, EventStream};
@@ -179,7 +179,7 @@ async fn serve_connection(
     let mut stream = TimeoutStream::new(stream);
     stream.set_write_timeout(Some(WRITE_TIMEOUT));
     let stream = Box::pin(stream);
-    let mut client = ClientInfo {
+    let mut client = HttpClientInfo {
         has_certificate: false,
         addr: Some(from),
     };

@@ -42,7 +42,7 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum CliCommand {
     /// Run a cluster on this machine, and show how its nodes see each other.
-    Local(commands::local::LocalArgs),
+    Local(commands::local::LocalClusterArgs),
     /// Run a broker. Its settings are in `zeebe.broker`.
     #[command(before_help = commands::run::ZEEBE_NOTICE)]
     #[command(visible_alias = "agent")]
@@ -81,7 +81,7 @@ enum CliCommand {
     /// Simulate failures that a file describes, and check that the cluster survives them.
     Simulate(commands::simulate::SimulateArgs),
     /// The same as `config check`.
-    Validate(commands::config::CheckArgs),
+    Validate(commands::config::ConfigCheckArgs),
     /// Print a script that completes commands in a shell.
     Completions(commands::completions::CompletionsArgs),
     /// Print the manual page. With --dir: write one for each command.

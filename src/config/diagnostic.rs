@@ -98,7 +98,7 @@ pub(super) struct Diagnostics {
     pub(super) errors: Vec<Diagnostic>,
     pub(super) warnings: Vec<Diagnostic>,
     /// Unknown keys that seem to enable TLS.
-    pub(super) tls_typos: Vec<TlsTypo>,
+    pub(super) tls_typos: Vec<MisspelledTlsKey>,
     /// The value of each name of the TLS switch, by the index of the name.
     pub(super) tls_switches: BTreeMap<usize, (bool, SettingSource)>,
     /// The source of a contact point with a join token, even if another source overrides it.
@@ -111,7 +111,7 @@ pub(super) struct Diagnostics {
 
 /// An unknown key that seems to enable TLS.
 #[derive(Debug)]
-pub(crate) struct TlsTypo {
+pub(crate) struct MisspelledTlsKey {
     pub(crate) diagnostic: Diagnostic,
     /// True if it stops the node, unless the switch is set. Otherwise, it may be for other software
     /// or for clients.

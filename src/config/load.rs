@@ -10,7 +10,7 @@ use crate::schema::Setting;
 use crate::settings::Settings;
 use crate::source::origin::{FilePosition, SettingSource};
 use crate::source::placeholder::{EnvVars, PlaceholderResolver};
-use crate::source::reader::{self, FlagValue, RawValue, SourceReader};
+use crate::source::reader::{self, ConfigSourceReader, FlagValue, RawSettingValue};
 use crate::source::yaml::YamlNode;
 use crate::source::{flatten, spring, spring_json};
 use crate::validate;
@@ -116,7 +116,7 @@ pub fn load_mappings(
 
 fn resolve(
     section: Role,
-    from_file: &[RawValue],
+    from_file: &[RawSettingValue],
     variables: &EnvVars,
     flags: &[FlagValue],
     mut diagnostics: Diagnostics,
@@ -167,7 +167,7 @@ fn read_file(
     file: &Path,
     variables: &EnvVars,
     diagnostics: &mut Diagnostics,
-) -> Result<Vec<RawValue>, ConfigError> {
+) -> Result<Vec<RawSettingValue>, ConfigError> {
     let mut files = Vec::new();
     spring::read(file, variables, &mut files)?;
     let read: Vec<_> = files.iter().map(|(file, root)| (file, root)).collect();
@@ -198,17 +198,21 @@ fn read_trees(
     files: &[(&Arc<Path>, &YamlNode)],
     variables: &EnvVars,
     diagnostics: &mut Diagnostics,
-) -> Vec<RawValue> {
+) -> Vec<RawSettingValue> {
     let placeholders = PlaceholderResolver::new(variables, files.iter().map(|(_, root)| *root));
     files.iter().fold(Vec::new(), |base, (file, root)| {
         let source = |at| SettingSource::file(file, at);
-        let reader = SourceReader::new(section, Some(&placeholders), diagnostics);
+        let reader = ConfigSourceReader::new(section, Some(&placeholders), diagnostics);
         reader::overlay(reader.read_tree(root, source), base)
     })
 }
 
 /// Returns the settings in the variable with JSON, which overrides other variables, as in Spring.
-fn read_json(section: Role, variables: &EnvVars, diagnostics: &mut Diagnostics) -> Vec<RawValue> {
+fn read_json(
+    section: Role,
+    variables: &EnvVars,
+    diagnostics: &mut Diagnostics,
+) -> Vec<RawSettingValue> {
     let Some((name, root)) = spring_json::parse(variables) else {
         return Vec::new();
     };
@@ -219,6 +223,6 @@ fn read_json(section: Role, variables: &EnvVars, diagnostics: &mut Diagnostics) 
         return Vec::new();
     };
     let placeholders = PlaceholderResolver::new(variables, []);
-    let reader = SourceReader::new(section, Some(&placeholders), diagnostics);
+    let reader = ConfigSourceReader::new(section, Some(&placeholders), diagnostics);
     reader.read_tree(&root, |_| source.clone())
 }

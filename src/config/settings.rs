@@ -6,7 +6,7 @@ use super::schema::{self, Setting, SettingKey};
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::lint::inline_secrets;
 use crate::source::origin::SettingSource;
-use crate::source::reader::{RawValue, ValueSyntax};
+use crate::source::reader::{RawSettingValue, ValueSyntax};
 use crate::value::kind::{SettingValue, ValueKind, is_wildcard};
 use crate::value::parse::boolean;
 use crate::value::{MASK, contact_point};
@@ -54,8 +54,8 @@ impl Settings {
     /// the default.
     pub(super) fn resolve(
         section: Role,
-        file: &[RawValue],
-        environment: &[RawValue],
+        file: &[RawSettingValue],
+        environment: &[RawSettingValue],
         diagnostics: &mut Diagnostics,
     ) -> Self {
         let mut bare_keys = Vec::new();
@@ -164,8 +164,8 @@ impl Settings {
 impl Setting {
     /// Returns the value in a source. If the value is wrong, this adds a problem and returns the
     /// default.
-    fn new(raw: &RawValue, diagnostics: &mut Diagnostics) -> Self {
-        let RawValue { key, source, .. } = raw;
+    fn new(raw: &RawSettingValue, diagnostics: &mut Diagnostics) -> Self {
+        let RawSettingValue { key, source, .. } = raw;
         if let Some(text) = &raw.unset {
             let remedy = if key.rejects_blank() {
                 format!("give it a value. {}", removal_hint(key))
@@ -271,8 +271,8 @@ impl Setting {
 /// Adds a problem if an empty `variable` would reset a security setting of the file. If it
 /// changes nothing, this adds a warning.
 fn validate_override(
-    variable: &RawValue,
-    in_file: Option<&RawValue>,
+    variable: &RawSettingValue,
+    in_file: Option<&RawSettingValue>,
     diagnostics: &mut Diagnostics,
 ) {
     let key = variable.key;
@@ -280,8 +280,9 @@ fn validate_override(
         return;
     };
     let in_file = in_file.filter(|raw| raw.has_value() && !is_default(raw));
-    let is_lost =
-        |raw: &&RawValue| key.rejects_blank() || (has_contact_token(raw) && !variable.has_value());
+    let is_lost = |raw: &&RawSettingValue| {
+        key.rejects_blank() || (has_contact_token(raw) && !variable.has_value())
+    };
     if let Some(in_file) = in_file.filter(is_lost) {
         let text = format!("is empty, but overrides the value at {}", in_file.source);
         let remedy = format!(
@@ -299,13 +300,13 @@ fn validate_override(
 }
 
 /// Returns whether the value is the default of its key.
-fn is_default(raw: &RawValue) -> bool {
+fn is_default(raw: &RawSettingValue) -> bool {
     let default = raw.key.spec.default;
     !default.is_empty() && matches!(raw.texts()[..], [(text, _)] if text.trim() == default)
 }
 
 /// Returns whether one of the contact points has the join token.
-fn has_contact_token(raw: &RawValue) -> bool {
+fn has_contact_token(raw: &RawSettingValue) -> bool {
     raw.key.spec.kind == ValueKind::ContactPoint
         && raw.texts().iter().any(|(text, _)| text.contains('@'))
 }
@@ -321,10 +322,14 @@ const fn removal_hint(key: &SettingKey) -> &'static str {
 
 /// Adds a warning or a problem, because an empty value brings back the default instead of the value
 /// `in_file` it in the file.
-fn check_blank(blank: &RawValue, in_file: Option<&RawValue>, diagnostics: &mut Diagnostics) {
-    let RawValue { key, source, .. } = blank;
+fn check_blank(
+    blank: &RawSettingValue,
+    in_file: Option<&RawSettingValue>,
+    diagnostics: &mut Diagnostics,
+) {
+    let RawSettingValue { key, source, .. } = blank;
     let in_file = in_file.filter(|raw| !raw.is_blank());
-    let is_on = |raw: &&RawValue| {
+    let is_on = |raw: &&RawSettingValue| {
         let texts = raw.texts();
         texts
             .iter()

@@ -461,12 +461,12 @@ impl Serialize for Event {
     /// apply are null.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         #[derive(Serialize)]
-        struct Fields<'a> {
+        struct SerializedEvent<'a> {
             kind: &'static str,
             #[serde(flatten)]
             details: EventDetails<'a>,
         }
-        let fields = Fields {
+        let fields = SerializedEvent {
             kind: self.name(),
             details: self.details(),
         };

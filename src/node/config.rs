@@ -21,7 +21,8 @@ use phalanx_gossip::wire::hello::CLUSTER_NAME_LEN_MAX;
 use phalanx_protocol::admission::DialBackPolicy;
 use phalanx_protocol::crypto::JoinToken;
 use phalanx_protocol::membership::{
-    CertExpiryPolicy, ContactPoint, LocalCertificate, LocalMember, MembershipOptions, VOTERS_MAX,
+    CertExpiryPolicy, ContactPoint, LocalCertificate, LocalMemberConfig, MembershipOptions,
+    VOTERS_MAX,
 };
 use phalanx_trust::{TlsConfig, TlsContext};
 
@@ -339,7 +340,7 @@ pub fn membership_options(
     token: Option<JoinToken>,
 ) -> MembershipOptions {
     MembershipOptions {
-        local: LocalMember {
+        local: LocalMemberConfig {
             id: config.id.expect("the driver chooses one if there is none"),
             role: config.role,
             advertised,

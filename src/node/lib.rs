@@ -69,8 +69,8 @@ pub use error::{
 #[cfg(feature = "http")]
 pub use messenger::http;
 pub use messenger::{
-    HandlerError, HandlerGuard, IncomingStream, IntoReply, MESSAGE_LEN_MAX, MessageError,
-    MessagingConfig, MessagingStats, Messenger, Outcomes, Request, RequestStats,
+    HandlerError, HandlerGuard, IncomingStream, IntoReply, MESSAGE_LEN_MAX, MemberResults,
+    MessageError, MessagingConfig, MessagingStats, Messenger, Request, RequestStats,
 };
 pub use runtime::clock::wall_clock;
 pub use security::expiry::{CertificateStatus, NextCertificate};

@@ -59,14 +59,14 @@
 //!
 //! | module | owns |
 //! |---|---|
-//! | `model` | what both simulators share: nodes, links, fault rules, TCP flows, randomness, certificates, and the `Fabric`, which delays or drops each packet |
+//! | `model` | what both simulators share: nodes, links, fault rules, TCP flows, randomness, certificates, and the `NetworkFabric`, which delays or drops each packet |
 //! | `transcript` | [`Transcript`]: the events of a run, and the trace hash |
 //! | `engine` | [`Network`]: the event loop, hosts, TCP, UDP and the invariant checks |
-//! | `testbed` | [`Testbed`]: real nodes and programs on the same `Fabric` |
+//! | `testbed` | [`Testbed`]: real nodes and programs on the same `NetworkFabric` |
 //! | `scenario` | scenarios in YAML: parsing, execution and shrinking |
 //! | `report` | the HTML report of a run |
 //!
-//! Start with `engine::world`. Its `World` pops each event from the queue, passes it to the state
+//! Start with `engine::world`. Its `SimWorld` pops each event from the queue, passes it to the state
 //! machine of its node, and executes the outputs. Every other part has private state, and borrows
 //! the parts that it needs for one call. No part calls the network or the world.
 //!
@@ -81,7 +81,7 @@
 //! To add one:
 //!
 //! 1. Choose a bug that violates the new invariant before any other one.
-//!    `tests/fault_injection.rs` has those that several tests use. An `Interference` sees the
+//!    `tests/fault_injection.rs` has those that several tests use. A `FaultHook` sees the
 //!    inputs and outputs of each state machine, and can drop, change, add or repeat them.
 //! 2. For an invariant, add a row to `FAULTS` in `engine/invariants/tests.rs`, with the workload
 //!    that exposes the bug. For a scenario, add a row to `MUTATIONS` in

@@ -44,20 +44,20 @@ macro_rules! debug_as_text {
 mod tests {
     use super::*;
 
-    enum TestError {
+    enum ChainedTestError {
         WithCause,
         RepeatsCause,
     }
 
-    crate::debug_as_text! { TestError, remedy; }
+    crate::debug_as_text! { ChainedTestError, remedy; }
 
-    impl TestError {
+    impl ChainedTestError {
         fn remedy(&self) -> Option<&'static str> {
             matches!(self, Self::WithCause).then_some("mend it")
         }
     }
 
-    impl fmt::Display for TestError {
+    impl fmt::Display for ChainedTestError {
         fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
             f.write_str(match self {
                 Self::WithCause => "cannot start",
@@ -66,7 +66,7 @@ mod tests {
         }
     }
 
-    impl Error for TestError {
+    impl Error for ChainedTestError {
         fn source(&self) -> Option<&(dyn Error + 'static)> {
             Some(&fmt::Error)
         }
@@ -76,9 +76,9 @@ mod tests {
     fn debug_prints_message_causes_and_remedy() {
         let cause = "an error occurred when formatting an argument";
         let text = format!("cannot start: {cause}; mend it");
-        assert_eq!(format!("{:?}", TestError::WithCause), text);
+        assert_eq!(format!("{:?}", ChainedTestError::WithCause), text);
         assert_eq!(
-            format!("{:?}", TestError::RepeatsCause),
+            format!("{:?}", ChainedTestError::RepeatsCause),
             format!("cannot parse: {cause}")
         );
     }

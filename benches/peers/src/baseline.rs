@@ -15,19 +15,22 @@ use crate::BoxError;
 use crate::fixture::{BenchFixture, PEER_NAME, SUITE, TransportMode};
 
 /// Both ends of a connection. The dialer's end is the first one.
-pub type StreamEnds = (Box<dyn Duplex>, Box<dyn Duplex>);
+pub type ConnectionEnds = (Box<dyn AsyncDuplex>, Box<dyn AsyncDuplex>);
 
 /// A stream that a task can read and write.
-pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+pub trait AsyncDuplex: AsyncRead + AsyncWrite + Send + Unpin {}
 
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Duplex for S {}
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> AsyncDuplex for S {}
 
 /// Opens a connection over loopback, and returns both ends.
 ///
 /// # Errors
 ///
 /// If the connection fails.
-pub async fn connect(fixture: &BenchFixture, mode: TransportMode) -> Result<StreamEnds, BoxError> {
+pub async fn connect(
+    fixture: &BenchFixture,
+    mode: TransportMode,
+) -> Result<ConnectionEnds, BoxError> {
     match mode {
         TransportMode::Plain => {
             let (dialer, listener) = tcp().await?;
@@ -81,7 +84,7 @@ async fn tcp() -> Result<(TcpStream, TcpStream), BoxError> {
 }
 
 /// Returns the first stream of a QUIC connection, which exists as long as the stream does.
-async fn quic(fixture: &BenchFixture) -> Result<StreamEnds, BoxError> {
+async fn quic(fixture: &BenchFixture) -> Result<ConnectionEnds, BoxError> {
     let local_addr = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let transport = Arc::new(quic_transport());
     let tls = QuicServerConfig::try_from(fixture.server_config(b"bare")?)?;

@@ -36,19 +36,19 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::signal::unix::{SignalKind, signal};
 
-use network::NetworkFactory;
+use network::PeerClientFactory;
 use service::KvService;
 use state_machine::StateMachine;
 use store::LogStore;
 
 /// A member id of Phalanx. It is a number here, because openraft needs ids that can be copied.
 type RaftNodeId = u64;
-type Entry = openraft::Entry<TypeConfig>;
+type RaftLogEntry = openraft::Entry<TypeConfig>;
 type Raft = openraft::Raft<TypeConfig>;
 
 openraft::declare_raft_types!(
     TypeConfig:
-        D = Put,
+        D = PutCommand,
         R = (),
         NodeId = RaftNodeId,
         Node = EmptyNode,
@@ -57,12 +57,12 @@ openraft::declare_raft_types!(
 
 /// A replicated change, which sets the value of a key.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-struct Put {
+struct PutCommand {
     key: String,
     value: String,
 }
 
-impl fmt::Display for Put {
+impl fmt::Display for PutCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} = {}", self.key, self.value)
     }
@@ -136,7 +136,7 @@ async fn serve(options: &CliOptions<'_>) -> Result<(), BoxError> {
     let store = LogStore::open(&data.join("raft.redb"))?;
     let machine = StateMachine::open(store.clone())?;
     let config = Arc::new(config().validate()?);
-    let network = NetworkFactory(node.messenger());
+    let network = PeerClientFactory(node.messenger());
     let raft = Raft::new(id, config, network, store, machine.clone()).await?;
     let _raft_handlers = network::serve(&node.messenger(), &raft);
     if options.contains_key("--found") && !raft.is_initialized().await? {

@@ -28,7 +28,7 @@ const SNAPSHOT: &str = "raft.snapshot";
 const VOTE: &str = "raft.vote";
 
 /// Makes a [`PeerClient`] for each member to which Raft sends messages.
-pub(crate) struct NetworkFactory(pub(crate) Messenger);
+pub(crate) struct PeerClientFactory(pub(crate) Messenger);
 
 /// One other member.
 pub(crate) struct PeerClient {
@@ -80,7 +80,7 @@ async fn install(raft: &Raft, stream: IncomingStream) -> Result<(), HandlerError
     Ok(())
 }
 
-impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
+impl RaftNetworkFactory<TypeConfig> for PeerClientFactory {
     type Network = PeerClient;
 
     async fn new_client(&mut self, target: RaftNodeId, _: &EmptyNode) -> PeerClient {
@@ -91,7 +91,7 @@ impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
     }
 }
 
-type CallError = RPCError<RaftNodeId, EmptyNode, RaftError<RaftNodeId>>;
+type RaftRpcError = RPCError<RaftNodeId, EmptyNode, RaftError<RaftNodeId>>;
 
 impl PeerClient {
     async fn call<T: DeserializeOwned>(
@@ -99,7 +99,7 @@ impl PeerClient {
         subject: &str,
         call: &impl Serialize,
         option: &RPCOption,
-    ) -> Result<T, CallError> {
+    ) -> Result<T, RaftRpcError> {
         let to = MemberId::new(&self.id.to_string()).map_err(network_error)?;
         let call = serde_json::to_vec(call).map_err(network_error)?;
         let timeout = option.hard_ttl();
@@ -109,8 +109,8 @@ impl PeerClient {
             .await
             .map_err(|error| match error.delivery() {
                 // The request was not sent. Raft waits for a while before it tries again.
-                DeliveryStatus::NotSent => CallError::Unreachable(Unreachable::new(&error)),
-                DeliveryStatus::Unknown => CallError::Network(network_error(error)),
+                DeliveryStatus::NotSent => RaftRpcError::Unreachable(Unreachable::new(&error)),
+                DeliveryStatus::Unknown => RaftRpcError::Network(network_error(error)),
             })?;
         let reply: Result<T, RaftError<RaftNodeId>> =
             serde_json::from_slice(&reply).map_err(network_error)?;
@@ -151,7 +151,7 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         &mut self,
         call: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<RaftNodeId>, CallError> {
+    ) -> Result<AppendEntriesResponse<RaftNodeId>, RaftRpcError> {
         self.call(APPEND, &call, &option).await
     }
 
@@ -159,7 +159,7 @@ impl RaftNetwork<TypeConfig> for PeerClient {
         &mut self,
         call: VoteRequest<RaftNodeId>,
         option: RPCOption,
-    ) -> Result<VoteResponse<RaftNodeId>, CallError> {
+    ) -> Result<VoteResponse<RaftNodeId>, RaftRpcError> {
         self.call(VOTE, &call, &option).await
     }
 

@@ -23,7 +23,7 @@ use tokio::time::timeout;
 
 use crate::state_machine::StateMachine;
 use crate::voters::voters;
-use crate::{Put, Raft, RaftNodeId};
+use crate::{PutCommand, Raft, RaftNodeId};
 
 const SUBJECT: &str = "kv";
 /// The longest line. A message with [`crate::ENTRIES_MAX`] such entries stays below Phalanx's limit
@@ -43,7 +43,7 @@ pub(crate) struct KvService {
 #[derive(Deserialize, Serialize)]
 enum KvCommand {
     Get { key: String },
-    Put(Put),
+    Put(PutCommand),
 }
 
 impl KvService {
@@ -84,7 +84,7 @@ impl KvService {
     async fn respond(&self, line: &str) -> String {
         let mut words = line.splitn(3, ' ').map(str::to_owned);
         let command = match (words.next().as_deref(), words.next(), words.next()) {
-            (Some("put"), Some(key), Some(value)) => KvCommand::Put(Put { key, value }),
+            (Some("put"), Some(key), Some(value)) => KvCommand::Put(PutCommand { key, value }),
             (Some("get"), Some(key), None) => KvCommand::Get { key },
             (Some("status"), None, None) => return self.status().await,
             _ => return "refused try: put KEY VALUE, get KEY, status".to_owned(),
@@ -137,7 +137,7 @@ impl KvService {
             .unwrap_or_else(|_| "unknown no majority in time".to_owned())
     }
 
-    async fn put(&self, put: Put) -> String {
+    async fn put(&self, put: PutCommand) -> String {
         match self.raft.client_write(put).await {
             Ok(_) => "ok".to_owned(),
             // The entry may be in the log of some nodes, and a later leader may still commit it.

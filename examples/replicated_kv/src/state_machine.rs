@@ -10,7 +10,7 @@ use openraft::{EmptyNode, SnapshotMeta, StorageError, StorageIOError, StoredMemb
 use serde::{Deserialize, Serialize};
 
 use crate::store::LogStore;
-use crate::{Entry, RaftNodeId, TypeConfig};
+use crate::{RaftLogEntry, RaftNodeId, TypeConfig};
 
 /// The values. Clones share them.
 #[derive(Clone)]
@@ -51,7 +51,7 @@ impl StateMachine {
 }
 
 impl KvState {
-    fn apply(&mut self, entry: Entry) {
+    fn apply(&mut self, entry: RaftLogEntry) {
         self.applied = Some(entry.log_id);
         match entry.payload {
             EntryPayload::Blank => {}
@@ -99,7 +99,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn apply<I>(&mut self, entries: I) -> Result<Vec<()>, StorageError<RaftNodeId>>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
+        I: IntoIterator<Item = RaftLogEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let mut state = self.write();

@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::task::block_in_place;
 
-use crate::{Entry, RaftNodeId, TypeConfig};
+use crate::{RaftLogEntry, RaftNodeId, TypeConfig};
 
 /// The entries, by index.
 const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
@@ -103,7 +103,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: R,
-    ) -> Result<Vec<Entry>, StorageError<RaftNodeId>> {
+    ) -> Result<Vec<RaftLogEntry>, StorageError<RaftNodeId>> {
         run_blocking(ErrorVerb::Read, || {
             let log = self.0.begin_read()?.open_table(LOG)?;
             let mut entries = Vec::new();
@@ -123,7 +123,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             let purged: Option<LogId<RaftNodeId>> = self.read_meta(PURGED)?;
             let log = self.0.begin_read()?.open_table(LOG)?;
             let last = match log.last()? {
-                Some((_, bytes)) => Some(serde_json::from_slice::<Entry>(bytes.value())?.log_id),
+                Some((_, bytes)) => {
+                    Some(serde_json::from_slice::<RaftLogEntry>(bytes.value())?.log_id)
+                }
                 None => purged,
             };
             Ok(LogState {
@@ -169,7 +171,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         flushed: LogFlushed<TypeConfig>,
     ) -> Result<(), StorageError<RaftNodeId>>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
+        I: IntoIterator<Item = RaftLogEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         run_blocking(ErrorVerb::Write, || {

@@ -17,7 +17,7 @@ use crate::responses::{
 };
 use phalanx_config::ConfigReloadError;
 use phalanx_node::{AdminHandle, CertCheckError, ReloadError, wall_clock};
-use phalanx_protocol::membership::RotateError;
+use phalanx_protocol::membership::KeyRotationError;
 
 pub(super) async fn list(
     State(context): State<Arc<AdminState>>,
@@ -34,7 +34,7 @@ pub(super) async fn keys(
 ) -> Result<Json<GossipKeysView>, ApiError> {
     let keys = AdminHandle::new(&context.node)
         .gossip_keys()
-        .ok_or_else(|| ApiError::not_found(&RotateError::Plaintext))?;
+        .ok_or_else(|| ApiError::not_found(&KeyRotationError::Plaintext))?;
     Ok(Json(keys.into()))
 }
 
@@ -43,7 +43,7 @@ pub(super) async fn rotate_keys(
 ) -> Result<Json<GossipKeysView>, ApiError> {
     match AdminHandle::new(&context.node).rotate_keys().await {
         Ok(keys) => Ok(Json(keys.into())),
-        Err(error @ RotateError::Plaintext) => Err(ApiError::not_found(&error)),
+        Err(error @ KeyRotationError::Plaintext) => Err(ApiError::not_found(&error)),
         Err(error) => Err(ApiError::conflict(&error)),
     }
 }

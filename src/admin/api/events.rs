@@ -26,7 +26,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::error::ApiError;
 use crate::context::AdminState;
-use crate::event_log::Backlog;
+use crate::event_log::EventBacklog;
 use crate::responses::{LaggedView, RecentEventsView};
 
 /// The interval at which an idle stream sends a comment.
@@ -35,7 +35,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 /// The position at which a stream resumes. If it cannot be parsed, the stream starts with a
 /// snapshot.
 #[derive(Debug, Default, Deserialize)]
-pub(super) struct ResumeParams {
+pub(super) struct EventResumeParams {
     /// The id of the last event that the client has. The header `Last-Event-ID`, which browsers
     /// send, overrides it.
     after: Option<String>,
@@ -56,7 +56,7 @@ pub(super) async fn recent(State(context): State<Arc<AdminState>>) -> Json<Recen
 pub(super) async fn stream(
     State(context): State<Arc<AdminState>>,
     headers: HeaderMap,
-    params: Result<Query<ResumeParams>, QueryRejection>,
+    params: Result<Query<EventResumeParams>, QueryRejection>,
 ) -> Result<SseResponse, ApiError> {
     let permit = Arc::clone(&context.streams)
         .try_acquire_owned()
@@ -107,13 +107,13 @@ impl EventCursor {
             }
             let context = Arc::clone(&self.context);
             match context.event_log.after(self.last_seq) {
-                Backlog::Lagged(count) => self.queue_lag_notice(count),
-                Backlog::Entries(entries) if entries.is_empty() => tokio::select! {
+                EventBacklog::Lagged(count) => self.queue_lag_notice(count),
+                EventBacklog::Entries(entries) if entries.is_empty() => tokio::select! {
                     biased;
                     () = context.event_log.wait_after(self.last_seq) => {}
                     _ = context.node.stopped() => return None,
                 },
-                Backlog::Entries(entries) => {
+                EventBacklog::Entries(entries) => {
                     for entry in entries {
                         self.last_seq = entry.seq;
                         let event = Event::default()

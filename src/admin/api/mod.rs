@@ -25,7 +25,7 @@ use tokio::time::timeout;
 
 use super::context::AdminState;
 use super::dashboard;
-use crate::auth::{Authorizer, ClientInfo, DenyReason, METRICS_PATHS, PROBE_PATHS};
+use crate::auth::{Authorizer, DenyReason, HttpClientInfo, METRICS_PATHS, PROBE_PATHS};
 use error::ApiError;
 
 /// The timeout until a response begins. It exceeds the node's timeout for requests to members.
@@ -119,7 +119,7 @@ async fn authorize(
     request: Request,
     next: Next,
 ) -> Response {
-    let client: ClientInfo = request.extensions().get().copied().unwrap_or_default();
+    let client: HttpClientInfo = request.extensions().get().copied().unwrap_or_default();
     match authorizer.authorize(client, request.method(), request.uri(), request.headers()) {
         Ok(()) => next.run(request).await,
         Err(denied) => {

@@ -8,7 +8,7 @@ use phalanx_gossip::wire::frame::PeerCheckFailure;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::AdminHandle;
 use phalanx_node::{CertificateStatus, Node};
-use phalanx_protocol::membership::{KeyStatus, PeerCheckReport};
+use phalanx_protocol::membership::{GossipKeyStatus, PeerCheckReport};
 use phalanx_time::{Timestamp, UtcDateTime};
 use phalanx_trust::{CertificateInfo, PreviousAnchor};
 
@@ -265,8 +265,8 @@ impl MemberCertificateView {
     }
 }
 
-impl From<KeyStatus> for GossipKeysView {
-    fn from(keys: KeyStatus) -> Self {
+impl From<GossipKeyStatus> for GossipKeysView {
+    fn from(keys: GossipKeyStatus) -> Self {
         Self {
             active_epoch: keys.active_epoch,
             newest_epoch: keys.newest_epoch,

@@ -29,7 +29,7 @@ enum ConfigCommand {
     /// Check the settings, and the files and hosts that they name. Exit with 2 if a node would not
     /// start.
     #[command(visible_alias = "validate")]
-    Check(CheckArgs),
+    Check(ConfigCheckArgs),
     /// Print all environment variables with their defaults.
     Env {
         /// Only the variables for this section of the configuration.
@@ -55,7 +55,7 @@ struct ConfigInputArgs {
 
 /// Arguments of `phalanx config check`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct CheckArgs {
+pub(crate) struct ConfigCheckArgs {
     #[command(flatten)]
     input: ConfigInputArgs,
     /// Check only the settings, because the node will run on another machine.
@@ -82,7 +82,7 @@ struct ConfigCheckReport {
 
 /// One element of `env --format json`.
 #[derive(Serialize)]
-struct VariableInfo {
+struct EnvVarInfo {
     variable: &'static str,
     also: Option<String>,
     /// Camunda's name for it.
@@ -117,10 +117,10 @@ fn show(input: &ConfigInputArgs) -> ExitStatus {
 
 /// Runs `phalanx config check`.
 pub(crate) fn check(
-    CheckArgs {
+    ConfigCheckArgs {
         input,
         settings_only,
-    }: &CheckArgs,
+    }: &ConfigCheckArgs,
 ) -> ExitStatus {
     let (exit, report) = match input.load() {
         Ok(mut loaded) => {
@@ -185,7 +185,7 @@ fn env(section: Option<Role>, format: OutputFormat) -> ExitStatus {
     let keys = schema::keys().iter().filter(is_wanted);
     match format {
         OutputFormat::Human => print(&env_table(keys)),
-        OutputFormat::Json => print_json(&keys.map(VariableInfo::new).collect::<Vec<_>>()),
+        OutputFormat::Json => print_json(&keys.map(EnvVarInfo::new).collect::<Vec<_>>()),
     }
 }
 
@@ -214,7 +214,7 @@ impl ConfigCheckReport {
     }
 }
 
-impl VariableInfo {
+impl EnvVarInfo {
     fn new(key: &'static SettingKey) -> Self {
         let underscored = key.underscore_variable();
         Self {

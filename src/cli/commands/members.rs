@@ -31,7 +31,7 @@ pub(crate) struct MembersArgs {
     /// Wait until the node sees this member as alive, suspect, dead, left or unknown. May be
     /// repeated.
     #[arg(long, value_name = "ID=STATE", value_delimiter = ',')]
-    until: Vec<MemberCondition>,
+    until: Vec<MemberWaitCondition>,
     /// The longest time to wait. After it, the exit code is 1.
     #[arg(long, value_name = "DURATION", default_value = "60s", visible_alias = "timeout", value_parser = client::parse_duration)]
     within: Duration,
@@ -48,7 +48,7 @@ pub(crate) struct MembersArgs {
 
 /// A member, and the state to wait for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct MemberCondition {
+struct MemberWaitCondition {
     id: MemberId,
     /// The state, or `None` if the node must not know the member.
     state: Option<MemberState>,
@@ -190,7 +190,7 @@ async fn unmet(args: &MembersArgs) -> Result<String, ClientError> {
     Ok(unmet)
 }
 
-impl MemberCondition {
+impl MemberWaitCondition {
     /// Returns the wanted and the present state, if they differ.
     fn unmet(&self, seen: &[MemberView]) -> Option<String> {
         let member = seen.iter().find(|member| member.id == self.id.as_str());
@@ -204,7 +204,7 @@ impl MemberCondition {
     }
 }
 
-impl FromStr for MemberCondition {
+impl FromStr for MemberWaitCondition {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -322,7 +322,7 @@ mod tests {
 
     #[test]
     fn until_flag_parses_member_id_and_state() {
-        let wanted = |text: &str| text.parse::<MemberCondition>();
+        let wanted = |text: &str| text.parse::<MemberWaitCondition>();
         let dead = wanted("a=2=dead").unwrap();
         assert_eq!(
             (dead.id.as_str(), dead.state),

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
 use crate::cli::daemon::log::{LogFormat, Logger};
-use crate::cli::daemon::signals::{Signal, SignalListener};
+use crate::cli::daemon::signals::{SignalAction, SignalListener};
 use crate::cli::daemon::start_failure;
 #[cfg(unix)]
 use crate::cli::daemon::systemd;
@@ -126,11 +126,11 @@ async fn run_node(log: &Logger, role: Role, args: &RunArgs) -> Result<ExitStatus
             biased;
             started = &mut starting => break started,
             received = signals.next() => match received {
-                Signal::Shutdown(signal) => {
+                SignalAction::Shutdown(signal) => {
                     tracing::info!(signal, "stopping before the node has started");
                     return Ok(ExitStatus::Success);
                 }
-                Signal::Reload => needs_reload = true,
+                SignalAction::Reload => needs_reload = true,
             },
         }
     };
@@ -245,11 +245,11 @@ async fn serve(
         tokio::select! {
             reason = node.stopped() => return exit_status(&reason),
             received = signals.next() => match received {
-                Signal::Shutdown(signal) => {
+                SignalAction::Shutdown(signal) => {
                     tracing::info!(signal, "leaving the cluster; a second signal exits at once");
                     break;
                 }
-                Signal::Reload => reload(&node, configuration).await,
+                SignalAction::Reload => reload(&node, configuration).await,
             },
             () = &mut stdin_ended => {
                 tracing::info!("leaving the cluster, because standard input has ended");

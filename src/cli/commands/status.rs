@@ -18,12 +18,12 @@ const IDS_SHOWN: usize = 5;
 #[derive(Serialize)]
 struct StatusReport {
     ok: bool,
-    checks: [Check; 5],
+    checks: [StatusCheck; 5],
 }
 
 /// One line of the output.
 #[derive(Serialize)]
-struct Check {
+struct StatusCheck {
     name: &'static str,
     ok: bool,
     text: String,
@@ -53,24 +53,24 @@ pub(crate) fn run(target: &ClientArgs) -> ExitStatus {
 }
 
 fn human(report: &StatusReport) -> String {
-    let line = |Check { name, ok, text }: &Check| {
+    let line = |StatusCheck { name, ok, text }: &StatusCheck| {
         format!("{name:<13}{:<6}{text}", if *ok { "ok" } else { "FAIL" })
     };
     report.checks.each_ref().map(line).join("\n")
 }
 
-fn node(topology: &TopologyView, is_ready: bool) -> Check {
+fn node(topology: &TopologyView, is_ready: bool) -> StatusCheck {
     let local = topology.members.iter().find(|member| member.is_self);
     let address = local.map_or_else(String::new, |local| format!(" at {}", local.address));
     let state = if is_ready { "is ready" } else { "is not ready" };
-    Check {
+    StatusCheck {
         name: "node",
         ok: is_ready,
         text: format!("member {}{address} {state}", topology.observer),
     }
 }
 
-fn cluster(topology: &TopologyView) -> Check {
+fn cluster(topology: &TopologyView) -> StatusCheck {
     let members = topology.members.iter();
     let brokers = members
         .filter(|it| it.role == Role::Broker && it.state.is_live())
@@ -82,14 +82,14 @@ fn cluster(topology: &TopologyView) -> Check {
         }
         _ => (true, name.clone()),
     };
-    Check {
+    StatusCheck {
         name: "cluster",
         ok,
         text,
     }
 }
 
-fn members(topology: &TopologyView) -> Check {
+fn members(topology: &TopologyView) -> StatusCheck {
     let current = topology
         .members
         .iter()
@@ -113,26 +113,26 @@ fn members(topology: &TopologyView) -> Check {
     if problems.len() > IDS_SHOWN {
         text += &format!("; {} more have problems", problems.len() - IDS_SHOWN);
     }
-    Check {
+    StatusCheck {
         name: "members",
         ok: problems.is_empty(),
         text,
     }
 }
 
-fn quorum(topology: &TopologyView) -> Check {
+fn quorum(topology: &TopologyView) -> StatusCheck {
     let (ok, text) = match &topology.quorum {
         Some(quorum) => (quorum.status == QuorumStatus::Majority, quorum_text(quorum)),
         None => (true, "not tracked".to_owned()),
     };
-    Check {
+    StatusCheck {
         name: "quorum",
         ok,
         text,
     }
 }
 
-fn certificate(certificates: Option<&CertificatesView>) -> Check {
+fn certificate(certificates: Option<&CertificatesView>) -> StatusCheck {
     let (ok, text) = match certificates {
         Some(CertificatesView {
             subject,
@@ -145,7 +145,7 @@ fn certificate(certificates: Option<&CertificatesView>) -> Check {
         ),
         None => (true, "none, because TLS is off".to_owned()),
     };
-    Check {
+    StatusCheck {
         name: "certificate",
         ok,
         text,

@@ -12,7 +12,7 @@ use crate::cli::daemon::signals::SignalListener;
 use crate::cli::term::escape;
 use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::OutputFormat;
-use crate::cli::term::terminal::{self, Keyboard, wrap};
+use crate::cli::term::terminal::{self, KeyboardReader, wrap};
 use phalanx_admin::{EventView, RecentEventsView, TopologyView};
 use phalanx_node::wall_clock;
 use phalanx_time::UtcDateTime;
@@ -40,7 +40,7 @@ pub(crate) struct TopArgs {
 /// Runs `phalanx top`.
 pub(crate) fn run(args: &TopArgs) -> ExitStatus {
     client::run(async {
-        let keyboard = args.is_live().then(Keyboard::open).flatten();
+        let keyboard = args.is_live().then(KeyboardReader::open).flatten();
         let Some(keyboard) = keyboard else {
             return watch(args).await;
         };

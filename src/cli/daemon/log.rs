@@ -66,7 +66,7 @@ impl Logger {
                 let has_colour = has_colour(&io::stderr());
                 let log = log.with_target(false).with_ansi(has_colour);
                 filtered
-                    .with(log.with_timer(Milliseconds).fmt_fields(HumanFields))
+                    .with(log.with_timer(LogTimeFormat).fmt_fields(HumanLogFormatter))
                     .init();
             }
             LogFormat::Json => filtered.with(log.json().flatten_event(true)).init(),
@@ -103,9 +103,9 @@ impl Logger {
 }
 
 /// Writes the time of a line in UTC, with milliseconds.
-struct Milliseconds;
+struct LogTimeFormat;
 
-impl FormatTime for Milliseconds {
+impl FormatTime for LogTimeFormat {
     fn format_time(&self, writer: &mut Writer<'_>) -> std::fmt::Result {
         let now = wall_clock();
         let seconds = UtcDateTime(now).to_string();
@@ -119,19 +119,19 @@ impl FormatTime for Milliseconds {
 const DEBUG_FIELDS: [&str; 3] = ["generation", "incarnation", "node"];
 
 /// Writes the fields of a line in the human format.
-struct HumanFields;
+struct HumanLogFormatter;
 
-impl<'a> FormatFields<'a> for HumanFields {
+impl<'a> FormatFields<'a> for HumanLogFormatter {
     fn format_fields<R: RecordFields>(&self, writer: Writer<'a>, fields: R) -> std::fmt::Result {
-        let mut visitor = HumanVisitor(DefaultVisitor::new(writer, true));
+        let mut visitor = LogFieldVisitor(DefaultVisitor::new(writer, true));
         fields.record(&mut visitor);
         visitor.0.finish()
     }
 }
 
-struct HumanVisitor<'a>(DefaultVisitor<'a>);
+struct LogFieldVisitor<'a>(DefaultVisitor<'a>);
 
-impl Visit for HumanVisitor<'_> {
+impl Visit for LogFieldVisitor<'_> {
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
         if LevelFilter::current() >= LevelFilter::DEBUG || !DEBUG_FIELDS.contains(&field.name()) {
             self.0.record_debug(field, value);

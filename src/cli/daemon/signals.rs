@@ -37,11 +37,11 @@ impl SignalListener {
     }
 
     /// Returns the next signal. Cancel safe.
-    pub(crate) async fn next(&mut self) -> Signal {
+    pub(crate) async fn next(&mut self) -> SignalAction {
         tokio::select! {
-            _ = self.hangup.recv() => Signal::Reload,
-            _ = self.interrupt.recv() => Signal::Shutdown("SIGINT"),
-            _ = self.terminate.recv() => Signal::Shutdown("SIGTERM"),
+            _ = self.hangup.recv() => SignalAction::Reload,
+            _ = self.interrupt.recv() => SignalAction::Shutdown("SIGINT"),
+            _ = self.terminate.recv() => SignalAction::Shutdown("SIGTERM"),
         }
     }
 }
@@ -65,7 +65,7 @@ impl SignalListener {
     /// Returns the name of the next signal that asks the process to end. Cancel safe.
     pub(crate) async fn next_shutdown(&mut self) -> &'static str {
         loop {
-            if let Signal::Shutdown(signal) = self.next().await {
+            if let SignalAction::Shutdown(signal) = self.next().await {
                 return signal;
             }
         }
@@ -74,7 +74,7 @@ impl SignalListener {
 
 /// The action that a signal requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Signal {
+pub(crate) enum SignalAction {
     /// End the process. The value is the name of the signal.
     Shutdown(&'static str),
     /// Read the configuration and the certificate files again (SIGHUP).

@@ -99,12 +99,12 @@ pub(crate) fn wrap(line: &str, width: usize) -> String {
 
 /// Reads keys from the terminal without waiting for Enter, and without showing them. The terminal
 /// is restored when this is dropped. On Windows, keys still need Enter.
-pub(crate) struct Keyboard {
+pub(crate) struct KeyboardReader {
     #[cfg(unix)]
     saved: Option<Termios>,
 }
 
-impl Keyboard {
+impl KeyboardReader {
     /// Returns `None` if standard input is not a terminal.
     pub(crate) fn open() -> Option<Self> {
         io::stdin().is_terminal().then(|| Self {
@@ -136,7 +136,7 @@ impl Keyboard {
 }
 
 #[cfg(unix)]
-impl Drop for Keyboard {
+impl Drop for KeyboardReader {
     fn drop(&mut self) {
         if let Some(saved) = &self.saved {
             // This fails only if the terminal is gone.

@@ -6,16 +6,16 @@ use crate::schema;
 use phalanx_gossip::member::Role;
 
 /// One row of the table.
-struct ForeignName {
+struct ForeignSetting {
     /// The equivalent in Phalanx.
-    equivalent: Equivalent,
+    equivalent: SettingEquivalent,
     /// Products, each with its names.
     names: &'static [(&'static str, &'static [&'static str])],
 }
 
 /// The equivalent in Phalanx of a name of another product.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Equivalent {
+pub(crate) enum SettingEquivalent {
     /// There is none. The text says what to do instead.
     Advice(&'static str),
     /// A setting below `security`.
@@ -24,18 +24,18 @@ pub(crate) enum Equivalent {
 
 /// Finds the longest suffix of a name that matches a setting below `security`. Returns its
 /// equivalent, and the number of words before the suffix.
-pub(crate) fn match_suffix(parts: &[String]) -> Option<(Equivalent, usize)> {
+pub(crate) fn match_suffix(parts: &[String]) -> Option<(SettingEquivalent, usize)> {
     (0..parts.len()).find_map(|start| Some((find(&parts[start..].concat())?, start)))
 }
 
-fn find(word: &str) -> Option<Equivalent> {
+fn find(word: &str) -> Option<SettingEquivalent> {
     let section = schema::security(Role::Broker);
     let own = schema::keys_of(Role::Broker).find_map(|key| {
         let name = key.path.strip_prefix(section)?.strip_prefix('.')?;
-        (schema::normalize(name) == word).then_some(Equivalent::Setting(name))
+        (schema::normalize(name) == word).then_some(SettingEquivalent::Setting(name))
     });
     own.or_else(|| {
-        let has = |row: &&ForeignName| {
+        let has = |row: &&ForeignSetting| {
             row.names
                 .iter()
                 .flat_map(|(_, names)| *names)
@@ -46,7 +46,7 @@ fn find(word: &str) -> Option<Equivalent> {
 }
 
 #[rustfmt::skip]
-const TABLE: &[ForeignName] = &[
+const TABLE: &[ForeignSetting] = &[
     setting("enabled", &[
         ("Cassandra", &["internode_encryption"]),
     ]),
@@ -111,18 +111,18 @@ const TABLE: &[ForeignName] = &[
     ]),
 ];
 
-type ProductNames = &'static [(&'static str, &'static [&'static str])];
+type ForeignProductSettings = &'static [(&'static str, &'static [&'static str])];
 
-const fn setting(name: &'static str, names: ProductNames) -> ForeignName {
-    ForeignName {
-        equivalent: Equivalent::Setting(name),
+const fn setting(name: &'static str, names: ForeignProductSettings) -> ForeignSetting {
+    ForeignSetting {
+        equivalent: SettingEquivalent::Setting(name),
         names,
     }
 }
 
-const fn advice(text: &'static str, names: ProductNames) -> ForeignName {
-    ForeignName {
-        equivalent: Equivalent::Advice(text),
+const fn advice(text: &'static str, names: ForeignProductSettings) -> ForeignSetting {
+    ForeignSetting {
+        equivalent: SettingEquivalent::Advice(text),
         names,
     }
 }
@@ -137,7 +137,7 @@ mod tests {
     fn other_products_setting_names_map_to_existing_settings() {
         let mut seen = BTreeMap::new();
         for row in TABLE {
-            if let Equivalent::Setting(name) = row.equivalent {
+            if let SettingEquivalent::Setting(name) = row.equivalent {
                 schema::security_key(Role::Broker, name);
             }
             for name in row.names.iter().flat_map(|(_, names)| *names) {

@@ -5,9 +5,9 @@
 //! is such a typo if it belongs to one of our sections, possibly misspelled, if it has a word for
 //! security, and if its value does not mean "no".
 
-use super::foreign_names::{self, Equivalent};
+use super::foreign_names::{self, SettingEquivalent};
 use super::wording::{name_prefix, suggestion};
-use crate::diagnostic::{Diagnostic, Diagnostics, TlsTypo};
+use crate::diagnostic::{Diagnostic, Diagnostics, MisspelledTlsKey};
 use crate::schema::{self, normalize};
 use crate::source::origin::SettingSource;
 use crate::value::parse::boolean;
@@ -75,7 +75,7 @@ const CORRECTED_WORDS: [&str; 8] = [
     "broker", "camunda", "cluster", "enabled", "network", "phalanx", "security", "zeebe",
 ];
 
-impl TlsTypo {
+impl MisspelledTlsKey {
     /// Checks whether `name`, which a node of `section` does not read, was meant to enable TLS.
     pub(crate) fn detect(
         name: &str,
@@ -170,7 +170,9 @@ fn setting_in_other_section(
 /// Returns the setting that the suffix of a name means, and the number of words before it.
 fn setting_at_end(parts: &[String]) -> (&'static str, usize) {
     match foreign_names::match_suffix(parts) {
-        Some((Equivalent::Setting(setting), start)) if setting != "enabled" => (setting, start),
+        Some((SettingEquivalent::Setting(setting), start)) if setting != "enabled" => {
+            (setting, start)
+        }
         _ => ("enabled", parts.len()),
     }
 }

@@ -1,9 +1,9 @@
 //! Detects unknown keys, and suggests the intended ones.
 
-use super::foreign_names::{self, Equivalent};
+use super::foreign_names::{self, SettingEquivalent};
 use super::tls_typos;
 use super::wording::{name_prefix, suggestion};
-use crate::diagnostic::{Diagnostic, Diagnostics, TlsTypo};
+use crate::diagnostic::{Diagnostic, Diagnostics, MisspelledTlsKey};
 use crate::schema::{self, SettingKey, normalize};
 use crate::source::origin::SettingSource;
 use crate::source::placeholder::EnvVars;
@@ -64,14 +64,14 @@ impl Diagnostics {
         let section_of_name = STRICT_SECTIONS
             .into_iter()
             .find(|checked| word.starts_with(checked));
-        let is_tls_typo = || TlsTypo::detect(name, value, source, section).is_some();
+        let is_tls_typo = || MisspelledTlsKey::detect(name, value, source, section).is_some();
         let Some(checked) = section_of_name.filter(|_| owner.is_some() || !is_tls_typo()) else {
             return self.check_stray_key(name, value, source, section);
         };
         let suffix = owner.and_then(|_| foreign_names::match_suffix(&tls_typos::split_words(name)));
         let remedy = match (owner, suffix) {
-            (_, Some((Equivalent::Advice(advice), _))) => advice.to_owned(),
-            (Some(owner), Some((Equivalent::Setting(setting), _))) => {
+            (_, Some((SettingEquivalent::Advice(advice), _))) => advice.to_owned(),
+            (Some(owner), Some((SettingEquivalent::Setting(setting), _))) => {
                 did_you_mean(source, name, schema::security_key(owner, setting))
             }
             _ => did_you_mean(source, name, nearest(&word, checked)),
@@ -97,7 +97,7 @@ impl Diagnostics {
     ) {
         let word = normalize(name);
         let access_control = misplaced_access_control(&word, section);
-        if let Some(typo) = TlsTypo::detect(name, value, source, section) {
+        if let Some(typo) = MisspelledTlsKey::detect(name, value, source, section) {
             let is_always_reported = typo.is_for_phalanx;
             self.tls_typos.push(typo);
             if is_always_reported || access_control.is_none() {
@@ -157,7 +157,7 @@ fn did_you_mean(source: &SettingSource, name: &str, key: &SettingKey) -> String 
 /// Returns the nearest key of a section. A key within edit distance 1 comes first, then one with
 /// the same last part, preferably with a default, and then the most similar one.
 fn nearest(word: &str, section: &str) -> &'static SettingKey {
-    let distance = |name: &&schema::KeySpelling| {
+    let distance = |name: &&schema::SettingKeySpelling| {
         let distance = strsim::osa_distance(word, &name.normalized);
         let suffix = name.key.path.rsplit('.').next().unwrap_or_default();
         let has_same_suffix = !name.key.spec.is_foreign && word.ends_with(&normalize(suffix));

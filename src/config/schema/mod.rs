@@ -18,7 +18,7 @@ use phalanx_gossip::member::Role;
 use table::{ALIASES, GROUPS, SettingGroup};
 
 /// One normalized spelling of a key.
-pub(super) struct KeySpelling {
+pub(super) struct SettingKeySpelling {
     pub(super) normalized: String,
     pub(super) key: &'static SettingKey,
     /// The rank. Aliases come before the path, and the lowest rank wins.
@@ -27,9 +27,9 @@ pub(super) struct KeySpelling {
 
 /// The key that a name resolves to.
 #[derive(Clone, Copy)]
-pub(super) struct KeyMatch {
+pub(super) struct SettingKeyMatch {
     pub(super) key: &'static SettingKey,
-    /// See [`KeySpelling::rank`].
+    /// See [`SettingKeySpelling::rank`].
     pub(super) rank: usize,
     /// The number of an element of a list.
     pub(super) index: Option<usize>,
@@ -54,14 +54,14 @@ pub fn keys_of(section: Role) -> impl Iterator<Item = &'static SettingKey> {
 }
 
 /// Returns the names of all keys.
-pub(super) fn names() -> &'static [KeySpelling] {
-    static NAMES: LazyLock<Vec<KeySpelling>> = LazyLock::new(|| {
+pub(super) fn names() -> &'static [SettingKeySpelling] {
+    static NAMES: LazyLock<Vec<SettingKeySpelling>> = LazyLock::new(|| {
         let of_key = |key: &'static SettingKey| {
             key.aliases
                 .iter()
                 .chain([&key.path])
                 .enumerate()
-                .map(move |(rank, path)| KeySpelling {
+                .map(move |(rank, path)| SettingKeySpelling {
                     normalized: normalize(path),
                     key,
                     rank,
@@ -74,16 +74,16 @@ pub(super) fn names() -> &'static [KeySpelling] {
 
 /// Returns the key of a path or a variable for a node of `section`, in any spelling. The element of
 /// a list is `list[0]`, `LIST_0` or `LIST_0_`.
-pub(super) fn find(name: &str, section: Role) -> Option<KeyMatch> {
+pub(super) fn find(name: &str, section: Role) -> Option<SettingKeyMatch> {
     let normalized = normalize(name);
     let list = normalized.trim_end_matches(|c: char| c.is_ascii_digit());
     let index: Option<usize> = normalized[list.len()..].parse().ok();
-    let found = |name: &KeySpelling| {
+    let found = |name: &SettingKeySpelling| {
         let spec = name.key.spec;
         let is_element = spec.is_list && index.is_some() && name.normalized == list;
         let is_same = name.normalized == normalized
             || (spec.is_foreign && normalized.starts_with(&name.normalized));
-        (is_same || is_element).then_some(KeyMatch {
+        (is_same || is_element).then_some(SettingKeyMatch {
             key: name.key,
             rank: name.rank,
             index: index.filter(|_| is_element),

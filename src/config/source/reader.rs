@@ -1,4 +1,4 @@
-//! [`SourceReader`]: finds the keys of a section in a file or in an environment.
+//! [`ConfigSourceReader`]: finds the keys of a section in a file or in an environment.
 //!
 //! It follows Spring's relaxed binding. Case, dots, dashes and underscores are ignored. Numbered
 //! names are the elements of a list.
@@ -9,7 +9,7 @@ use super::flatten;
 use super::origin::{FilePosition, SettingSource};
 use super::placeholder::{EnvVars, PlaceholderResolver};
 use super::yaml::YamlNode;
-use crate::diagnostic::{Diagnostic, Diagnostics, TlsTypo};
+use crate::diagnostic::{Diagnostic, Diagnostics, MisspelledTlsKey};
 use crate::lint::unknown_keys::check_java_options;
 use crate::lint::wording::name_prefix;
 use crate::schema::{self, SettingKey};
@@ -20,7 +20,7 @@ use phalanx_trust::is_inline_pem_or_der;
 
 /// The unparsed value of a key in one source.
 #[derive(Clone, Debug)]
-pub(crate) struct RawValue {
+pub(crate) struct RawSettingValue {
     pub(crate) key: &'static SettingKey,
     /// See [`schema::Name::rank`].
     rank: usize,
@@ -49,7 +49,7 @@ pub(crate) enum ValueSyntax {
     Variable,
 }
 
-impl RawValue {
+impl RawSettingValue {
     /// Returns whether the value is empty. An empty list is a value, but for identity rules it must
     /// be written as `[]`.
     pub(crate) fn is_blank(&self) -> bool {
@@ -119,7 +119,10 @@ impl RawValue {
 }
 
 /// Returns the values of `overrides`, and those of `base` for all other keys.
-pub(crate) fn overlay(mut overrides: Vec<RawValue>, base: Vec<RawValue>) -> Vec<RawValue> {
+pub(crate) fn overlay(
+    mut overrides: Vec<RawSettingValue>,
+    base: Vec<RawSettingValue>,
+) -> Vec<RawSettingValue> {
     for raw in base {
         match overrides
             .iter_mut()
@@ -138,9 +141,9 @@ pub(crate) fn read_variables(
     variables: &EnvVars,
     section: Role,
     diagnostics: &mut Diagnostics,
-) -> Vec<RawValue> {
+) -> Vec<RawSettingValue> {
     check_java_options(variables, section, diagnostics);
-    let mut reader = SourceReader::new(section, None, diagnostics);
+    let mut reader = ConfigSourceReader::new(section, None, diagnostics);
     let mut variables: Vec<_> = variables
         .iter()
         .filter(|(name, _)| !is_service_link(name))
@@ -170,8 +173,8 @@ pub(crate) fn read_flags(
     flags: &[FlagValue],
     section: Role,
     diagnostics: &mut Diagnostics,
-) -> Vec<RawValue> {
-    let mut reader = SourceReader::new(section, None, diagnostics);
+) -> Vec<RawSettingValue> {
+    let mut reader = ConfigSourceReader::new(section, None, diagnostics);
     for FlagValue { flag, key, value } in flags {
         let source = SettingSource::Flag { flag };
         reader.read_entry(key, value, ValueSyntax::Variable, source.clone(), &source);
@@ -192,17 +195,17 @@ fn is_service_link(name: &str) -> bool {
     has_port || name.ends_with("_SERVICE_HOST") || name.contains("_SERVICE_PORT")
 }
 
-pub(crate) struct SourceReader<'a> {
+pub(crate) struct ConfigSourceReader<'a> {
     section: Role,
     /// The values for placeholders, or `None` for variables.
     placeholders: Option<&'a PlaceholderResolver<'a>>,
     diagnostics: &'a mut Diagnostics,
-    values: Vec<RawValue>,
+    values: Vec<RawSettingValue>,
     /// See [`Diagnostics::tls_switches`].
     tls_switches: BTreeMap<usize, (bool, SettingSource)>,
 }
 
-impl<'a> SourceReader<'a> {
+impl<'a> ConfigSourceReader<'a> {
     pub(crate) fn new(
         section: Role,
         placeholders: Option<&'a PlaceholderResolver<'a>>,
@@ -222,7 +225,7 @@ impl<'a> SourceReader<'a> {
         mut self,
         root: &YamlNode,
         source_at: impl Fn(FilePosition) -> SettingSource,
-    ) -> Vec<RawValue> {
+    ) -> Vec<RawSettingValue> {
         for leaf in flatten::leaves(root) {
             let path = &leaf.path;
             let value_source = source_at(leaf.at);
@@ -273,7 +276,7 @@ impl<'a> SourceReader<'a> {
             // Without its variables, it is unknown whether the value asks for something.
             let value = expanded.unwrap_or_else(|placeholder| placeholder);
             if found.is_some() {
-                let typo = TlsTypo::detect(name, &value, name_source, self.section);
+                let typo = MisspelledTlsKey::detect(name, &value, name_source, self.section);
                 self.diagnostics.tls_typos.extend(typo);
                 self.diagnostics.other_section.get_or_insert(source);
             } else {
@@ -331,7 +334,7 @@ impl<'a> SourceReader<'a> {
             let switch = (is_on, source.clone());
             self.tls_switches.entry(found.rank).or_insert(switch);
         }
-        self.add(RawValue {
+        self.add(RawSettingValue {
             key,
             rank: found.rank,
             texts: BTreeMap::from([(found.index, (text, source.clone()))]),
@@ -343,7 +346,7 @@ impl<'a> SourceReader<'a> {
 
     /// Adds an element to its list, or a value. Of two names for one key, the one with the lower
     /// rank wins, unless its value is empty.
-    fn add(&mut self, raw: RawValue) {
+    fn add(&mut self, raw: RawSettingValue) {
         let key = raw.key;
         let Some(existing) = self
             .values
@@ -361,7 +364,7 @@ impl<'a> SourceReader<'a> {
             existing.unset = existing.unset.take().or(raw.unset);
             return;
         }
-        let rank = |raw: &RawValue| (raw.is_blank(), raw.rank);
+        let rank = |raw: &RawSettingValue| (raw.is_blank(), raw.rank);
         let mut loser = raw;
         if rank(&loser) < rank(existing) {
             std::mem::swap(existing, &mut loser);
@@ -384,7 +387,7 @@ impl<'a> SourceReader<'a> {
     }
 
     /// Returns the value of each key in the source.
-    pub(crate) fn finish(self) -> Vec<RawValue> {
+    pub(crate) fn finish(self) -> Vec<RawSettingValue> {
         self.diagnostics.tls_switches.extend(self.tls_switches);
         for raw in &self.values {
             if let Some(gap) = raw.gap() {

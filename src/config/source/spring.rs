@@ -12,7 +12,7 @@ use crate::diagnostic::ConfigError;
 use crate::schema;
 
 /// A file and its tree.
-pub(crate) type ParsedFile = (Arc<Path>, YamlNode);
+pub(crate) type ParsedConfigFile = (Arc<Path>, YamlNode);
 
 /// The maximum number of files that a file may import, directly or not.
 const FILES_MAX: usize = 100;
@@ -21,7 +21,7 @@ const FILES_MAX: usize = 100;
 pub(crate) fn read(
     file: &Path,
     variables: &EnvVars,
-    files: &mut Vec<ParsedFile>,
+    files: &mut Vec<ParsedConfigFile>,
 ) -> Result<(), ConfigError> {
     let text = fs::read_to_string(file).map_err(|cause| ConfigError::Read {
         file: path::absolute(file).unwrap_or_else(|_| file.to_owned()),

@@ -143,11 +143,13 @@ impl Serialize for Metadata {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         #[derive(Serialize)]
         #[serde(untagged)]
-        enum Value<'a> {
+        enum SerializedValue<'a> {
             Text(&'a str),
             Bytes(&'a [u8]),
         }
-        let value = |bytes| str::from_utf8(bytes).map_or(Value::Bytes(bytes), Value::Text);
+        let value = |bytes| {
+            str::from_utf8(bytes).map_or(SerializedValue::Bytes(bytes), SerializedValue::Text)
+        };
         serializer.collect_map(self.iter().map(|(key, bytes)| (key, value(bytes))))
     }
 }

@@ -31,7 +31,7 @@
 //! |---|---|---|
 //! | `UpdateHandler` | `state/apply` | applies an update about another member |
 //! | `ProbeHandler` | `probe/prober` | starts, relays and concludes probes |
-//! | `MessageSender` | `spread/dissemination` | composes the body of every message that this node sends |
+//! | `GossipSender` | `spread/dissemination` | composes the body of every message that this node sends |
 //!
 //! The file `commands` has the commands of [`Swim`]. The file `transitions` has the steps that
 //! involve several parts.
@@ -82,8 +82,8 @@ use phalanx_time::Timestamp;
 
 pub use config::{DATAGRAM_LEN_MIN, SwimConfig, SwimConfigError};
 pub use output::{
-    BodyError, Event, FallbackOutcome, ForgetError, LinkEnd, PORT_CHECK_TIMEOUT, PortState,
-    SwimAction, SwimStats, SwimTimer, SyncOutcome,
+    DisconnectKind, Event, FallbackProbeOutcome, ForgetError, GossipBodyError, PORT_CHECK_TIMEOUT,
+    PortState, SwimAction, SwimStats, SwimTimer, SyncOutcome,
 };
 pub use probe::order::KeyGroup;
 pub use probe::prober::Prober;
@@ -124,7 +124,7 @@ pub struct Swim {
 
 /// The sender of a body that is being read. It is a known member in its known generation.
 #[derive(Debug)]
-pub struct BodySender(MemberIndex, Generation);
+pub struct KnownSender(MemberIndex, Generation);
 
 // Set-up.
 impl Swim {
@@ -259,14 +259,14 @@ impl Swim {
     ///
     /// # Errors
     ///
-    /// [`BodyError`] if a part of the body was ignored. The caller can go on.
+    /// [`GossipBodyError`] if a part of the body was ignored. The caller can go on.
     pub fn handle_body(
         &mut self,
         now: Timestamp,
         from: &str,
         from_generation: Generation,
         body: &GossipBody<'_>,
-    ) -> Result<(), BodyError> {
+    ) -> Result<(), GossipBodyError> {
         let from = self.open_body(from, from_generation)?;
         let mut outcome = Ok(());
         let mut updates = body.updates();
@@ -286,24 +286,24 @@ impl Swim {
     ///
     /// # Errors
     ///
-    /// [`BodyError`] if the sender is not a known member in its known generation.
+    /// [`GossipBodyError`] if the sender is not a known member in its known generation.
     pub fn open_body(
         &mut self,
         from: &str,
         from_generation: Generation,
-    ) -> Result<BodySender, BodyError> {
+    ) -> Result<KnownSender, GossipBodyError> {
         let is_trusted = self.view.untrusted.version(from).is_none();
         let Some(index) = self.view.members.find(from).filter(|_| is_trusted) else {
             self.context.stats.bodies_unknown += 1;
-            return Err(BodyError::UnknownSender);
+            return Err(GossipBodyError::UnknownSender);
         };
         let got = from_generation;
         let expected = self.view.members.version(index).generation;
         if got != expected {
             self.context.stats.bodies_unknown += 1;
-            return Err(BodyError::GenerationMismatch { got, expected });
+            return Err(GossipBodyError::GenerationMismatch { got, expected });
         }
-        Ok(BodySender(index, got))
+        Ok(KnownSender(index, got))
     }
 
     /// Returns the next update of a body that this node does not know yet. If the queue is long and
@@ -311,11 +311,11 @@ impl Swim {
     ///
     /// # Errors
     ///
-    /// [`BodyError::Malformed`] if an update cannot be decoded. No further updates follow.
+    /// [`GossipBodyError::Malformed`] if an update cannot be decoded. No further updates follow.
     pub fn next_new_update<'a>(
         &mut self,
         updates: &mut UpdateIter<'a>,
-    ) -> Option<Result<UpdateRef<'a>, BodyError>> {
+    ) -> Option<Result<UpdateRef<'a>, GossipBodyError>> {
         let counts_from = self.context.config.count_received_queue_min.max(1);
         loop {
             let is_long = self.dissemination.queue.len() >= counts_from;
@@ -327,7 +327,7 @@ impl Swim {
                         Ok(update) => update,
                         Err(error) => {
                             self.context.stats.bodies_malformed += 1;
-                            return Some(Err(BodyError::Malformed(error)));
+                            return Some(Err(GossipBodyError::Malformed(error)));
                         }
                     };
                     let index = self.view.members.find(update.member_id());
@@ -359,11 +359,11 @@ impl Swim {
     pub fn close_body(
         &mut self,
         now: Timestamp,
-        from: BodySender,
+        from: KnownSender,
         message: &GossipMessage<'_>,
         mac: Option<AckMac>,
     ) {
-        let BodySender(from, from_generation) = from;
+        let KnownSender(from, from_generation) = from;
         let is_live = self.view.members.version(from).state.is_live();
         let own_generation = self.view.local.member().record().generation;
         match *message {
@@ -419,7 +419,7 @@ impl Swim {
     /// connection. If this node sees the member as suspect or dead, it notifies the member at once,
     /// so that the member can refute.
     pub fn handle_contact(&mut self, now: Timestamp, from: &str, from_generation: Generation) {
-        let Ok(BodySender(from, _)) = self.open_body(from, from_generation) else {
+        let Ok(KnownSender(from, _)) = self.open_body(from, from_generation) else {
             return;
         };
         self.messages().notify_by_frame(from);
@@ -427,12 +427,12 @@ impl Swim {
     }
 
     /// Handles the result of [`SwimAction::FallbackProbe`], a probe over a connection.
-    pub fn handle_fallback(&mut self, now: Timestamp, probe: u64, outcome: FallbackOutcome) {
-        if matches!(outcome, FallbackOutcome::Acked { .. }) {
+    pub fn handle_fallback(&mut self, now: Timestamp, probe: u64, outcome: FallbackProbeOutcome) {
+        if matches!(outcome, FallbackProbeOutcome::Acked { .. }) {
             self.probes(now).handle_witness(probe);
         }
         let target = self.prober.probes.handle_fallback(probe, outcome);
-        if let (Some(target), FallbackOutcome::Acked { view }) = (target, outcome) {
+        if let (Some(target), FallbackProbeOutcome::Acked { view }) = (target, outcome) {
             self.syncs
                 .compare_hash(now, &mut self.context, &self.view, target, view);
         }

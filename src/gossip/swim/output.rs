@@ -136,7 +136,7 @@ pub enum PortState {
 /// The way in which an authenticated connection with a member has ended without a `Bye` frame, for
 /// [`super::Swim::handle_link_lost`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LinkEnd {
+pub enum DisconnectKind {
     /// The other end has closed it (FIN). The kernel does that when the process has ended.
     Closed,
     /// It was reset, or the other end stopped acknowledging data. A firewall can cause that, too.
@@ -145,7 +145,7 @@ pub enum LinkEnd {
 
 /// The outcome of a probe over a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FallbackOutcome {
+pub enum FallbackProbeOutcome {
     /// The member sent an ack.
     Acked {
         /// The view hash of the member.
@@ -170,7 +170,7 @@ pub enum SyncOutcome {
 /// The reason why a body, or a part of it, was ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum BodyError {
+pub enum GossipBodyError {
     /// An update could not be decoded, because of a fault of the sender. The message and the
     /// updates before it still count.
     #[error("an update cannot be read")]

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use super::probe::prober::{ProbeHandler, ProbeResult};
-use super::spread::dissemination::MessageSender;
+use super::spread::dissemination::GossipSender;
 use super::spread::leave::LeaveStep;
-use super::state::apply::{MemberChange, QueueEffect, UpdateHandler};
+use super::state::apply::{MemberChange, UpdateHandler, UpdateQueueEffect};
 use super::state::index::MemberIndex;
 use super::state::suspicion::SuspicionStep;
 use super::{
@@ -17,8 +17,8 @@ use phalanx_time::Timestamp;
 
 // The handlers.
 impl Swim {
-    pub(crate) const fn messages(&mut self) -> MessageSender<'_> {
-        MessageSender {
+    pub(crate) const fn messages(&mut self) -> GossipSender<'_> {
+        GossipSender {
             view: &self.view,
             dissemination: &mut self.dissemination,
             context: &mut self.context,
@@ -30,7 +30,7 @@ impl Swim {
             now,
             prober: &mut self.prober,
             order: &mut self.order,
-            sender: MessageSender {
+            sender: GossipSender {
                 view: &self.view,
                 dissemination: &mut self.dissemination,
                 context: &mut self.context,
@@ -126,15 +126,15 @@ impl Swim {
         }
         self.probes(now).enroll(index);
         match change.queue_effect(index, &self.view.members) {
-            QueueEffect::Replace(update) => {
+            UpdateQueueEffect::Replace(update) => {
                 if matches!(change, MemberChange::AccusedDead { .. }) {
                     let targets = self.order.sample(&mut self.context.rng, BROADCAST_FANOUT);
                     self.messages().broadcast(&targets, &update);
                 }
                 self.dissemination.queue.push(index, update);
             }
-            QueueEffect::Keep => {}
-            QueueEffect::Drop => self.dissemination.queue.remove(index),
+            UpdateQueueEffect::Keep => {}
+            UpdateQueueEffect::Drop => self.dissemination.queue.remove(index),
         }
         if matches!(change, MemberChange::Joined | MemberChange::Refuted) {
             self.probes(now).recheck_port(index);

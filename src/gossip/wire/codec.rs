@@ -22,9 +22,9 @@ pub const FRAME_LEN_MAX: usize = 512 * 1024;
 /// frame.
 pub const DECODE_MEMORY_MAX: usize = 8 * FRAME_LEN_MAX;
 
-type LimitedConfig = Configuration<LittleEndian, Varint, Limit<DECODE_MEMORY_MAX>>;
+type BincodeConfig = Configuration<LittleEndian, Varint, Limit<DECODE_MEMORY_MAX>>;
 
-const CONFIG: LimitedConfig = bincode::config::standard().with_limit::<DECODE_MEMORY_MAX>();
+const CONFIG: BincodeConfig = bincode::config::standard().with_limit::<DECODE_MEMORY_MAX>();
 
 /// The reason why bytes cannot be decoded. The sender is at fault. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

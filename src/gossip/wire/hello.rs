@@ -116,14 +116,14 @@ impl Hello {
 
 /// One end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Side {
+pub enum ConnectionSide {
     /// The end that dialed.
     Dialer,
     /// The end that listened.
     Listener,
 }
 
-impl Side {
+impl ConnectionSide {
     /// Returns the other end.
     #[must_use]
     pub const fn other(self) -> Self {
@@ -164,7 +164,7 @@ pub enum LinkSecurity {
 /// connection. They contain the side of the node, the exporter value and the hash of the node's own
 /// hello.
 #[must_use]
-pub fn proof_statement(side: Side, exporter: &[u8; 32], hello: &[u8]) -> Vec<u8> {
+pub fn proof_statement(side: ConnectionSide, exporter: &[u8; 32], hello: &[u8]) -> Vec<u8> {
     let mut statement = Vec::with_capacity(96);
     statement.extend(b"Phalanx proof v1");
     statement.push(side.number());
@@ -178,7 +178,7 @@ pub fn proof_statement(side: Side, exporter: &[u8; 32], hello: &[u8]) -> Vec<u8>
 /// nonces in the hellos make these bytes different for each connection.
 #[must_use]
 pub fn token_statement(
-    side: Side,
+    side: ConnectionSide,
     channel: &LinkSecurity,
     dialer_hello: &[u8],
     listener_hello: &[u8],
@@ -362,10 +362,10 @@ pub(super) mod tests {
     #[test]
     fn handshake_proof_depends_on_role_tls_exporter_and_hello() {
         let statements = [
-            proof_statement(Side::Dialer, &[1; 32], b"hello"),
-            proof_statement(Side::Listener, &[1; 32], b"hello"),
-            proof_statement(Side::Dialer, &[2; 32], b"hello"),
-            proof_statement(Side::Dialer, &[1; 32], b"hullo"),
+            proof_statement(ConnectionSide::Dialer, &[1; 32], b"hello"),
+            proof_statement(ConnectionSide::Listener, &[1; 32], b"hello"),
+            proof_statement(ConnectionSide::Dialer, &[2; 32], b"hello"),
+            proof_statement(ConnectionSide::Dialer, &[1; 32], b"hullo"),
         ];
         for (i, one) in statements.iter().enumerate() {
             assert!(statements[i + 1..].iter().all(|other| other != one));

@@ -95,7 +95,7 @@ impl std::fmt::Debug for SaltedMetadata {
 
 /// A request for the newest metadata of one member that the receiver has.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
-pub struct DeltaRequest {
+pub struct MetadataDeltaRequest {
     /// The id of the owner.
     pub id: String,
     /// The generation of the owner.
@@ -116,12 +116,12 @@ pub struct MetadataDelta {
     /// The version to which the changes apply. With 0, they apply to empty metadata.
     pub base: u64,
     /// The changes, at most [`DELTA_CHANGES_MAX`].
-    pub changes: Vec<KeyChange>,
+    pub changes: Vec<MetadataKeyChange>,
 }
 
 /// The last change of one key. `Debug` leaves out the value.
 #[derive(Clone, PartialEq, Eq, Encode, BorrowDecode)]
-pub struct KeyChange {
+pub struct MetadataKeyChange {
     /// The key, of at most [`METADATA_KEY_LEN_MAX`] bytes.
     pub key: String,
     /// The version with this change. It is 0 if the delta has no base.
@@ -134,13 +134,14 @@ impl MetadataDelta {
     /// Returns an upper limit for its encoded length in bytes.
     #[must_use]
     pub fn encoded_len(&self) -> usize {
-        let len = |it: &KeyChange| 20 + it.key.len() + it.value.as_ref().map_or(0, Vec::len);
+        let len =
+            |it: &MetadataKeyChange| 20 + it.key.len() + it.value.as_ref().map_or(0, Vec::len);
         64 + self.record.len() + self.changes.iter().map(len).sum::<usize>()
     }
 
     /// Returns whether the changes are within their limits. Receivers store the removed keys too.
     pub(super) fn is_valid(&self) -> bool {
-        let has_valid_key = |change: &KeyChange| change.key.len() <= METADATA_KEY_LEN_MAX;
+        let has_valid_key = |change: &MetadataKeyChange| change.key.len() <= METADATA_KEY_LEN_MAX;
         self.changes.len() <= DELTA_CHANGES_MAX && self.changes.iter().all(has_valid_key)
     }
 }
@@ -152,9 +153,9 @@ impl std::fmt::Debug for MetadataDelta {
     }
 }
 
-impl std::fmt::Debug for KeyChange {
+impl std::fmt::Debug for MetadataKeyChange {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "KeyChange({:?}, {})", self.key, self.version)
+        write!(f, "MetadataKeyChange({:?}, {})", self.key, self.version)
     }
 }
 

@@ -9,7 +9,7 @@ use super::event::SessionEvent;
 use super::flow_control::memory_budget::{BudgetAccount, BudgetResource};
 use crate::error::{CloseCause, CloseReason, ProtocolViolationError};
 use crate::wire::{HEADER_LEN, SessionFrame, SessionFrameHeader};
-use phalanx_gossip::wire::hello::Side;
+use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
@@ -175,8 +175,8 @@ impl MessageSession {
     /// Returns the lowest bit of the ids that the peer chooses.
     const fn peer_parity(&self) -> u64 {
         match self.side {
-            Side::Dialer => 1,
-            Side::Listener => 0,
+            ConnectionSide::Dialer => 1,
+            ConnectionSide::Listener => 0,
         }
     }
 

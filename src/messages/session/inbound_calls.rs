@@ -18,9 +18,9 @@ use super::compression::EncodedPayload;
 use super::event::{CallReceived, InboundCallId, SessionEvent};
 use super::flow_control::byte_gauge::{ByteGauge, GaugeGuard};
 use super::flow_control::memory_budget::{
-    ANNOUNCED_LEN, BudgetPermit, BudgetResource, EagerWindow,
+    ANNOUNCED_LEN, BudgetPermit, BudgetResource, EagerSendWindow,
 };
-use super::pending_work::{PendingWork, SendSlot, SessionTimer};
+use super::pending_work::{SegmentSource, SessionTimer, SessionWorkQueue};
 use super::send_buffer::SendBuffer;
 use super::streams::buffer::{ReassemblyBuffer, copy_if_short};
 use crate::error::ProtocolViolationError;
@@ -49,14 +49,14 @@ pub(crate) struct InboundCalls {
     backlog: usize,
     /// The bytes of replies that are being compressed.
     reserved: ByteGauge,
-    eager: EagerWindow,
+    eager: EagerSendWindow,
 }
 
 #[derive(Debug)]
 struct InboundCall {
     head: RequestHead,
     deadline: Timestamp,
-    stage: InboundStage,
+    stage: InboundCallStage,
     /// The number of bytes that still count against the peer.
     charged: u32,
     permit: BudgetPermit,
@@ -70,7 +70,7 @@ struct InboundCall {
 }
 
 #[derive(Debug)]
-enum InboundStage {
+enum InboundCallStage {
     Receiving(ReassemblyBuffer),
     Complete(Bytes),
     Dispatched,
@@ -95,13 +95,13 @@ impl InboundCalls {
             window: 0,
             backlog: 0,
             reserved: ByteGauge::default(),
-            eager: EagerWindow::default(),
+            eager: EagerSendWindow::default(),
         }
     }
 
     pub(crate) fn apply_settings(&mut self, peer: &SessionSettings) {
         self.window = peer.replies_window;
-        self.eager = EagerWindow::new(peer.eager_len);
+        self.eager = EagerSendWindow::new(peer.eager_len);
     }
 
     /// Handles the first segment of a request. `ours` are the settings that the peer has received.
@@ -112,7 +112,7 @@ impl InboundCalls {
         head: RequestHead,
         segment: Bytes,
         ours: &SessionSettings,
-        work: &mut PendingWork,
+        work: &mut SessionWorkQueue,
     ) -> Result<(), ProtocolViolationError> {
         if id <= self.last_id {
             return Err(ProtocolViolationError::Unexpected("Request"));
@@ -146,9 +146,9 @@ impl InboundCalls {
             if permit.is_granted() {
                 self.complete.insert(id);
             }
-            InboundStage::Complete(copy_if_short(segment))
+            InboundCallStage::Complete(copy_if_short(segment))
         } else {
-            InboundStage::Receiving(ReassemblyBuffer::new(&segment))
+            InboundCallStage::Receiving(ReassemblyBuffer::new(&segment))
         };
         let head = RequestHead {
             subject: Bytes::copy_from_slice(&head.subject),
@@ -182,7 +182,7 @@ impl InboundCalls {
         let Some(call) = self.calls.get_mut(&id) else {
             return Ok(());
         };
-        let InboundStage::Receiving(assembly) = &mut call.stage else {
+        let InboundCallStage::Receiving(assembly) = &mut call.stage else {
             return Err(UNEXPECTED);
         };
         call.permit.record_data();
@@ -190,7 +190,7 @@ impl InboundCalls {
         match assembly.len().cmp(&(call.head.wire_len as usize)) {
             std::cmp::Ordering::Less => {}
             std::cmp::Ordering::Equal => {
-                call.stage = InboundStage::Complete(std::mem::take(assembly).finish());
+                call.stage = InboundCallStage::Complete(std::mem::take(assembly).finish());
                 if call.permit.is_granted() {
                     self.complete.insert(id);
                 }
@@ -201,22 +201,22 @@ impl InboundCalls {
     }
 
     /// Records that the budget has granted a request.
-    pub(crate) fn handle_granted(&mut self, id: u64, work: &mut PendingWork) {
+    pub(crate) fn handle_granted(&mut self, id: u64, work: &mut SessionWorkQueue) {
         if let Some(call) = self.calls.get_mut(&id) {
             call.permit.confirm();
             work.continue_if_granted(id, &mut call.permit);
-            if matches!(call.stage, InboundStage::Complete(_)) {
+            if matches!(call.stage, InboundCallStage::Complete(_)) {
                 self.complete.insert(id);
             }
         }
     }
 
     /// Sends the rest of an announced reply. The call may already have ended.
-    pub(crate) fn handle_continue(&mut self, id: u64, work: &mut PendingWork) {
+    pub(crate) fn handle_continue(&mut self, id: u64, work: &mut SessionWorkQueue) {
         if let Some(call) = self.calls.get_mut(&id)
             && std::mem::take(&mut call.is_announced)
         {
-            work.send_slots.push_back(SendSlot::Reply(id));
+            work.send_slots.push_back(SegmentSource::Reply(id));
         }
     }
 
@@ -224,7 +224,7 @@ impl InboundCalls {
     pub(crate) fn handle_cancel(
         &mut self,
         id: u64,
-        work: &mut PendingWork,
+        work: &mut SessionWorkQueue,
     ) -> Result<(), ProtocolViolationError> {
         if id > self.last_id {
             return Err(ProtocolViolationError::Unexpected("Cancel"));
@@ -233,7 +233,7 @@ impl InboundCalls {
         Ok(())
     }
 
-    pub(crate) fn time_out(&mut self, id: u64, work: &mut PendingWork) {
+    pub(crate) fn time_out(&mut self, id: u64, work: &mut SessionWorkQueue) {
         self.cancel(id, RemoteFailure::TimedOut, work);
     }
 
@@ -251,9 +251,9 @@ impl InboundCalls {
             let Some(call) = self.calls.get_mut(&id) else {
                 continue;
             };
-            if let InboundStage::Complete(bytes) = &mut call.stage {
+            if let InboundCallStage::Complete(bytes) = &mut call.stage {
                 let bytes = std::mem::take(bytes);
-                call.stage = InboundStage::Dispatched;
+                call.stage = InboundCallStage::Dispatched;
                 return Some(call.to_received(id, bytes));
             }
         }
@@ -261,32 +261,32 @@ impl InboundCalls {
     }
 
     /// Gives credit for the payload of a call, because a handler has consumed it.
-    pub(crate) fn release(&mut self, id: u64, work: &mut PendingWork) {
+    pub(crate) fn release(&mut self, id: u64, work: &mut SessionWorkQueue) {
         let Some(call) = self.calls.get_mut(&id) else {
             return;
         };
         work.credit.requests += std::mem::take(&mut call.charged);
-        if matches!(call.stage, InboundStage::Accepted) {
+        if matches!(call.stage, InboundCallStage::Accepted) {
             self.calls.remove(&id);
         }
     }
 
     /// Records that a handler's queue has accepted a one-way call. Returns `false` if the call was
     /// cancelled.
-    pub(crate) fn accept(&mut self, id: u64, work: &mut PendingWork) -> bool {
+    pub(crate) fn accept(&mut self, id: u64, work: &mut SessionWorkQueue) -> bool {
         let Some(call) = self.calls.get_mut(&id) else {
             return false;
         };
         if call.head.wants_reply
             || call.cancellation.is_some()
-            || !matches!(call.stage, InboundStage::Dispatched)
+            || !matches!(call.stage, InboundCallStage::Dispatched)
         {
             return false;
         }
         work.timers
             .remove(&(call.deadline, SessionTimer::InboundCall(id)));
         work.send_control(id, SessionFrame::Accepted);
-        call.stage = InboundStage::Accepted;
+        call.stage = InboundCallStage::Accepted;
         call.permit.release_eager();
         if call.charged == 0 {
             self.calls.remove(&id);
@@ -306,13 +306,13 @@ impl InboundCalls {
         id: u64,
         result: Result<EncodedPayload, RemoteFailure>,
         peer: &SessionSettings,
-        work: &mut PendingWork,
+        work: &mut SessionWorkQueue,
     ) {
         self.release(id, work);
         let Some(call) = self.calls.get_mut(&id) else {
             return;
         };
-        if !matches!(call.stage, InboundStage::Dispatched) {
+        if !matches!(call.stage, InboundCallStage::Dispatched) {
             return;
         }
         work.timers
@@ -332,7 +332,7 @@ impl InboundCalls {
             }
             Ok(message) => {
                 self.backlog += message.wire_len();
-                call.stage = InboundStage::ReplyWaiting(message);
+                call.stage = InboundCallStage::ReplyWaiting(message);
                 self.replies.insert(id);
                 self.start_replies(work);
             }
@@ -344,7 +344,7 @@ impl InboundCalls {
     pub(crate) fn handle_credit(
         &mut self,
         more: u32,
-        work: &mut PendingWork,
+        work: &mut SessionWorkQueue,
     ) -> Result<(), ProtocolViolationError> {
         let window = self.window.checked_add(more);
         self.window = window
@@ -355,9 +355,14 @@ impl InboundCalls {
     }
 
     /// Sends one segment.
-    pub(crate) fn send_segment(&mut self, id: u64, out: &mut SendBuffer, work: &mut PendingWork) {
+    pub(crate) fn send_segment(
+        &mut self,
+        id: u64,
+        out: &mut SendBuffer,
+        work: &mut SessionWorkQueue,
+    ) {
         let Some(InboundCall {
-            stage: InboundStage::Replying { message, sent },
+            stage: InboundCallStage::Replying { message, sent },
             reply_charge,
             is_announced,
             ..
@@ -396,15 +401,15 @@ impl InboundCalls {
         } else {
             *sent = Some(end);
             if !*is_announced {
-                work.send_slots.push_back(SendSlot::Reply(id));
+                work.send_slots.push_back(SegmentSource::Reply(id));
             }
         }
     }
 
     /// Ends all calls, because the connection has ended.
-    pub(crate) fn close(&mut self, work: &mut PendingWork) {
+    pub(crate) fn close(&mut self, work: &mut SessionWorkQueue) {
         for (id, call) in std::mem::take(&mut self.calls) {
-            if matches!(call.stage, InboundStage::Dispatched) && call.cancellation.is_none() {
+            if matches!(call.stage, InboundCallStage::Dispatched) && call.cancellation.is_none() {
                 work.events
                     .push_back(SessionEvent::CallCancelled(InboundCallId(id)));
             }
@@ -455,25 +460,26 @@ impl InboundCalls {
     #[cfg(test)]
     pub(crate) fn memory_len(&self) -> usize {
         let call_len = |call: &InboundCall| match &call.stage {
-            InboundStage::Receiving(assembly) => assembly.memory_len(),
-            InboundStage::Complete(bytes) => bytes.len(),
-            InboundStage::Dispatched | InboundStage::Accepted => 0,
-            InboundStage::ReplyWaiting(message) | InboundStage::Replying { message, .. } => {
-                message.wire_len()
-            }
+            InboundCallStage::Receiving(assembly) => assembly.memory_len(),
+            InboundCallStage::Complete(bytes) => bytes.len(),
+            InboundCallStage::Dispatched | InboundCallStage::Accepted => 0,
+            InboundCallStage::ReplyWaiting(message)
+            | InboundCallStage::Replying { message, .. } => message.wire_len(),
         };
         let entries = self.calls.len() + self.complete.len() + self.replies.len();
         let bytes: usize = self.calls.values().map(call_len).sum();
         bytes + entries * size_of::<InboundCall>()
     }
 
-    fn cancel(&mut self, id: u64, failure: RemoteFailure, work: &mut PendingWork) {
+    fn cancel(&mut self, id: u64, failure: RemoteFailure, work: &mut SessionWorkQueue) {
         let Some(call) = self.calls.get_mut(&id) else {
             return;
         };
         match &call.stage {
-            InboundStage::Receiving(_) | InboundStage::Complete(_) => self.fail(id, failure, work),
-            InboundStage::Dispatched => {
+            InboundCallStage::Receiving(_) | InboundCallStage::Complete(_) => {
+                self.fail(id, failure, work)
+            }
+            InboundCallStage::Dispatched => {
                 work.timers
                     .remove(&(call.deadline, SessionTimer::InboundCall(id)));
                 if call.cancellation.is_none() {
@@ -482,11 +488,11 @@ impl InboundCalls {
                         .push_back(SessionEvent::CallCancelled(InboundCallId(id)));
                 }
             }
-            InboundStage::ReplyWaiting(message) => {
+            InboundCallStage::ReplyWaiting(message) => {
                 self.backlog -= message.wire_len();
                 self.fail(id, failure, work);
             }
-            InboundStage::Replying { message, sent } => {
+            InboundCallStage::Replying { message, sent } => {
                 // The bytes that were already sent count until the caller gives them back. The rest
                 // is not sent.
                 self.backlog -= message.wire_len() - sent.unwrap_or(0);
@@ -496,11 +502,11 @@ impl InboundCalls {
                 }
                 self.fail(id, failure, work);
             }
-            InboundStage::Accepted => {}
+            InboundCallStage::Accepted => {}
         }
     }
 
-    fn fail(&mut self, id: u64, failure: RemoteFailure, work: &mut PendingWork) {
+    fn fail(&mut self, id: u64, failure: RemoteFailure, work: &mut SessionWorkQueue) {
         let Some(call) = self.calls.remove(&id) else {
             return;
         };
@@ -512,20 +518,20 @@ impl InboundCalls {
         self.replies.remove(&id);
     }
 
-    fn start_replies(&mut self, work: &mut PendingWork) {
+    fn start_replies(&mut self, work: &mut SessionWorkQueue) {
         while let Some(id) = self.replies.first().copied() {
             if let Some(call) = self.calls.get_mut(&id)
-                && let InboundStage::ReplyWaiting(message) = &mut call.stage
+                && let InboundCallStage::ReplyWaiting(message) = &mut call.stage
             {
                 if message.len > self.window {
                     return;
                 }
                 self.window -= message.len;
-                call.stage = InboundStage::Replying {
+                call.stage = InboundCallStage::Replying {
                     message: std::mem::take(message),
                     sent: None,
                 };
-                work.send_slots.push_back(SendSlot::Reply(id));
+                work.send_slots.push_back(SegmentSource::Reply(id));
             }
             self.replies.remove(&id);
         }

@@ -46,9 +46,9 @@ use crate::wire::{RemoteFailure, SUBJECT_LEN_MAX, SessionFrame, SessionSettings}
 use flow_control::memory_budget::{BudgetAccount, BudgetPermit};
 use heartbeat::Heartbeat;
 use inbound_calls::InboundCalls;
-use outbound_calls::{CallPhase, OutboundCall, OutboundCalls};
-use pending_work::{PendingWork, SendSlot, SessionTimer};
-use phalanx_gossip::wire::hello::Side;
+use outbound_calls::{OutboundCall, OutboundCallStage, OutboundCalls};
+use pending_work::{SegmentSource, SessionTimer, SessionWorkQueue};
+use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 use shutdown::GracefulShutdown;
@@ -63,11 +63,11 @@ const CALL_IDLE_TIME: Duration = Duration::from_millis(100);
 /// One end of a connection for messages. See the [package](crate).
 #[derive(Debug)]
 pub struct MessageSession {
-    side: Side,
+    side: ConnectionSide,
     options: SessionOptions,
     ours: SessionSettings,
     peer: Option<SessionSettings>,
-    work: PendingWork,
+    work: SessionWorkQueue,
     outbound: OutboundCalls,
     inbound: InboundCalls,
     streams: StreamTable,
@@ -96,7 +96,7 @@ pub struct NewCall<'a> {
 impl MessageSession {
     /// Creates one end of a connection. Both ends are already authenticated.
     #[must_use]
-    pub fn new(now: Timestamp, side: Side, options: SessionOptions) -> Self {
+    pub fn new(now: Timestamp, side: ConnectionSide, options: SessionOptions) -> Self {
         Self::with_budget(now, side, options, None)
     }
 
@@ -105,7 +105,7 @@ impl MessageSession {
     #[must_use]
     pub fn with_budget(
         now: Timestamp,
-        side: Side,
+        side: ConnectionSide,
         options: SessionOptions,
         budget: Option<Arc<MemoryBudget>>,
     ) -> Self {
@@ -117,13 +117,13 @@ impl MessageSession {
             ours.stream_window = ours.stream_window.min(BUFFER_LEN_MIN);
         }
         let first = match side {
-            Side::Dialer => 2,
-            Side::Listener => 1,
+            ConnectionSide::Dialer => 2,
+            ConnectionSide::Listener => 1,
         };
-        let mut work = PendingWork {
+        let mut work = SessionWorkQueue {
             native_frames: options.native_streams.then(VecDeque::new),
             account,
-            ..PendingWork::default()
+            ..SessionWorkQueue::default()
         };
         work.send_control(0, SessionFrame::Settings(ours));
         Self {
@@ -207,7 +207,7 @@ impl MessageSession {
             message: call.message,
             wants_reply: call.wants_reply,
             deadline: call.deadline.max(now),
-            phase: CallPhase::Waiting,
+            phase: OutboundCallStage::Waiting,
             is_cancelled: false,
             reply: None,
             reply_permit: BudgetPermit::default(),
@@ -425,9 +425,9 @@ impl MessageSession {
         {
             let work = &mut self.work;
             match slot {
-                SendSlot::Request(id) => self.outbound.send_segment(now, id, out, work),
-                SendSlot::Reply(id) => self.inbound.send_segment(id, out, work),
-                SendSlot::Stream(id) => self.streams.send_segment(id, out, len_max, work),
+                SegmentSource::Request(id) => self.outbound.send_segment(now, id, out, work),
+                SegmentSource::Reply(id) => self.inbound.send_segment(id, out, work),
+                SegmentSource::Stream(id) => self.streams.send_segment(id, out, len_max, work),
             }
         }
         if self.is_shutdown_due() {

@@ -20,9 +20,9 @@ use super::event::{CallId, SessionEvent};
 use super::flow_control::byte_gauge::GaugeGuard;
 use super::flow_control::fair_queue::{FairQueue, PeerCredit};
 use super::flow_control::memory_budget::{
-    ANNOUNCED_LEN, BudgetPermit, BudgetResource, EagerWindow,
+    ANNOUNCED_LEN, BudgetPermit, BudgetResource, EagerSendWindow,
 };
-use super::pending_work::{PendingWork, SendSlot, SessionTimer};
+use super::pending_work::{SegmentSource, SessionTimer, SessionWorkQueue};
 use super::send_buffer::SendBuffer;
 use super::streams::buffer::{ReassemblyBuffer, copy_if_short};
 use crate::error::{DeliveryStatus, MessageError, ProtocolViolationError};
@@ -45,7 +45,7 @@ pub(crate) struct OutboundCalls {
     in_flight: u32,
     window: u32,
     replies_left: u32,
-    eager: EagerWindow,
+    eager: EagerSendWindow,
 }
 
 #[derive(Debug)]
@@ -56,7 +56,7 @@ pub(crate) struct OutboundCall {
     pub(crate) message: EncodedPayload,
     pub(crate) wants_reply: bool,
     pub(crate) deadline: Timestamp,
-    pub(crate) phase: CallPhase,
+    pub(crate) phase: OutboundCallStage,
     pub(crate) is_cancelled: bool,
     pub(crate) reply: Option<(ResponseHead, ReassemblyBuffer)>,
     pub(crate) reply_permit: BudgetPermit,
@@ -67,7 +67,7 @@ pub(crate) struct OutboundCall {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CallPhase {
+pub(crate) enum OutboundCallStage {
     Waiting,
     /// The number of sent bytes, or `None` if the head was not sent yet.
     Sending(Option<usize>),
@@ -85,13 +85,13 @@ impl OutboundCalls {
             in_flight: 0,
             window: 0,
             replies_left: replies_window,
-            eager: EagerWindow::default(),
+            eager: EagerSendWindow::default(),
         }
     }
 
     pub(crate) fn apply_settings(&mut self, peer: &SessionSettings) {
         self.window = peer.requests_window;
-        self.eager = EagerWindow::new(peer.eager_len);
+        self.eager = EagerSendWindow::new(peer.eager_len);
     }
 
     /// Adds a call. It starts at once if the peer has granted credit for it and no other call
@@ -100,7 +100,7 @@ impl OutboundCalls {
         &mut self,
         mut call: OutboundCall,
         peer: Option<&SessionSettings>,
-        work: &mut PendingWork,
+        work: &mut SessionWorkQueue,
     ) -> CallId {
         let id = self.allocate_id();
         call.id = id;
@@ -115,9 +115,9 @@ impl OutboundCalls {
             self.in_flight += 1;
             self.window -= len;
             self.last_wire_id = id;
-            call.phase = CallPhase::Sending(None);
+            call.phase = OutboundCallStage::Sending(None);
             self.queue.start_unqueued(&call.subject, len);
-            work.send_slots.push_back(SendSlot::Request(id));
+            work.send_slots.push_back(SegmentSource::Request(id));
         } else {
             self.queue.push(id, &call.subject);
         }
@@ -128,7 +128,7 @@ impl OutboundCalls {
     /// Starts the calls for which the peer has granted credit. A call that is too long for the rest
     /// of the window stops those after it, because it would otherwise starve. A call whose subject
     /// has used up its share does not stop others.
-    pub(crate) fn start_waiting(&mut self, peer: &SessionSettings, work: &mut PendingWork) {
+    pub(crate) fn start_waiting(&mut self, peer: &SessionSettings, work: &mut SessionWorkQueue) {
         let mut from = 0;
         while let Some(id) = self.queue.head(from) {
             from = id + 1;
@@ -151,12 +151,12 @@ impl OutboundCalls {
                     return;
                 }
                 let call = self.calls.get_mut(&id).expect("the call was found above");
-                call.phase = CallPhase::Sending(None);
+                call.phase = OutboundCallStage::Sending(None);
                 self.queue.start(id, &call.subject, len);
                 self.in_flight += 1;
                 self.window -= len;
                 let wire_id = self.assign_wire_id(id, work);
-                work.send_slots.push_back(SendSlot::Request(wire_id));
+                work.send_slots.push_back(SegmentSource::Request(wire_id));
             }
         }
     }
@@ -176,12 +176,12 @@ impl OutboundCalls {
         now: Timestamp,
         id: u64,
         out: &mut SendBuffer,
-        work: &mut PendingWork,
+        work: &mut SessionWorkQueue,
     ) {
         let Some(call) = self.calls.get_mut(&id) else {
             return;
         };
-        let CallPhase::Sending(progress) = call.phase else {
+        let OutboundCallStage::Sending(progress) = call.phase else {
             return;
         };
         if call.is_cancelled {
@@ -203,27 +203,27 @@ impl OutboundCalls {
         };
         out.push_frame(id, &frame);
         if end == call.message.wire_len() {
-            call.phase = CallPhase::Sent;
+            call.phase = OutboundCallStage::Sent;
             call.message.bytes = Bytes::new();
         } else {
-            call.phase = CallPhase::Sending(Some(end));
+            call.phase = OutboundCallStage::Sending(Some(end));
             if !call.is_announced {
-                work.send_slots.push_back(SendSlot::Request(id));
+                work.send_slots.push_back(SegmentSource::Request(id));
             }
         }
     }
 
     /// Sends the rest of an announced request. The call may already have ended.
-    pub(crate) fn handle_continue(&mut self, id: u64, work: &mut PendingWork) {
+    pub(crate) fn handle_continue(&mut self, id: u64, work: &mut SessionWorkQueue) {
         if let Some(call) = self.calls.get_mut(&id)
             && std::mem::take(&mut call.is_announced)
         {
-            work.send_slots.push_back(SendSlot::Request(id));
+            work.send_slots.push_back(SegmentSource::Request(id));
         }
     }
 
     /// Records that the budget has granted a reply.
-    pub(crate) fn handle_granted(&mut self, id: u64, work: &mut PendingWork) {
+    pub(crate) fn handle_granted(&mut self, id: u64, work: &mut SessionWorkQueue) {
         if let Some(call) = self.calls.get_mut(&id) {
             call.reply_permit.confirm();
             work.continue_if_granted(id, &mut call.reply_permit);
@@ -231,12 +231,12 @@ impl OutboundCalls {
     }
 
     /// Cancels a call on behalf of its caller.
-    pub(crate) fn cancel(&mut self, id: u64, work: &mut PendingWork) {
+    pub(crate) fn cancel(&mut self, id: u64, work: &mut SessionWorkQueue) {
         let wire_id = self.wire_ids.get(&id).copied();
         self.cancel_wire_id(wire_id.unwrap_or(id), work);
     }
 
-    fn cancel_wire_id(&mut self, id: u64, work: &mut PendingWork) {
+    fn cancel_wire_id(&mut self, id: u64, work: &mut SessionWorkQueue) {
         let Some(call) = self.calls.get_mut(&id) else {
             return;
         };
@@ -246,11 +246,11 @@ impl OutboundCalls {
         work.timers
             .remove(&(call.deadline, SessionTimer::OutboundCall(id)));
         match call.phase {
-            CallPhase::Waiting => {
+            OutboundCallStage::Waiting => {
                 self.queue.remove(id, &call.subject);
                 self.calls.remove(&id);
             }
-            CallPhase::Sending(None) => {
+            OutboundCallStage::Sending(None) => {
                 self.queue.finish(&call.subject, call.message.len);
                 // The peer may have filled the window with credit in the meantime.
                 self.window = self.window.saturating_add(call.message.len);
@@ -258,9 +258,9 @@ impl OutboundCalls {
                 self.wire_ids.remove(&call.id);
                 self.calls.remove(&id);
                 work.send_slots
-                    .retain(|turn| *turn != SendSlot::Request(id));
+                    .retain(|turn| *turn != SegmentSource::Request(id));
             }
-            CallPhase::Sending(Some(_)) | CallPhase::Sent => {
+            OutboundCallStage::Sending(Some(_)) | OutboundCallStage::Sent => {
                 call.is_cancelled = true;
                 call.message.bytes = Bytes::new();
                 work.send_control(id, SessionFrame::Cancel);
@@ -268,7 +268,7 @@ impl OutboundCalls {
         }
     }
 
-    pub(crate) fn time_out(&mut self, id: u64, work: &mut PendingWork) {
+    pub(crate) fn time_out(&mut self, id: u64, work: &mut SessionWorkQueue) {
         let Some(call) = self.calls.get(&id) else {
             return;
         };
@@ -290,7 +290,7 @@ impl OutboundCalls {
         head: ResponseHead,
         segment: Bytes,
         len_max: u32,
-        work: &mut PendingWork,
+        work: &mut SessionWorkQueue,
     ) -> Result<(), ProtocolViolationError> {
         if head.len > len_max {
             return Err(ProtocolViolationError::TooLarge {
@@ -300,7 +300,7 @@ impl OutboundCalls {
         }
         let call = self.calls.get_mut(&id);
         let call = call
-            .filter(|call| call.phase == CallPhase::Sent || call.is_cancelled)
+            .filter(|call| call.phase == OutboundCallStage::Sent || call.is_cancelled)
             .filter(|call| call.wants_reply && call.reply.is_none())
             .ok_or(ProtocolViolationError::Unexpected("Response"))?;
         self.replies_left = self
@@ -327,7 +327,7 @@ impl OutboundCalls {
         &mut self,
         id: u64,
         segment: &[u8],
-        work: &mut PendingWork,
+        work: &mut SessionWorkQueue,
     ) -> Result<(), ProtocolViolationError> {
         const UNEXPECTED: ProtocolViolationError =
             ProtocolViolationError::Unexpected("ResponseMore");
@@ -351,12 +351,12 @@ impl OutboundCalls {
     pub(crate) fn handle_accepted(
         &mut self,
         id: u64,
-        work: &mut PendingWork,
+        work: &mut SessionWorkQueue,
     ) -> Result<(), ProtocolViolationError> {
         self.calls
             .get(&id)
             .filter(|call| {
-                !call.wants_reply && (call.phase == CallPhase::Sent || call.is_cancelled)
+                !call.wants_reply && (call.phase == OutboundCallStage::Sent || call.is_cancelled)
             })
             .ok_or(ProtocolViolationError::Unexpected("Accepted"))?;
         self.finish(id, Ok(EncodedPayload::default()), work);
@@ -368,7 +368,7 @@ impl OutboundCalls {
         &mut self,
         id: u64,
         failure: RemoteFailure,
-        work: &mut PendingWork,
+        work: &mut SessionWorkQueue,
     ) -> Result<(), ProtocolViolationError> {
         const UNEXPECTED: ProtocolViolationError = ProtocolViolationError::Unexpected("Failed");
         let call = self
@@ -390,7 +390,7 @@ impl OutboundCalls {
     }
 
     /// Ends the calls that have not started, because this end is shutting down.
-    pub(crate) fn refuse_waiting(&mut self, code: RefusalCode, work: &mut PendingWork) {
+    pub(crate) fn refuse_waiting(&mut self, code: RefusalCode, work: &mut SessionWorkQueue) {
         while let Some(id) = self.queue.head(0) {
             let delivery = DeliveryStatus::NotSent;
             self.finish(id, Err(MessageError::Closed { code, delivery }), work);
@@ -401,11 +401,11 @@ impl OutboundCalls {
     pub(crate) fn has_unsent_head(&self) -> bool {
         self.calls
             .values()
-            .any(|call| call.phase == CallPhase::Sending(None))
+            .any(|call| call.phase == OutboundCallStage::Sending(None))
     }
 
     /// Ends all calls, because the connection has ended.
-    pub(crate) fn close(&mut self, code: RefusalCode, work: &mut PendingWork) {
+    pub(crate) fn close(&mut self, code: RefusalCode, work: &mut SessionWorkQueue) {
         self.queue = FairQueue::default();
         self.wire_ids.clear();
         for (_, call) in std::mem::take(&mut self.calls) {
@@ -457,7 +457,7 @@ impl OutboundCalls {
     }
 
     /// Assigns the wire id of a call.
-    fn assign_wire_id(&mut self, id: u64, work: &mut PendingWork) -> u64 {
+    fn assign_wire_id(&mut self, id: u64, work: &mut SessionWorkQueue) -> u64 {
         if id > self.last_wire_id {
             self.last_wire_id = id;
             return id;
@@ -477,7 +477,7 @@ impl OutboundCalls {
         wire_id
     }
 
-    fn complete(&mut self, id: u64, head: ResponseHead, bytes: Bytes, work: &mut PendingWork) {
+    fn complete(&mut self, id: u64, head: ResponseHead, bytes: Bytes, work: &mut SessionWorkQueue) {
         work.credit.replies += head.len;
         let message = EncodedPayload {
             encoding: head.encoding,
@@ -491,12 +491,12 @@ impl OutboundCalls {
         &mut self,
         id: u64,
         result: Result<EncodedPayload, MessageError>,
-        work: &mut PendingWork,
+        work: &mut SessionWorkQueue,
     ) {
         let Some(call) = self.calls.remove(&id) else {
             return;
         };
-        if call.phase == CallPhase::Waiting {
+        if call.phase == OutboundCallStage::Waiting {
             self.queue.remove(id, &call.subject);
         } else {
             self.queue.finish(&call.subject, call.message.len);
@@ -530,13 +530,16 @@ impl OutboundCall {
     }
 
     const fn is_started(&self) -> bool {
-        matches!(self.phase, CallPhase::Sending(Some(_)) | CallPhase::Sent)
+        matches!(
+            self.phase,
+            OutboundCallStage::Sending(Some(_)) | OutboundCallStage::Sent
+        )
     }
 
     fn delivery(&self) -> DeliveryStatus {
         match self.phase {
-            CallPhase::Sent => DeliveryStatus::Unknown,
-            CallPhase::Waiting | CallPhase::Sending(_) => DeliveryStatus::NotSent,
+            OutboundCallStage::Sent => DeliveryStatus::Unknown,
+            OutboundCallStage::Waiting | OutboundCallStage::Sending(_) => DeliveryStatus::NotSent,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! [`PendingWork`]: the work that the parts of a session queue: frames, send slots, timers and
+//! [`SessionWorkQueue`]: the work that the parts of a session queue: frames, send slots, timers and
 //! events.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -11,7 +11,7 @@ use phalanx_time::Timestamp;
 /// The sender of the next segment. The senders are served round-robin, so a sender waits for at
 /// most one segment of each other sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SendSlot {
+pub(crate) enum SegmentSource {
     Request(u64),
     Reply(u64),
     Stream(u64),
@@ -36,9 +36,9 @@ pub(crate) struct ReturnedCredit {
 /// The queued work of a session. `control` cannot grow without limit, because each request and each
 /// stream puts only a few frames there. Payloads wait as send slots.
 #[derive(Debug, Default)]
-pub(crate) struct PendingWork {
+pub(crate) struct SessionWorkQueue {
     pub(crate) control: VecDeque<(u64, SessionFrame)>,
-    pub(crate) send_slots: VecDeque<SendSlot>,
+    pub(crate) send_slots: VecDeque<SegmentSource>,
     pub(crate) timers: BTreeSet<(Timestamp, SessionTimer)>,
     pub(crate) events: VecDeque<SessionEvent>,
     pub(crate) credit: ReturnedCredit,
@@ -48,7 +48,7 @@ pub(crate) struct PendingWork {
     pub(crate) native_frames: Option<VecDeque<(u64, SessionFrame)>>,
 }
 
-impl PendingWork {
+impl SessionWorkQueue {
     pub(crate) fn send_control(&mut self, id: u64, frame: SessionFrame) {
         self.control.push_back((id, frame));
     }

@@ -16,8 +16,9 @@ use crate::transport::signed_identity;
 use phalanx_gossip::member::{ClusterInfo, MemberId, MemberState};
 use phalanx_gossip::swim::Member;
 use phalanx_protocol::membership::{
-    ConnectivityCheckError, ForgetError, KeyStatus, Membership, MembershipStats, PeerCheckReport,
-    PeerProbeStats, QuorumCount, RotateError, UntrustedMember, VerifiedIdentity, VoterMismatch,
+    ConnectivityCheckError, ForgetError, GossipKeyStatus, KeyRotationError, Membership,
+    MembershipStats, PeerCheckReport, PeerProbeStats, QuorumCount, UntrustedMember,
+    VerifiedIdentity, VoterMismatch,
 };
 use phalanx_trust::{CertLoadError, TlsContext};
 
@@ -206,7 +207,7 @@ impl<'a> AdminHandle<'a> {
 
     /// Returns the state of the gossip keys, or `None` without TLS.
     #[must_use]
-    pub fn gossip_keys(&self) -> Option<KeyStatus> {
+    pub fn gossip_keys(&self) -> Option<GossipKeyStatus> {
         self.0.shared.core().keys().status()
     }
 
@@ -216,10 +217,10 @@ impl<'a> AdminHandle<'a> {
     ///
     /// # Errors
     ///
-    /// [`RotateError`]. Nothing has changed.
-    pub async fn rotate_keys(&self) -> Result<KeyStatus, RotateError> {
+    /// [`KeyRotationError`]. Nothing has changed.
+    pub async fn rotate_keys(&self) -> Result<GossipKeyStatus, KeyRotationError> {
         let rotated = self.0.run_on_driver(Membership::rotate_keys).await;
-        rotated.unwrap_or(Err(RotateError::NotRunning))
+        rotated.unwrap_or(Err(KeyRotationError::NotRunning))
     }
 
     /// Makes all live members connect to each other, including this node. Returns for each pair

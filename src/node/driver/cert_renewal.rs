@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::Driver;
 use crate::driver::cert_reload::log_presented;
 use crate::error::ReloadError;
-use crate::state::command::{ReloadOutcome, ReloadReply};
+use crate::state::command::{ReloadOutcome, ReloadReplySender};
 use crate::transport::TransportSecurity;
 use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity};
 use phalanx_protocol::membership::{EnvironmentChange, Membership, PendingCertificate};
@@ -20,19 +20,19 @@ const CLOCK_STEP: Duration = Duration::from_secs(5);
 
 /// The steps of a renewal that were already logged.
 #[derive(Debug)]
-pub(super) struct RenewalProgress {
+pub(super) struct RenewalLogState {
     /// The interval at which members verify the new certificate again.
     retry_interval: Duration,
     /// The callers that wait for the first round of verification, each with the certificate that
     /// the node presented before.
-    callers: Vec<(ReloadReply, [u8; 32])>,
+    callers: Vec<(ReloadReplySender, [u8; 32])>,
     /// The pending certificate, and the number of completed verification rounds.
     reported: Option<([u8; 32], u32)>,
     /// The last text in the log.
     last_warning: String,
 }
 
-impl RenewalProgress {
+impl RenewalLogState {
     pub(super) const fn new(retry_interval: Duration) -> Self {
         Self {
             retry_interval,
@@ -100,7 +100,7 @@ impl Driver {
     pub(super) fn handle_reload(
         &mut self,
         result: Result<(), ReloadError>,
-        reply: Option<ReloadReply>,
+        reply: Option<ReloadReplySender>,
     ) {
         if let Err(error) = result {
             if let Some(reply) = reply {

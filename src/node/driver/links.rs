@@ -16,7 +16,7 @@ use crate::transport::pending_handshakes::HandshakePermit;
 use crate::transport::quic_fallback::is_allowed_over_quic;
 use crate::transport::{Transport, quic};
 use phalanx_gossip::wire::frame::Frame;
-use phalanx_gossip::wire::hello::{LinkSecurity, Side};
+use phalanx_gossip::wire::hello::{ConnectionSide, LinkSecurity};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::admission::{LinkChange, LinkId, LinkInfo, OpenedLink};
 use phalanx_protocol::membership::Membership;
@@ -99,7 +99,7 @@ impl Driver {
         &mut self,
         id: LinkId,
         peer: SocketAddr,
-        side: Side,
+        side: ConnectionSide,
         secured: SecuredStream,
         permit: Option<HandshakePermit>,
         spans: ConnectionSpans,

@@ -11,7 +11,7 @@ use crate::transport::link::DetachedStream;
 use crate::transport::messages::{ChannelClosed, MessageIo};
 use phalanx_gossip::swim::KeyGroup;
 use phalanx_gossip::wire::frame::Frame;
-use phalanx_gossip::wire::hello::Side;
+use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_messages::{CloseCause, PoolConnectionId, PoolNodeTask};
 use phalanx_protocol::admission::{LinkChange, LinkId, PeerInfo};
@@ -54,8 +54,13 @@ impl Driver {
             id,
             certificate: leaf,
         };
-        let near = messaging.open(sender.clone(), connection, None, opened(near, Side::Dialer));
-        let far = messaging.serve_locally(sender, opened(far, Side::Listener));
+        let near = messaging.open(
+            sender.clone(),
+            connection,
+            None,
+            opened(near, ConnectionSide::Dialer),
+        );
+        let far = messaging.serve_locally(sender, opened(far, ConnectionSide::Listener));
         self.tasks.spawn(async { drop(near.await) });
         self.tasks.spawn(async { drop(far.await) });
     }
@@ -66,7 +71,7 @@ impl Driver {
         core: &Membership,
         link: LinkId,
         peer: PeerInfo,
-        side: Side,
+        side: ConnectionSide,
         preamble: Option<Frame>,
     ) {
         // The link was already closed. The state machine learns that elsewhere.

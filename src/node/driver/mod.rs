@@ -27,7 +27,7 @@ mod messages;
 mod outputs;
 pub(crate) mod tasks;
 
-use cert_renewal::RenewalProgress;
+use cert_renewal::RenewalLogState;
 use dry_run::DryRunTracker;
 use links::{OpenLink, PendingDial};
 use log_spans::ConnectionSpans;
@@ -48,23 +48,23 @@ use super::error::StopReason;
 use crate::runtime::clock::NodeClock;
 use crate::runtime::traits::NodeRuntime;
 use crate::security::expiry::ExpiryWarnings;
-use crate::state::command::{ConnectivityReply, DriverCommand};
+use crate::state::command::{ConnectivityReplySender, DriverCommand};
 use crate::state::shared::NodeState;
 use crate::telemetry::isolation::IsolationWarning;
 use crate::telemetry::log::NodeLog;
 use crate::transport::link::LinkEvent;
-use crate::transport::messages::KeyBudgets;
+use crate::transport::messages::PeerMemoryBudgets;
 use crate::transport::tcp::ClusterListener;
 use crate::transport::udp::{DATAGRAM_LEN_MAX, GossipSocket};
 use crate::transport::{LINGER, LinkError};
 use address::AddressWatcher;
 use cert_reload::CertReloader;
-use phalanx_gossip::wire::hello::Side;
+use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_messages::PoolNodeTask;
 use phalanx_protocol::admission::{LinkChange, LinkId};
 use phalanx_protocol::membership::{
-    ContactPoint, EnvironmentChange, FailedHandshake, Membership, Output,
+    ContactPoint, EnvironmentChange, FailedHandshake, Membership, MembershipOutput,
 };
 use phalanx_time::{ErrorChain, Timestamp, WallClock};
 use tasks::{DialConfig, TaskResult};
@@ -126,9 +126,9 @@ pub(super) struct Driver {
     shared: Arc<NodeState>,
     clock: NodeClock,
     wall_clock: WallClock,
-    renewal: RenewalProgress,
+    renewal: RenewalLogState,
     /// The caller that waits for a connectivity check.
-    connectivity_reply: Option<ConnectivityReply>,
+    connectivity_reply: Option<ConnectivityReplySender>,
     /// `Some` only during a dry run.
     dry_run: Option<DryRunTracker>,
     udp: Option<GossipSocket>,
@@ -149,7 +149,7 @@ pub(super) struct Driver {
     links: BTreeMap<LinkId, OpenLink>,
     /// The links that carry messages. Each has the handle that stops its task.
     handed_over: BTreeMap<LinkId, AbortHandle>,
-    budgets: KeyBudgets,
+    budgets: PeerMemoryBudgets,
     dials: BTreeMap<LinkId, PendingDial>,
     /// The last addresses of the contact points.
     resolved: BTreeMap<ContactPoint, Vec<SocketAddr>>,
@@ -209,7 +209,7 @@ impl Driver {
             shared,
             clock,
             wall_clock: WallClock::default(),
-            renewal: RenewalProgress::new(reload_interval),
+            renewal: RenewalLogState::new(reload_interval),
             connectivity_reply: None,
             dry_run: None,
             udp,
@@ -226,7 +226,7 @@ impl Driver {
             has_handles: true,
             links: BTreeMap::new(),
             handed_over: BTreeMap::new(),
-            budgets: KeyBudgets::default(),
+            budgets: PeerMemoryBudgets::default(),
             dials: BTreeMap::new(),
             resolved: BTreeMap::new(),
             isolation: IsolationWarning::new(cluster_size),
@@ -374,7 +374,7 @@ impl Driver {
         }
     }
 
-    fn check_connectivity(&mut self, chain: Option<Vec<Vec<u8>>>, reply: ConnectivityReply) {
+    fn check_connectivity(&mut self, chain: Option<Vec<Vec<u8>>>, reply: ConnectivityReplySender) {
         let mut started = Ok(());
         // The caller must be stored before the result can come, because that may happen at once.
         let previous = self.connectivity_reply.replace(reply);
@@ -406,7 +406,14 @@ impl Driver {
                 self.accepted += 1;
                 let id = LinkId::accepted(self.accepted);
                 let spans = ConnectionSpans::new(id, peer, None);
-                self.open(id, peer, Side::Listener, secured, Some(permit), spans);
+                self.open(
+                    id,
+                    peer,
+                    ConnectionSide::Listener,
+                    secured,
+                    Some(permit),
+                    spans,
+                );
             }
             TaskResult::AddressChanged(addr, status) => {
                 let change = EnvironmentChange::AdvertisedAddr(addr, status);
@@ -428,11 +435,15 @@ impl Driver {
                     dry_run.record_dial(self.clock.wall(), addr, &result);
                 }
                 match result {
-                    Ok(secured) => self.open(id, addr, Side::Dialer, secured, None, spans),
+                    Ok(secured) => {
+                        self.open(id, addr, ConnectionSide::Dialer, secured, None, spans)
+                    }
                     Err(error) => {
                         self.log.dial_failed(self.clock.now(), addr, &error);
                         let code = error.code;
-                        self.shared.handshakes.record_failure(Side::Dialer, code);
+                        self.shared
+                            .handshakes
+                            .record_failure(ConnectionSide::Dialer, code);
                         let rejection = error.certificate_error().map(ToString::to_string);
                         self.feed(|core, now| {
                             core.record_dial_failure(id, rejection, error.correlation);
@@ -442,7 +453,7 @@ impl Driver {
                             ) {
                                 core.handle_refused(
                                     now,
-                                    failed_handshake(Side::Dialer, addr, &error),
+                                    failed_handshake(ConnectionSide::Dialer, addr, &error),
                                 );
                             }
                             core.handle_link(now, id, LinkChange::Failed(code));
@@ -456,9 +467,12 @@ impl Driver {
                 }
                 self.shared
                     .handshakes
-                    .record_failure(Side::Listener, error.code);
+                    .record_failure(ConnectionSide::Listener, error.code);
                 self.feed(|core, now| {
-                    core.handle_refused(now, failed_handshake(Side::Listener, peer, &error))
+                    core.handle_refused(
+                        now,
+                        failed_handshake(ConnectionSide::Listener, peer, &error),
+                    )
                 });
             }
             TaskResult::MessagesClosed(link, closed) => self.handle_messages_closed(link, closed),
@@ -529,7 +543,7 @@ impl Driver {
             let output = core.poll_output();
             shared.live.update_from(&core, &output);
             match output {
-                Output::Wait(wakeup) => {
+                MembershipOutput::Wait(wakeup) => {
                     shared.quorum.update_from(&core, self.clock.now());
                     break self.wakeup = wakeup.map(|wakeup| wakeup.at);
                 }
@@ -550,8 +564,8 @@ impl Driver {
         core.leave(now, now);
         loop {
             match core.poll_output() {
-                Output::Transmit { to, payload } => udp.send(to, &payload),
-                Output::Wait(_) => break,
+                MembershipOutput::Transmit { to, payload } => udp.send(to, &payload),
+                MembershipOutput::Wait(_) => break,
                 _ => {}
             }
         }
@@ -585,9 +599,9 @@ impl Driver {
     }
 }
 
-fn failed_handshake(side: Side, peer: SocketAddr, error: &LinkError) -> FailedHandshake {
+fn failed_handshake(side: ConnectionSide, peer: SocketAddr, error: &LinkError) -> FailedHandshake {
     // If only one side has TLS, the listener refuses and the dialer is refused.
-    let is_ours = side == Side::Listener && error.code == RefusalCode::SecurityMismatch;
+    let is_ours = side == ConnectionSide::Listener && error.code == RefusalCode::SecurityMismatch;
     FailedHandshake {
         peer,
         code: error.code,

@@ -8,46 +8,46 @@ use super::links::PendingDial;
 use crate::driver::tasks;
 use crate::error::{StopReason, unknown_issuer_detail};
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_protocol::membership::{Event, Membership, Output};
+use phalanx_protocol::membership::{Event, Membership, MembershipOutput};
 
 impl Driver {
     /// Handles one output of the state machine.
-    pub(super) fn handle_output(&mut self, core: &Membership, output: Output) {
+    pub(super) fn handle_output(&mut self, core: &Membership, output: MembershipOutput) {
         match output {
-            Output::CheckPort { check, addr } => {
+            MembershipOutput::CheckPort { check, addr } => {
                 let config = self.dial_config.clone();
                 let results = self.result_sender.clone();
                 self.tasks
                     .spawn(tasks::check_port(check, addr, config, results));
             }
-            Output::Close(id) => {
+            MembershipOutput::Close(id) => {
                 self.remove_link(id);
                 self.close_message_connection(core, id);
                 if let Some(dial) = self.dials.remove(&id) {
                     dial.task.abort();
                 }
             }
-            Output::ConnectFailed { link, code } => self.message_dial_failed(link, code),
-            Output::Event(event) => self.publish_event(event),
-            Output::HandOver {
+            MembershipOutput::ConnectFailed { link, code } => self.message_dial_failed(link, code),
+            MembershipOutput::Event(event) => self.publish_event(event),
+            MembershipOutput::HandOver {
                 link,
                 peer,
                 side,
                 first,
             } => self.hand_over(core, link, peer, side, first),
-            Output::ConnectivityChecked(reports) => {
+            MembershipOutput::ConnectivityChecked(reports) => {
                 if let Some(reply) = self.connectivity_reply.take() {
                     // The caller may have stopped waiting.
                     let _ = reply.send(Ok(reports));
                 }
             }
-            Output::VerifyChain { id, chain } => {
+            MembershipOutput::VerifyChain { id, chain } => {
                 let tls = self.shared.tls().expect("only a TLS node verifies chains");
                 let results = self.result_sender.clone();
                 self.tasks
                     .spawn(tasks::verify_chain(self.runtime(), tls, id, chain, results));
             }
-            Output::Open {
+            MembershipOutput::Open {
                 link,
                 addr,
                 transport,
@@ -63,21 +63,21 @@ impl Driver {
                 let task = self.tasks.spawn(task.instrument(spans.innermost().clone()));
                 self.dials.insert(link, PendingDial { addr, task, spans });
             }
-            Output::DryRunFinished(join) => {
+            MembershipOutput::DryRunFinished(join) => {
                 let refusal = self.log.refusal(join.correlation);
                 if let Some(dry_run) = &mut self.dry_run {
                     dry_run.finish(self.clock.wall(), join, refusal);
                 }
             }
-            Output::Resolve(contact) => {
+            MembershipOutput::Resolve(contact) => {
                 self.tasks.spawn(tasks::resolve(
                     self.runtime(),
                     contact,
                     self.result_sender.clone(),
                 ));
             }
-            Output::Send(id, frame) => self.send(id, &frame),
-            Output::SignIdentity(claims) => {
+            MembershipOutput::Send(id, frame) => self.send(id, &frame),
+            MembershipOutput::SignIdentity(claims) => {
                 let tls = self
                     .shared
                     .rotation()
@@ -91,12 +91,12 @@ impl Driver {
                     self.result_sender.clone(),
                 ));
             }
-            Output::Transmit { to, payload } => {
+            MembershipOutput::Transmit { to, payload } => {
                 if let Some(udp) = &self.udp {
                     udp.send(to, &payload);
                 }
             }
-            Output::VerifyIdentity {
+            MembershipOutput::VerifyIdentity {
                 id,
                 signed_identity: identity,
             } => {
@@ -105,11 +105,11 @@ impl Driver {
                 self.tasks
                     .spawn(tasks::verify(self.runtime(), tls, id, identity, results));
             }
-            Output::SuppressedEvent(event) => {
+            MembershipOutput::SuppressedEvent(event) => {
                 self.record_unknown_issuer(&event);
                 self.log.suppressed_event(&event);
             }
-            Output::Wait(_) => unreachable!("the drain ends there"),
+            MembershipOutput::Wait(_) => unreachable!("the drain ends there"),
         }
     }
 

@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::error::ReloadError;
 use crate::runtime::traits::NodeRuntime;
-use crate::state::command::ReloadReply;
+use crate::state::command::ReloadReplySender;
 use crate::transport::handshake::{self, DialTarget, SecuredStream};
 use crate::transport::messages::ChannelClosed;
 use crate::transport::pending_handshakes::{FIRST_BYTE_TIMEOUT, HandshakePermit};
@@ -27,7 +27,7 @@ use phalanx_gossip::wire::hello::SignedIdentity;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::admission::{LinkId, VerificationId};
 use phalanx_protocol::membership::{
-    AddressStatus, ChainId, ChainToVerify, ContactPoint, TransportChoice,
+    AddressStatus, ChainToVerify, ChainVerificationId, ContactPoint, TransportChoice,
 };
 use phalanx_time::ErrorChain;
 use phalanx_trust::{IdentitySignature, TlsContext, VerifiedIdentitySignature};
@@ -58,7 +58,7 @@ pub(crate) enum TaskResult {
     /// A connection for messages has ended. `None` means that it was never used for them.
     MessagesClosed(LinkId, Option<ChannelClosed>),
     /// The error in certificates that a member would use, if there is one.
-    ChainVerified(ChainId, Option<PeerCheckFailure>),
+    ChainVerified(ChainVerificationId, Option<PeerCheckFailure>),
     /// The result of a port check.
     PortChecked(u64, PortState),
     /// A connection was refused before it was secured.
@@ -67,7 +67,7 @@ pub(crate) enum TaskResult {
     Resolved(ContactPoint, io::Result<Vec<SocketAddr>>),
     /// The node trusts or presents other certificates, or could not load them. A caller may wait
     /// for the result.
-    TlsReloaded(Result<(), ReloadError>, Option<ReloadReply>),
+    TlsReloaded(Result<(), ReloadError>, Option<ReloadReplySender>),
     /// The node's own signed identity.
     Signed(SignedIdentity),
     /// The result of verifying a signed identity.
@@ -313,7 +313,7 @@ pub(crate) async fn verify(
 pub(crate) async fn verify_chain(
     runtime: Arc<dyn NodeRuntime>,
     tls: TlsContext,
-    id: ChainId,
+    id: ChainVerificationId,
     request: ChainToVerify,
     results: mpsc::Sender<TaskResult>,
 ) {

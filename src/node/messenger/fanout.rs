@@ -1,4 +1,4 @@
-//! Calls to many members at once, and their [`Outcomes`].
+//! Calls to many members at once, and their [`MemberResults`].
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -26,21 +26,21 @@ const BACKLOG_MESSAGES_MAX: usize = 1_024;
 const BACKLOG_LEN_MAX: usize = 16 << 20;
 
 /// The position of a member in the caller's list, the member, and its result.
-type Outcome<T> = (usize, MemberId, Result<T, MessageError>);
+type MemberResult<T> = (usize, MemberId, Result<T, MessageError>);
 
 /// The result for each member of [`Messenger::broadcast`](super::Messenger::broadcast) or
 /// [`Messenger::request_each`](super::Messenger::request_each), in the order of completion. It is
 /// also a [`Stream`].
 #[derive(Debug)]
-pub struct Outcomes<T: 'static> {
-    calls: JoinSet<Outcome<T>>,
+pub struct MemberResults<T: 'static> {
+    calls: JoinSet<MemberResult<T>>,
     /// The calls that have failed without a task, because their member's backlog was full.
-    rejected: Vec<Outcome<T>>,
+    rejected: Vec<MemberResult<T>>,
     /// True if the calls continue after a drop.
     is_detached: bool,
 }
 
-impl<T: 'static> Outcomes<T> {
+impl<T: 'static> MemberResults<T> {
     /// Waits for the next result. Returns `None` after the last one. This method is cancel-safe.
     pub async fn next(&mut self) -> Option<(MemberId, Result<T, MessageError>)> {
         std::future::poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
@@ -56,7 +56,7 @@ impl<T: 'static> Outcomes<T> {
         all.into_iter().map(|(_, id, it)| (id, it)).collect()
     }
 
-    fn poll_outcome(&mut self, cx: &mut Context<'_>) -> Poll<Option<Outcome<T>>> {
+    fn poll_outcome(&mut self, cx: &mut Context<'_>) -> Poll<Option<MemberResult<T>>> {
         if let Some(rejected) = self.rejected.pop() {
             return Poll::Ready(Some(rejected));
         }
@@ -71,7 +71,7 @@ impl<T: 'static> Outcomes<T> {
     }
 }
 
-impl<T: 'static> Stream for Outcomes<T> {
+impl<T: 'static> Stream for MemberResults<T> {
     type Item = (MemberId, Result<T, MessageError>);
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -81,9 +81,9 @@ impl<T: 'static> Stream for Outcomes<T> {
 }
 
 // No result is ever pinned.
-impl<T: 'static> Unpin for Outcomes<T> {}
+impl<T: 'static> Unpin for MemberResults<T> {}
 
-impl<T: 'static> Drop for Outcomes<T> {
+impl<T: 'static> Drop for MemberResults<T> {
     fn drop(&mut self) {
         if self.is_detached {
             self.calls.detach_all();
@@ -177,11 +177,11 @@ impl MessagingState {
         payload: &Bytes,
         wants_reply: bool,
         convert: fn(Bytes) -> T,
-    ) -> Outcomes<T> {
+    ) -> MemberResults<T> {
         let timeout = self.options.request_timeout;
         let dials = Arc::new(DialLimit::new(to.len(), timeout));
         let subject: Arc<str> = subject.into();
-        let mut outcomes = Outcomes {
+        let mut outcomes = MemberResults {
             calls: JoinSet::new(),
             rejected: Vec::new(),
             is_detached: !wants_reply,

@@ -28,7 +28,7 @@ use crate::transport::messages::{IncomingCall, RemoteFailure, Responder};
 const PRUNE_LEN_MIN: usize = 64;
 
 /// A handler of messages.
-pub(super) type Handler = dyn Fn(Request) -> HandlerFuture + Send + Sync;
+pub(super) type MessageHandler = dyn Fn(Request) -> HandlerFuture + Send + Sync;
 /// One message being handled.
 pub(super) type HandlerFuture = Pin<Box<dyn Future<Output = Result<Bytes, HandlerError>> + Send>>;
 
@@ -59,7 +59,7 @@ pub(super) struct HandlerLimits {
 
 /// A handler with its queue and its concurrency limit.
 pub(super) struct HandlerQueue {
-    handler: Box<Handler>,
+    handler: Box<MessageHandler>,
     limits: HandlerLimits,
     stop: watch::Sender<bool>,
     state: Mutex<HandlerQueueState>,
@@ -82,7 +82,7 @@ struct HandlerQueueState {
 
 impl HandlerQueue {
     pub(super) fn new(
-        handler: Box<Handler>,
+        handler: Box<MessageHandler>,
         limits: HandlerLimits,
         stop: watch::Sender<bool>,
     ) -> Self {

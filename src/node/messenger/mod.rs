@@ -45,7 +45,7 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
 
 pub use config::{MESSAGE_LEN_MAX, MessagingConfig};
-pub use fanout::Outcomes;
+pub use fanout::MemberResults;
 pub use pool::MessagingStats;
 pub use registry::HandlerGuard;
 pub use request::{HandlerError, IncomingStream, IntoReply, Request};
@@ -54,7 +54,7 @@ pub use stats::RequestStats;
 use crate::error::StopReason;
 use crate::runtime::clock::NodeClock;
 use crate::transport::messages::{
-    self, ByteStream, Inbox, IncomingCall, MessageChannel, RemoteFailure,
+    self, ByteStream, IncomingCall, IncomingHandler, MessageChannel, RemoteFailure,
 };
 use blocking::warn_if_blocking;
 use phalanx_gossip::member::MemberId;
@@ -339,7 +339,7 @@ impl Messenger {
         to: impl IntoIterator<Item = impl AsRef<MemberId>>,
         subject: &str,
         payload: impl Into<Bytes>,
-    ) -> Outcomes<Bytes> {
+    ) -> MemberResults<Bytes> {
         let to = to.into_iter().map(|member| member.as_ref().clone());
         let payload = payload.into();
         self.0
@@ -383,7 +383,7 @@ impl Messenger {
         to: impl IntoIterator<Item = impl AsRef<MemberId>>,
         subject: &str,
         payload: impl Into<Bytes>,
-    ) -> Outcomes<()> {
+    ) -> MemberResults<()> {
         let to = to.into_iter().map(|member| member.as_ref().clone());
         let payload = payload.into();
         self.0
@@ -605,7 +605,7 @@ impl MessagingState {
         MessageChannel,
         impl Future<Output = messages::ChannelClosed> + Send + 'static,
     ) {
-        let inbox = Arc::new(Dispatcher {
+        let inbox = Arc::new(MessageDispatcher {
             registry: Arc::clone(&self.registry),
             is_closed: (sender.id != self.local).then(|| self.is_closed.subscribe()),
             sender: Arc::new(sender),
@@ -687,7 +687,7 @@ impl Drop for PoolGuard {
 
 /// Passes the messages of one connection to the handlers, in the name of the member at the other
 /// end.
-struct Dispatcher {
+struct MessageDispatcher {
     registry: Arc<HandlerRegistry>,
     sender: Arc<VerifiedSender>,
     /// See [`MessagingState::is_closed`]. This is `None` if the node itself is at the other end,
@@ -695,7 +695,7 @@ struct Dispatcher {
     is_closed: Option<watch::Receiver<bool>>,
 }
 
-impl Dispatcher {
+impl MessageDispatcher {
     /// Returns whether this node refuses new work for a subject. Reserved subjects are never
     /// refused.
     fn is_closed(&self, subject: &str) -> bool {
@@ -704,7 +704,7 @@ impl Dispatcher {
     }
 }
 
-impl Inbox for Dispatcher {
+impl IncomingHandler for MessageDispatcher {
     fn call(&self, call: IncomingCall) {
         if self.is_closed(call.subject()) {
             call.refuse(RemoteFailure::Refused(RefusalCode::Leaving))

@@ -36,7 +36,7 @@ struct PoolState {
     channels: BTreeMap<PoolConnectionId, MessageChannel>,
     /// The channel for new requests to a member, until it closes or is replaced.
     routes: BTreeMap<MemberId, ChannelRoute>,
-    callers: BTreeMap<PoolWaiter, ChannelRequest>,
+    callers: BTreeMap<PoolWaiter, ChannelWaiter>,
     /// The number of callers that had to wait.
     waiter_count: u64,
     /// The time of the next call of [`ChannelPool::run_timers`].
@@ -53,7 +53,7 @@ struct ChannelRoute {
 }
 
 /// A caller that waits for a connection.
-struct ChannelRequest {
+struct ChannelWaiter {
     to: MemberId,
     reply: oneshot::Sender<Result<ChannelRoute, MessageError>>,
 }
@@ -143,7 +143,7 @@ impl ChannelPool {
                 deadline,
                 id: state.waiter_count,
             };
-            let waiting = ChannelRequest {
+            let waiting = ChannelWaiter {
                 to: to.clone(),
                 reply: sender,
             };
@@ -282,7 +282,7 @@ impl PoolState {
         caller: PoolWaiter,
         result: Result<PoolConnectionId, MessageError>,
     ) {
-        let Some(ChannelRequest { to, reply }) = self.callers.remove(&caller) else {
+        let Some(ChannelWaiter { to, reply }) = self.callers.remove(&caller) else {
             return;
         };
         let route = result.map(|id| ChannelRoute {

@@ -10,7 +10,7 @@ use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::watch;
 
 use super::config::MessagingConfig;
-use super::handler_queue::{Handler, HandlerQueue};
+use super::handler_queue::{HandlerQueue, MessageHandler};
 use super::request::{HandlerError, IncomingStream, VerifiedSender};
 use crate::transport::messages::{self, IncomingCall, RemoteFailure};
 use phalanx_messages::wire::{RESERVED_SUBJECTS, SUBJECT_LEN_MAX};
@@ -81,7 +81,11 @@ impl HandlerRegistry {
     }
 
     /// Registers a handler of messages. It replaces an earlier one of the same subject.
-    pub(super) fn handle(self: &Arc<Self>, subject: &str, handler: Box<Handler>) -> HandlerGuard {
+    pub(super) fn handle(
+        self: &Arc<Self>,
+        subject: &str,
+        handler: Box<MessageHandler>,
+    ) -> HandlerGuard {
         let (alive, dropped) = watch::channel(());
         let handler = Box::new(move |request| {
             let _dropped_with_the_handler = &alive;

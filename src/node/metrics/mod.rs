@@ -86,11 +86,11 @@ pub enum ReadMetric<R> {
     /// Returns the only value.
     Single(fn(&R) -> f64),
     /// Emits any number of values, each with its labels.
-    Labeled(fn(&R, &mut Emit<'_>)),
+    Labeled(fn(&R, &mut EmitSampleFn<'_>)),
 }
 
 impl<R> ReadMetric<R> {
-    fn emit_all(&self, source: &R, emit: &mut Emit<'_>) {
+    fn emit_all(&self, source: &R, emit: &mut EmitSampleFn<'_>) {
         match self {
             Self::Single(read) => emit(&[], read(source)),
             Self::Labeled(read) => read(source, emit),
@@ -99,7 +99,7 @@ impl<R> ReadMetric<R> {
 }
 
 /// Receives the values of the labels, and the value of the metric.
-pub type Emit<'a> = dyn FnMut(&[&str], f64) + 'a;
+pub type EmitSampleFn<'a> = dyn FnMut(&[&str], f64) + 'a;
 
 /// Defines a counter with one value.
 pub const fn counter<R>(
@@ -120,7 +120,7 @@ pub const fn counter_vec<R>(
     name: &'static str,
     labels: &'static [&'static str],
     help: &'static str,
-    read: fn(&R, &mut Emit<'_>),
+    read: fn(&R, &mut EmitSampleFn<'_>),
 ) -> MetricDefinition<R> {
     MetricDefinition {
         name,
@@ -149,7 +149,7 @@ pub const fn gauge_vec<R>(
     name: &'static str,
     labels: &'static [&'static str],
     help: &'static str,
-    read: fn(&R, &mut Emit<'_>),
+    read: fn(&R, &mut EmitSampleFn<'_>),
 ) -> MetricDefinition<R> {
     MetricDefinition {
         name,

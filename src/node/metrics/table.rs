@@ -1,7 +1,8 @@
 //! [`METRICS`]: the table of all metrics, with their meaning and the way to read them.
 
 use super::{
-    Emit, MetricDefinition, MetricsSnapshot, counter, counter_vec, gauge, gauge_vec, histogram,
+    EmitSampleFn, MetricDefinition, MetricsSnapshot, counter, counter_vec, gauge, gauge_vec,
+    histogram,
 };
 use crate::MessagingStats;
 use phalanx_gossip::member::{MemberState, Role};
@@ -329,7 +330,7 @@ impl MetricsSnapshot {
     }
 }
 
-fn members(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
+fn members(snapshot: &MetricsSnapshot, emit: &mut EmitSampleFn<'_>) {
     use MemberState::{Alive, Dead, Left, Suspect};
     for state in [Alive, Suspect, Dead, Left] {
         let matching = snapshot
@@ -340,7 +341,7 @@ fn members(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
     }
 }
 
-fn live_members(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
+fn live_members(snapshot: &MetricsSnapshot, emit: &mut EmitSampleFn<'_>) {
     for role in [Role::Broker, Role::Gateway] {
         let live = snapshot
             .members
@@ -350,7 +351,7 @@ fn live_members(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
     }
 }
 
-fn pairs_without_udp(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
+fn pairs_without_udp(snapshot: &MetricsSnapshot, emit: &mut EmitSampleFn<'_>) {
     let Some((local, others)) = snapshot.members.split_first() else {
         return;
     };
@@ -365,7 +366,7 @@ fn pairs_without_udp(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
 
 fn traffic(
     traffic: &[TrafficStats; MessageKind::ALL.len()],
-    emit: &mut Emit<'_>,
+    emit: &mut EmitSampleFn<'_>,
     of: fn(&TrafficStats) -> u64,
 ) {
     for (kind, one) in MessageKind::ALL.iter().zip(traffic) {
@@ -373,7 +374,7 @@ fn traffic(
     }
 }
 
-fn datagrams_dropped(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
+fn datagrams_dropped(snapshot: &MetricsSnapshot, emit: &mut EmitSampleFn<'_>) {
     let stats = snapshot.datagrams();
     for (reason, count) in [
         ("bad_tag", stats.bad_tag),
@@ -389,14 +390,14 @@ fn datagrams_dropped(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
     }
 }
 
-fn updates(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
+fn updates(snapshot: &MetricsSnapshot, emit: &mut EmitSampleFn<'_>) {
     let stats = &snapshot.stats.membership.swim;
     let known = stats.updates_received.saturating_sub(stats.updates_new);
     emit(&["true"], stats.updates_new as f64);
     emit(&["false"], known as f64);
 }
 
-fn handshakes(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
+fn handshakes(snapshot: &MetricsSnapshot, emit: &mut EmitSampleFn<'_>) {
     for handshake in &snapshot.handshakes {
         let side = if handshake.is_dialed {
             "dialer"
@@ -414,7 +415,7 @@ fn handshakes(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
     }
 }
 
-fn records(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
+fn records(snapshot: &MetricsSnapshot, emit: &mut EmitSampleFn<'_>) {
     if snapshot.certificates.is_none() {
         return;
     }
@@ -434,7 +435,7 @@ fn records(snapshot: &MetricsSnapshot, emit: &mut Emit<'_>) {
 /// expiry and the renew-by time.
 fn certificate_times(
     snapshot: &MetricsSnapshot,
-    emit: &mut Emit<'_>,
+    emit: &mut EmitSampleFn<'_>,
     select: fn(Timestamp, Timestamp) -> Timestamp,
 ) {
     let Some(status) = &snapshot.certificates else {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::frame::PeerCheckFailure;
-use phalanx_protocol::membership::SoonestExpiry;
+use phalanx_protocol::membership::EarliestCertExpiry;
 use phalanx_time::{Timestamp, UtcDateTime};
 use phalanx_trust::{Fingerprint, PreviousAnchor, TlsContext};
 
@@ -23,7 +23,7 @@ pub struct CertificateStatus {
     /// lifetime is left, but at most 30 days.
     pub renew_by: Timestamp,
     /// The other live member whose certificate expires first, if there is another.
-    pub soonest: Option<SoonestExpiry>,
+    pub soonest: Option<EarliestCertExpiry>,
     /// The certificate that the files name, if the node does not present it yet.
     pub next: Option<NextCertificate>,
     /// The trusted certificates that are not in the files any more, but still count.

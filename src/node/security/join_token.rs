@@ -42,7 +42,7 @@ const WEAK_WORDS: [&str; 12] = [
 
 /// The source of the join token.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(from = "TokenTable")]
+#[serde(from = "TokenSourceRepr")]
 #[non_exhaustive]
 pub enum TokenSource {
     /// The token is the first line of this file. A second line has another token, which is accepted
@@ -171,16 +171,16 @@ fn weakness(token: &[u8]) -> Option<&'static str> {
     deny_unknown_fields,
     expecting = "expected a table with either `file` or `inline`"
 )]
-enum TokenTable {
+enum TokenSourceRepr {
     File { file: PathBuf },
     Inline { inline: Secret },
 }
 
-impl From<TokenTable> for TokenSource {
-    fn from(table: TokenTable) -> Self {
+impl From<TokenSourceRepr> for TokenSource {
+    fn from(table: TokenSourceRepr) -> Self {
         match table {
-            TokenTable::File { file } => Self::File(file),
-            TokenTable::Inline { inline } => Self::Inline(inline),
+            TokenSourceRepr::File { file } => Self::File(file),
+            TokenSourceRepr::Inline { inline } => Self::Inline(inline),
         }
     }
 }

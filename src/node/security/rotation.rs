@@ -81,7 +81,7 @@ impl AnchorDependents {
 
 /// The result of a review.
 #[derive(Debug)]
-pub struct AnchorReview {
+pub struct TrustAnchorReview {
     dependents: AnchorDependents,
     needed_by: Vec<MemberId>,
     /// The number of nodes that need more than the newest files, including this one, and the number
@@ -90,7 +90,7 @@ pub struct AnchorReview {
     covered: usize,
 }
 
-impl AnchorReview {
+impl TrustAnchorReview {
     /// Returns the members that need the previous anchors.
     #[must_use]
     pub fn needed_by(&self) -> &[MemberId] {
@@ -184,8 +184,8 @@ impl CertRotation {
     /// Finds the members that the newest files alone do not cover. This takes about a tenth of a
     /// millisecond for each member.
     #[must_use]
-    pub fn review(&self, members: &[Arc<VerifiedIdentity>], now: Timestamp) -> AnchorReview {
-        let mut review = AnchorReview {
+    pub fn review(&self, members: &[Arc<VerifiedIdentity>], now: Timestamp) -> TrustAnchorReview {
+        let mut review = TrustAnchorReview {
             dependents: self.dependents.clone(),
             needed_by: Vec::new(),
             needing: 0,
@@ -215,7 +215,7 @@ impl CertRotation {
 
     /// Drops the previous anchors if no member needs them any more, or if their time is over.
     /// Returns whether it has dropped them.
-    pub fn apply_review(&mut self, review: AnchorReview, now: Timestamp) -> bool {
+    pub fn apply_review(&mut self, review: TrustAnchorReview, now: Timestamp) -> bool {
         let before = self.previous.len();
         self.dependents = review.dependents;
         self.needed_by = review.needed_by;

@@ -28,9 +28,9 @@ use crate::transport::tcp::{BindError, ClusterListener};
 use crate::transport::udp::GossipSocket;
 use crate::transport::{Transport, TransportSecurity, tcp};
 use phalanx_gossip::member::{MemberId, Role};
-use phalanx_protocol::crypto::Seed;
+use phalanx_protocol::crypto::RngSeed;
 use phalanx_protocol::membership::{
-    AddressStatus, EnvironmentChange, LocalMember, Membership, MembershipOptions,
+    AddressStatus, EnvironmentChange, LocalMemberConfig, Membership, MembershipOptions,
 };
 use phalanx_trust::{CertLoadError, PeerClaims, TlsContext, VerifyError};
 
@@ -100,12 +100,12 @@ impl NodeConfig {
 }
 
 /// The sockets and other resources of a node.
-pub(crate) struct BoundResources {
+pub(crate) struct BoundSockets {
     pub(crate) clock: NodeClock,
     pub(crate) tls: Option<TlsContext>,
     /// The SHA-256 of the contents of the certificate files, if there are such files.
     pub(crate) files_sha256: Option<[u8; 32]>,
-    pub(crate) seed: Seed,
+    pub(crate) seed: RngSeed,
     pub(crate) listener: ClusterListener,
     pub(crate) udp: Option<GossipSocket>,
     /// The address on which the node listens.
@@ -116,7 +116,7 @@ pub(crate) struct BoundResources {
 }
 
 /// Loads the files, binds the sockets, and finds the address to advertise.
-pub(crate) async fn prepare(mut config: NodeConfig) -> Result<BoundResources, StartError> {
+pub(crate) async fn prepare(mut config: NodeConfig) -> Result<BoundSockets, StartError> {
     config.validate()?;
     let runtime = config.runtime();
     if config.id.is_none() {
@@ -128,7 +128,7 @@ pub(crate) async fn prepare(mut config: NodeConfig) -> Result<BoundResources, St
     let token = token
         .map(|token| token.load("the join token"))
         .transpose()?;
-    let seed = Seed::new(runtime.random_bytes().map_err(StartError::Entropy)?);
+    let seed = RngSeed::new(runtime.random_bytes().map_err(StartError::Entropy)?);
     let bind = resolve_bind(&*runtime, &config).await?;
     let (listener, udp) = tcp::bind(bind, config.udp, &*runtime)?;
     let bound = listener.local_addr().map_err(|source| BindError {
@@ -154,7 +154,7 @@ pub(crate) async fn prepare(mut config: NodeConfig) -> Result<BoundResources, St
     };
     let mut options = membership_options(config, advertised, tls.as_ref(), token);
     options.local.quic = quic.map(|quic| quic.stats().port);
-    Ok(BoundResources {
+    Ok(BoundSockets {
         clock,
         tls,
         files_sha256,
@@ -190,14 +190,14 @@ pub(crate) async fn start(config: NodeConfig) -> Result<(Node, EventStream), Sta
 }
 
 /// Creates a node from its resources. It does nothing until its driver runs.
-pub(crate) fn assemble(config: &NodeConfig, resources: BoundResources) -> (Node, Driver) {
+pub(crate) fn assemble(config: &NodeConfig, resources: BoundSockets) -> (Node, Driver) {
     let late_threshold = config.membership.probe_interval / 4;
     let cluster_size = config.cluster_size;
     let reload_interval = config.reload_interval;
     let trust_overlap = config.trust_overlap;
     let files = config.tls_config().cloned();
     let token = config.token.clone();
-    let BoundResources {
+    let BoundSockets {
         clock,
         tls,
         files_sha256,
@@ -209,7 +209,7 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundResources) -> (Node,
         dial_config,
         options,
     } = resources;
-    let LocalMember { id, advertised, .. } = &options.local;
+    let LocalMemberConfig { id, advertised, .. } = &options.local;
     let leaf = options.certificate.map(|certificate| certificate.leaf);
     let token = token.zip(options.token.clone());
     let (messaging, node_tasks) =

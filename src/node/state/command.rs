@@ -19,7 +19,7 @@ pub(crate) enum DriverCommand {
     Run(MembershipCommand, oneshot::Sender<()>),
     /// Ask all live members whether they reach and trust each other, or whether they would trust
     /// these certificates of this node.
-    CheckConnectivity(Option<Vec<Vec<u8>>>, ConnectivityReply),
+    CheckConnectivity(Option<Vec<Vec<u8>>>, ConnectivityReplySender),
     /// Leave the cluster, and then stop. The time is the longest wait for acknowledgements.
     Leave(Duration),
 }
@@ -28,7 +28,7 @@ pub(crate) enum DriverCommand {
 pub(crate) type MembershipCommand = Box<dyn FnOnce(&mut Membership, Timestamp) + Send>;
 
 /// The caller that waits for a connectivity check.
-pub(crate) type ConnectivityReply =
+pub(crate) type ConnectivityReplySender =
     oneshot::Sender<Result<Vec<PeerCheckReport>, ConnectivityCheckError>>;
 
 /// The result of loading certificates again.
@@ -54,7 +54,7 @@ pub struct ReloadOutcome {
 }
 
 /// The caller that waits for a reload.
-pub(crate) type ReloadReply = oneshot::Sender<Result<ReloadOutcome, ReloadError>>;
+pub(crate) type ReloadReplySender = oneshot::Sender<Result<ReloadOutcome, ReloadError>>;
 
 /// A request to load the files now.
 #[derive(Default)]
@@ -64,5 +64,5 @@ pub(crate) struct ReloadRequest {
     /// True if the previous anchors must be dropped at once.
     pub(crate) without_overlap: bool,
     /// The caller, if one waits.
-    pub(crate) reply: Option<ReloadReply>,
+    pub(crate) reply: Option<ReloadReplySender>,
 }

@@ -20,7 +20,9 @@ use crate::telemetry::handshake_stats::HandshakeStats;
 use crate::transport::quic_fallback::QuicStats;
 use phalanx_gossip::member::MemberVersion;
 use phalanx_gossip::swim::Member;
-use phalanx_protocol::membership::{Event, LiveView, Membership, Output, VerifiedIdentity};
+use phalanx_protocol::membership::{
+    Event, LiveView, Membership, MembershipOutput, VerifiedIdentity,
+};
 use phalanx_time::Timestamp;
 use phalanx_trust::TlsContext;
 
@@ -205,10 +207,12 @@ impl LiveViewPublisher {
     /// Creates a new view if an input may have changed it. The driver passes each output to this
     /// function before it handles it. Therefore every reader of an event finds its effect in the
     /// view.
-    pub(crate) fn update_from(&self, core: &Membership, output: &Output) {
-        let is_last = matches!(output, Output::Wait(_));
+    pub(crate) fn update_from(&self, core: &Membership, output: &MembershipOutput) {
+        let is_last = matches!(output, MembershipOutput::Wait(_));
         let is_change = match output {
-            Output::Event(event) | Output::SuppressedEvent(event) => affects_live_view(event),
+            MembershipOutput::Event(event) | MembershipOutput::SuppressedEvent(event) => {
+                affects_live_view(event)
+            }
             _ => false,
         };
         if !is_last && !is_change {
@@ -277,14 +281,14 @@ mod tests {
     use crate::transport::tcp::SocketOptions;
     use crate::{MessagingConfig, Node, NodeStopped, StreamItem};
     use phalanx_gossip::member::{MemberId, Metadata, Role};
-    use phalanx_protocol::crypto::Seed;
+    use phalanx_protocol::crypto::RngSeed;
     use phalanx_protocol::membership::{
-        DialBackPolicy, LocalMember, MembershipOptions, SwimConfig,
+        DialBackPolicy, LocalMemberConfig, MembershipOptions, SwimConfig,
     };
 
     fn shared() -> Arc<NodeState> {
         let options = MembershipOptions {
-            local: LocalMember {
+            local: LocalMemberConfig {
                 id: MemberId::new("1").unwrap(),
                 role: Role::Broker,
                 advertised: "127.0.0.1:1".parse().unwrap(),
@@ -308,7 +312,7 @@ mod tests {
             trust_age_max: None,
             voters: Vec::new(),
         };
-        let core = Membership::new(Timestamp::from_secs(1), options, Seed::new([1; 32]));
+        let core = Membership::new(Timestamp::from_secs(1), options, RngSeed::new([1; 32]));
         let id = core.local().id().clone();
         let options = MessagingConfig::default();
         let clock = NodeClock::start(Arc::new(SocketOptions::default()));

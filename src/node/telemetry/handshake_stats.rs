@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::transport::tls::session::TlsSession;
-use phalanx_gossip::wire::hello::Side;
+use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_gossip::wire::refusal::RefusalCode;
 
 /// The number of handshakes with the same result.
@@ -22,26 +22,26 @@ pub struct HandshakeCount {
     pub count: u64,
 }
 
-type HandshakeKey = (bool, Option<RefusalCode>, Option<&'static str>);
+type HandshakeStatsKey = (bool, Option<RefusalCode>, Option<&'static str>);
 
 /// The handshakes by result. Each handshake takes the lock once, and data on the connection never
 /// does.
 #[derive(Debug, Default)]
-pub(crate) struct HandshakeStats(Mutex<BTreeMap<HandshakeKey, u64>>);
+pub(crate) struct HandshakeStats(Mutex<BTreeMap<HandshakeStatsKey, u64>>);
 
 impl HandshakeStats {
     /// Counts a successful handshake.
-    pub(crate) fn record_success(&self, side: Side, session: Option<&TlsSession>) {
+    pub(crate) fn record_success(&self, side: ConnectionSide, session: Option<&TlsSession>) {
         self.count((
-            side == Side::Dialer,
+            side == ConnectionSide::Dialer,
             None,
             session.map(TlsSession::key_exchange),
         ));
     }
 
     /// Counts a failed handshake.
-    pub(crate) fn record_failure(&self, side: Side, code: RefusalCode) {
-        self.count((side == Side::Dialer, Some(code), None));
+    pub(crate) fn record_failure(&self, side: ConnectionSide, code: RefusalCode) {
+        self.count((side == ConnectionSide::Dialer, Some(code), None));
     }
 
     /// Returns one entry for each result that has occurred.
@@ -61,11 +61,11 @@ impl HandshakeStats {
             .collect()
     }
 
-    fn count(&self, key: HandshakeKey) {
+    fn count(&self, key: HandshakeStatsKey) {
         *self.lock().entry(key).or_default() += 1;
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<HandshakeKey, u64>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<HandshakeStatsKey, u64>> {
         self.0.lock()
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::net::UdpSocket;
 use tokio::time::{sleep, timeout};
 
-use super::cluster::{SIZE, TEST_TIMEOUT, TappedCluster, TappedClusterOptions, wait_until};
+use super::cluster::{ProxiedCluster, ProxiedClusterOptions, SIZE, TEST_TIMEOUT, wait_until};
 use crate::{AdminHandle, DEFAULT_CLUSTER, EventStream, Node, StreamItem};
 use phalanx_gossip::member::{Incarnation, Lifecycle, MemberId, MemberRecord, MemberState};
 use phalanx_gossip::wire::datagram::parse;
@@ -27,14 +27,14 @@ const FORGED_INCARNATION: u32 = 1_000_000;
 
 /// A cluster whose last member is Byzantine.
 struct ByzantineCluster {
-    cluster: TappedCluster,
+    cluster: ProxiedCluster,
     /// The events of the honest nodes.
     events: Vec<EventStream>,
 }
 
 impl ByzantineCluster {
-    async fn start(options: TappedClusterOptions) -> Self {
-        let cluster = TappedCluster::form_with(options).await;
+    async fn start(options: ProxiedClusterOptions) -> Self {
+        let cluster = ProxiedCluster::form_with(options).await;
         let events = cluster.nodes[..SIZE - 1].iter().map(Node::events).collect();
         let attack = Self { cluster, events };
         let nodes = &attack.cluster.nodes;
@@ -178,9 +178,9 @@ fn forge_records(attacker: &ByzantineNode<'_>, original: &MemberRecord) -> Vec<V
 #[tokio::test]
 async fn forged_records_do_not_change_views() {
     for udp in [true, false] {
-        let options = TappedClusterOptions {
+        let options = ProxiedClusterOptions {
             udp,
-            ..TappedClusterOptions::default()
+            ..ProxiedClusterOptions::default()
         };
         let attack = ByzantineCluster::start(options).await;
         let victim = &attack.honest()[0];
@@ -210,7 +210,7 @@ async fn forged_records_do_not_change_views() {
 
 #[tokio::test]
 async fn false_accusations_do_not_remove_members() {
-    let attack = ByzantineCluster::start(TappedClusterOptions::default()).await;
+    let attack = ByzantineCluster::start(ProxiedClusterOptions::default()).await;
     for kind in [AccusationKind::Suspect, AccusationKind::Dead] {
         let refutations = |node| stats(node).swim.refutations;
         let before: Vec<_> = attack.honest().iter().map(refutations).collect();
@@ -230,7 +230,7 @@ async fn false_accusations_do_not_remove_members() {
 
 #[tokio::test]
 async fn sybil_members_stay_within_limit() {
-    let attack = ByzantineCluster::start(TappedClusterOptions::default()).await;
+    let attack = ByzantineCluster::start(ProxiedClusterOptions::default()).await;
     let third_party = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let addr = third_party.local_addr().unwrap();
     // The attacker is the only validated member with its key, which allows two more.
@@ -291,7 +291,7 @@ async fn receive_ping(socket: &UdpSocket, sender: &MemberId) -> u64 {
 
 #[tokio::test]
 async fn guessed_acks_do_not_prove_address_reachable() {
-    let attack = ByzantineCluster::start(TappedClusterOptions::default()).await;
+    let attack = ByzantineCluster::start(ProxiedClusterOptions::default()).await;
     let victim = &attack.honest()[0];
     let third_party = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let addr = third_party.local_addr().unwrap();
@@ -336,9 +336,9 @@ async fn guessed_acks_do_not_prove_address_reachable() {
 #[tokio::test]
 async fn bogus_gossip_keys_do_not_block_key_rotation() {
     // A rotation waits for three sync intervals if a member lies about its keys.
-    let options = TappedClusterOptions {
+    let options = ProxiedClusterOptions {
         sync_interval: Duration::from_secs(1),
-        ..TappedClusterOptions::default()
+        ..ProxiedClusterOptions::default()
     };
     let attack = ByzantineCluster::start(options).await;
     let active = |node: &Node| node.shared.core().keys().active();

@@ -1,4 +1,4 @@
-//! [`TappedCluster`]: three real nodes with TLS, each behind a [`CapturingProxy`].
+//! [`ProxiedCluster`]: three real nodes with TLS, each behind a [`CapturingProxy`].
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,9 +22,9 @@ pub(super) const SIZE: usize = 3;
 pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The CA that signs the certificates.
-pub(super) struct ClusterCa(CertifiedIssuer<'static, KeyPair>);
+pub(super) struct NodeTestCa(CertifiedIssuer<'static, KeyPair>);
 
-impl ClusterCa {
+impl NodeTestCa {
     pub(super) fn new(name: &str) -> Self {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
@@ -55,22 +55,22 @@ impl ClusterCa {
 }
 
 /// Three members, each behind a proxy.
-pub(super) struct TappedCluster {
-    pub(super) ca: ClusterCa,
+pub(super) struct ProxiedCluster {
+    pub(super) ca: NodeTestCa,
     pub(super) nodes: Vec<Node>,
     pub(super) proxies: Vec<Arc<CapturingProxy>>,
     /// The certificates, by node. A restarted node keeps its certificate.
     tls_contexts: Vec<TlsContext>,
-    options: TappedClusterOptions,
+    options: ProxiedClusterOptions,
 }
 
 /// The settings in which clusters differ.
-pub(super) struct TappedClusterOptions {
+pub(super) struct ProxiedClusterOptions {
     pub(super) sync_interval: Duration,
     pub(super) udp: bool,
 }
 
-impl Default for TappedClusterOptions {
+impl Default for ProxiedClusterOptions {
     fn default() -> Self {
         Self {
             sync_interval: SwimConfig::lan().sync_interval,
@@ -82,15 +82,15 @@ impl Default for TappedClusterOptions {
 /// The records that one node has of all members.
 pub(super) type MemberRecords = Vec<(MemberRecord, MemberState)>;
 
-impl TappedCluster {
+impl ProxiedCluster {
     /// Starts three nodes that know each other. The last one was restarted once.
     pub(super) async fn form() -> Self {
-        Self::form_with(TappedClusterOptions::default()).await
+        Self::form_with(ProxiedClusterOptions::default()).await
     }
 
-    /// Like [`TappedCluster::form`], but with these settings.
-    pub(super) async fn form_with(options: TappedClusterOptions) -> Self {
-        let ca = ClusterCa::new("cluster");
+    /// Like [`ProxiedCluster::form`], but with these settings.
+    pub(super) async fn form_with(options: ProxiedClusterOptions) -> Self {
+        let ca = NodeTestCa::new("cluster");
         let mut cluster = Self {
             tls_contexts: (0..SIZE).map(|index| ca.issue(&name(index))).collect(),
             ca,

@@ -13,18 +13,18 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use super::cluster::ClusterCa;
+use super::cluster::NodeTestCa;
 use super::forged_datagrams::DatagramForger;
 use crate::DEFAULT_CLUSTER;
 use phalanx_gossip::member::{ClusterOrigin, IdentityDigest, ProtocolRange};
 use phalanx_gossip::swim::Member;
 use phalanx_gossip::wire::frame::{
-    DigestEntry, Frame, PageEntry, WireAccusationKind, WireKey, WireKeyring,
+    DigestEntry, Frame, SyncPageEntry, WireAccusationKind, WireKey, WireKeyring,
 };
 use phalanx_gossip::wire::hello::{Hello, IdentityClaims, JoinId, LinkPurpose, SignedIdentity};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_gossip::wire::update::{encode_record, record_body};
-use phalanx_protocol::crypto::{GossipKeyPair, SecretGenerator, Seed};
+use phalanx_protocol::crypto::{GossipKeyPair, RngSeed, SecretGenerator};
 use phalanx_trust::{ALPN, TlsContext};
 
 /// The maximum time that a node may take to close a connection with only false data.
@@ -57,14 +57,14 @@ pub(super) struct FrameForger {
 }
 
 impl FrameForger {
-    pub(super) fn new(cluster_ca: &ClusterCa) -> Self {
+    pub(super) fn new(cluster_ca: &NodeTestCa) -> Self {
         let mut roots = RootCertStore::empty();
         roots
             .add(CertificateDer::from_slice(cluster_ca.der()))
             .unwrap();
         let pair = rcgen::generate_simple_self_signed(["node-0".to_owned()]).unwrap();
         Self {
-            own: ClusterCa::new("intruder").issue("node-0"),
+            own: NodeTestCa::new("intruder").issue("node-0"),
             certificate: pair.cert.der().clone(),
             key: PrivatePkcs8KeyDer::from(pair.signing_key.serialize_der()),
             roots: Arc::new(roots),
@@ -137,7 +137,7 @@ impl FrameForger {
             }],
         };
         let entries = || {
-            vec![PageEntry {
+            vec![SyncPageEntry {
                 record: member.encoded().to_vec(),
                 accusation: Some(WireAccusationKind::Dead),
             }]
@@ -282,7 +282,7 @@ impl FrameForger {
 }
 
 fn gossip() -> GossipKeyPair {
-    SecretGenerator::new(Seed::new([9; 32])).gossip_key_pair()
+    SecretGenerator::new(RngSeed::new([9; 32])).gossip_key_pair()
 }
 
 /// Sends the bytes and waits for the end. Errors do not matter, because the node may close the

@@ -15,7 +15,7 @@ use phalanx_gossip::wire::message::{GossipMessage, encode_message};
 use phalanx_gossip::wire::update::{
     AccusationKind, AccusationRef, SIGNATURE_LEN, encode_accusation, encode_record,
 };
-use phalanx_protocol::crypto::{GossipKeyPair, Keyring, SecretGenerator, Seed};
+use phalanx_protocol::crypto::{GossipKeyPair, Keyring, RngSeed, SecretGenerator};
 use phalanx_time::Timestamp;
 
 /// The kinds of forged datagrams.
@@ -74,7 +74,7 @@ impl DatagramForger {
         let DatagramScope::Tagged { key, .. } = last.header.scope else {
             panic!("the cluster runs TLS");
         };
-        let own = SecretGenerator::new(Seed::new([0x5e; 32])).gossip_key();
+        let own = SecretGenerator::new(RngSeed::new([0x5e; 32])).gossip_key();
         Self {
             rng: Pcg64::seed_from_u64(seed),
             captured,

@@ -13,7 +13,7 @@ use rand::RngExt;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
-use super::cluster::{MemberRecords, SIZE, TappedCluster, name, wait_until};
+use super::cluster::{MemberRecords, ProxiedCluster, SIZE, name, wait_until};
 use super::forged_connections::{DialMode, FrameForger};
 use super::forged_datagrams::{DatagramForger, DatagramForgery};
 use crate::{AdminHandle, EventStream, Node, StreamItem};
@@ -58,7 +58,7 @@ fn injected_traffic_changes_neither_views_nor_memory() {
 async fn forged_traffic_flood_is_dropped() {
     println!("seed {SEED}");
     for protocol in ["UDP", "TCP"] {
-        let broken = TappedCluster::form().await;
+        let broken = ProxiedCluster::form().await;
         for node in &broken.nodes {
             node.shared
                 .core()
@@ -79,7 +79,7 @@ async fn forged_traffic_flood_is_dropped() {
         broken.stop().await;
     }
 
-    let cluster = TappedCluster::form().await;
+    let cluster = ProxiedCluster::form().await;
     let mut monitor = ViewMonitor::begin(&cluster);
     let mut injector = TrafficInjector::new(&cluster).await;
     injector.send(WARM_UP).await;
@@ -110,7 +110,7 @@ struct ViewMonitor {
 }
 
 impl ViewMonitor {
-    fn begin(cluster: &TappedCluster) -> Self {
+    fn begin(cluster: &ProxiedCluster) -> Self {
         Self {
             views: cluster.views(),
             events: cluster.nodes.iter().map(Node::events).collect(),
@@ -119,7 +119,7 @@ impl ViewMonitor {
     }
 
     /// Returns the number of changes, which are events and differences between views.
-    async fn changed(&mut self, cluster: &TappedCluster) -> usize {
+    async fn changed(&mut self, cluster: &ProxiedCluster) -> usize {
         for stream in &mut self.events {
             while let Ok(Some(event)) = timeout(Duration::ZERO, stream.next()).await {
                 if is_change(&event) {
@@ -146,7 +146,7 @@ fn is_change(event: &StreamItem) -> bool {
 
 /// An attacker on the same host.
 struct TrafficInjector<'a> {
-    cluster: &'a TappedCluster,
+    cluster: &'a ProxiedCluster,
     forger: DatagramForger,
     frame_forger: FrameForger,
     /// Sockets with random loopback addresses. Some have the members' ports, and the others have
@@ -164,7 +164,7 @@ struct TrafficInjector<'a> {
 }
 
 impl<'a> TrafficInjector<'a> {
-    async fn new(cluster: &'a TappedCluster) -> Self {
+    async fn new(cluster: &'a ProxiedCluster) -> Self {
         let proxies = &cluster.proxies;
         let datagrams = proxies.iter().flat_map(|proxy| proxy.datagrams()).collect();
         let members = cluster.nodes[0].members().to_vec();
@@ -284,7 +284,7 @@ fn loopback(forger: &mut DatagramForger) -> Ipv4Addr {
     Ipv4Addr::new(127, one | 1, two, three.clamp(1, 254))
 }
 
-fn other_mode(cluster: &TappedCluster, index: usize) -> u64 {
+fn other_mode(cluster: &ProxiedCluster, index: usize) -> u64 {
     let stats = AdminHandle::new(&cluster.nodes[index]).stats().membership;
     stats.datagrams.other_mode
 }

@@ -8,7 +8,7 @@ use tokio::net::TcpSocket;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::cluster::{ClusterCa, wait_until};
+use super::cluster::{NodeTestCa, wait_until};
 use crate::transport::TransportSecurity;
 use crate::transport::handshake;
 use crate::transport::tcp::SocketOptions;
@@ -73,7 +73,7 @@ async fn wait_for_members(node: &Node, count: usize) {
 }
 
 async fn assert_joins_succeed_during_flood(is_tls: bool, bytes: &'static [u8]) {
-    let ca = ClusterCa::new("company");
+    let ca = NodeTestCa::new("company");
     let trusts: Vec<_> = ["0", "1", "2"].map(|id| ca.issue(id)).into();
     let trust = |index: usize| is_tls.then(|| &trusts[index]);
     let contact = start(trust(0), "0", None).await;
@@ -117,7 +117,7 @@ async fn partial_plaintext_hello_flood_does_not_block_joins() {
 #[ignore = "it takes seconds"]
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_handshakes_from_one_address_succeed() {
-    let ca = ClusterCa::new("company");
+    let ca = NodeTestCa::new("company");
     let node = start(Some(&ca.issue("0")), "0", None).await;
     let target = node.local().record().addr;
     let security = TransportSecurity::Tls(ca.issue("1"));
@@ -141,7 +141,7 @@ async fn concurrent_handshakes_from_one_address_succeed() {
 #[ignore = "needs a release build: .ci/run long"]
 async fn connectivity_check_passes_with_sixty_colocated_members() {
     const COUNT: usize = 60;
-    let ca = ClusterCa::new("company");
+    let ca = NodeTestCa::new("company");
     let first = start(Some(&ca.issue("0")), "0", None).await;
     let contact = Some(first.local().record().addr);
     let mut nodes = vec![first];

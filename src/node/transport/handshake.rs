@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::tls::hello_tap::{CorrelationSlot, HelloTap};
+use super::tls::hello_tap::{ClientHelloTap, SharedCorrelationId};
 use super::tls::session::TlsSession;
 use super::tls::sniff::{self, SniffedProtocol};
 use super::{LinkError, TransportSecurity, quic, tls};
@@ -140,8 +140,8 @@ pub async fn dial(
     match security {
         TransportSecurity::Plain => Ok(SecuredStream::plain(stream)),
         TransportSecurity::Tls(context) => {
-            let slot = CorrelationSlot::default();
-            let stream = HelloTap::new(stream, slot.clone());
+            let slot = SharedCorrelationId::default();
+            let stream = ClientHelloTap::new(stream, slot.clone());
             let secured = with_handshake_timeout(
                 handshake_timeout,
                 tls::connect(stream, addr.ip(), &hosts, context),

@@ -39,11 +39,11 @@ const LINGER: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub struct PendingHandshakes {
     capacity: usize,
-    table: Arc<Mutex<PermitTable>>,
+    table: Arc<Mutex<HandshakePermitTable>>,
 }
 
 #[derive(Debug, Default)]
-struct PermitTable {
+struct HandshakePermitTable {
     /// The holders by permit id. Ids increase, so the oldest is the first.
     holders: BTreeMap<u64, PermitHolder>,
     next_id: u64,
@@ -61,7 +61,7 @@ struct PermitHolder {
 /// The permit of one unauthenticated connection. Dropping it releases it.
 #[derive(Debug)]
 pub struct HandshakePermit {
-    table: Arc<Mutex<PermitTable>>,
+    table: Arc<Mutex<HandshakePermitTable>>,
     capacity: usize,
     id: u64,
     evicted: Arc<Notify>,
@@ -106,7 +106,7 @@ impl PendingHandshakes {
     }
 }
 
-impl PermitTable {
+impl HandshakePermitTable {
     /// Returns the next connection to evict. See the [module documentation](self).
     fn next_to_evict(&self) -> Option<u64> {
         let mut counts = BTreeMap::new();

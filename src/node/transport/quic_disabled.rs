@@ -6,7 +6,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use phalanx_gossip::wire::hello::Side;
+use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_trust::Trust;
 
@@ -103,7 +103,7 @@ impl Knock {
 impl Connection {
     /// There is no connection.
     #[expect(clippy::unused_async, reason = "the real one waits")]
-    pub async fn carry(&self, _: Side, _: Carried, _: Inlet) -> Infallible {
+    pub async fn carry(&self, _: ConnectionSide, _: Carried, _: Inlet) -> Infallible {
         match self.0 {}
     }
 

@@ -8,7 +8,7 @@ use phalanx_gossip::member::{ClusterOrigin, Generation, IdentityDigest, MemberId
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::frame::{Frame, PeerCheckFailure, WireKeyring};
 use phalanx_gossip::wire::hello::{
-    IdentityClaims, IdentityHash, JoinId, LinkPurpose, Side, SignedIdentity,
+    ConnectionSide, IdentityClaims, IdentityHash, JoinId, LinkPurpose, SignedIdentity,
 };
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
@@ -79,7 +79,7 @@ pub enum AdmissionAction {
         /// The other end.
         peer: PeerInfo,
         /// The side of this node.
-        side: Side,
+        side: ConnectionSide,
         /// The frame that the dialer must send first. The listener sends nothing before it has
         /// received this frame.
         first: Option<Frame>,
@@ -153,7 +153,7 @@ pub enum AdmissionAction {
         /// The other end.
         peer: PeerInfo,
         /// The side of this node.
-        side: Side,
+        side: ConnectionSide,
         /// The purpose, which is [`LinkPurpose::Member`], or [`LinkPurpose::Join`] after the join.
         purpose: LinkPurpose,
     },

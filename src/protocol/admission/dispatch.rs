@@ -3,8 +3,8 @@
 use super::Admission;
 use super::action::AdmissionAction;
 use super::handshake::LinkHandshake;
-use super::link::{LinkClosure, LinkId, LinkTask};
-use super::link_table::LinkInput;
+use super::link::{LinkClosure, LinkId, LinkOwner};
+use super::link_table::LinkInputOutcome;
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::hello::LinkPurpose;
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -16,25 +16,25 @@ impl Admission {
         &mut self,
         now: Timestamp,
         link: LinkId,
-        received: Result<LinkInput, RefusalCode>,
+        received: Result<LinkInputOutcome, RefusalCode>,
     ) -> Result<Option<Frame>, RefusalCode> {
         let context = &mut self.state.context(now);
         let links = &mut self.links;
         let result = match received {
-            Ok(LinkInput::FromContact(join, frame)) => {
+            Ok(LinkInputOutcome::FromContact(join, frame)) => {
                 self.joiner.handle_frame(context, links, join, frame)
             }
-            Ok(LinkInput::FromJoiner(frame)) => {
+            Ok(LinkInputOutcome::FromJoiner(frame)) => {
                 let cache = &self.identities;
                 let acceptor = &mut self.acceptor;
                 acceptor.handle_frame(context, links, cache, link, frame)
             }
-            Ok(LinkInput::PeerAuthenticated) => {
+            Ok(LinkInputOutcome::PeerAuthenticated) => {
                 self.handle_peer_authenticated(now, link).map(|()| None)
             }
-            Ok(LinkInput::Nothing) => Ok(None),
-            Ok(LinkInput::ForParent(frame)) => Ok(Some(frame)),
-            Ok(LinkInput::Verify(source, identity)) => {
+            Ok(LinkInputOutcome::Nothing) => Ok(None),
+            Ok(LinkInputOutcome::ForParent(frame)) => Ok(Some(frame)),
+            Ok(LinkInputOutcome::Verify(source, identity)) => {
                 let identities = &mut self.identities;
                 identities.enqueue_from_handshake(link, source, identity);
                 identities.start_queued(context.actions);
@@ -72,7 +72,7 @@ impl Admission {
         let links = &mut self.links;
         let purpose = theirs.purpose;
         match work {
-            LinkTask::Accepted => match purpose {
+            LinkOwner::Accepted => match purpose {
                 LinkPurpose::DialBack(join) => {
                     let joiner = &self.joiner;
                     let local = context.local;
@@ -88,12 +88,12 @@ impl Admission {
                     });
                 }
             },
-            LinkTask::Check { id, .. } | LinkTask::Member(id) | LinkTask::Messages(id)
+            LinkOwner::Check { id, .. } | LinkOwner::Member(id) | LinkOwner::Messages(id)
                 if id != peer.id =>
             {
                 return Err(RefusalCode::WrongMember);
             }
-            LinkTask::Check { check, .. } => {
+            LinkOwner::Check { check, .. } => {
                 // The listener is authenticated, and it sends its hello only to an authenticated
                 // dialer.
                 let fault = None;
@@ -102,15 +102,15 @@ impl Admission {
                     .push_back(AdmissionAction::Checked { check, fault });
                 links.close(context, link, LinkClosure::Bye(RefusalCode::Unreachable));
             }
-            LinkTask::DialBack(join) => {
+            LinkOwner::DialBack(join) => {
                 let acceptor = &mut self.acceptor;
                 let echo = theirs.echo;
                 acceptor.handle_dial_back(context, links, link, join, &peer, echo)?;
             }
-            LinkTask::JoinAttempt(_)
-            | LinkTask::Member(_)
-            | LinkTask::Messages(_)
-            | LinkTask::OldAddress(..) => {
+            LinkOwner::JoinAttempt(_)
+            | LinkOwner::Member(_)
+            | LinkOwner::Messages(_)
+            | LinkOwner::OldAddress(..) => {
                 context
                     .actions
                     .push_back(AdmissionAction::AuthorizeListener {
@@ -120,10 +120,10 @@ impl Admission {
                     });
             }
             // These tasks begin only after the handshake.
-            LinkTask::HandedOver
-            | LinkTask::JoinRequest(_)
-            | LinkTask::Authenticated
-            | LinkTask::DryRun { .. } => {}
+            LinkOwner::HandedOver
+            | LinkOwner::JoinRequest(_)
+            | LinkOwner::Authenticated
+            | LinkOwner::DryRun { .. } => {}
         }
         Ok(())
     }
@@ -137,21 +137,21 @@ impl Admission {
             let acceptor = &mut self.acceptor;
             let links = &mut self.links;
             match closed.task {
-                LinkTask::Accepted | LinkTask::HandedOver | LinkTask::Authenticated => {}
-                LinkTask::Check { check, .. } => {
+                LinkOwner::Accepted | LinkOwner::HandedOver | LinkOwner::Authenticated => {}
+                LinkOwner::Check { check, .. } => {
                     // The parent ignores this if the check has succeeded before.
                     let fault = Some(closed.fault());
                     context
                         .actions
                         .push_back(AdmissionAction::Checked { check, fault });
                 }
-                LinkTask::DialBack(join) => {
+                LinkOwner::DialBack(join) => {
                     let cause = closed.end.code();
                     acceptor.handle_dial_back_closed(context, links, link, join, cause);
                 }
-                LinkTask::JoinAttempt(join) => self.joiner.handle_closed(context, join, &closed),
-                LinkTask::JoinRequest(join) => acceptor.handle_closed(context, links, join),
-                LinkTask::Member(id) | LinkTask::Messages(id) => {
+                LinkOwner::JoinAttempt(join) => self.joiner.handle_closed(context, join, &closed),
+                LinkOwner::JoinRequest(join) => acceptor.handle_closed(context, links, join),
+                LinkOwner::Member(id) | LinkOwner::Messages(id) => {
                     context.actions.push_back(AdmissionAction::DialFailed {
                         link,
                         id,
@@ -159,10 +159,10 @@ impl Admission {
                         code: closed.end.code(),
                     });
                 }
-                LinkTask::OldAddress(join, _) => {
+                LinkOwner::OldAddress(join, _) => {
                     acceptor.handle_old_address_closed(context, links, link, join);
                 }
-                LinkTask::DryRun { join, identity } => {
+                LinkOwner::DryRun { join, identity } => {
                     acceptor.handle_closed(context, links, join);
                     if let Some(digest) = identity {
                         self.identities.forget(&digest);
@@ -176,7 +176,7 @@ impl Admission {
     pub(super) fn awaiting_authorization(
         &self,
         link: LinkId,
-    ) -> Option<(&LinkTask, &LinkHandshake)> {
+    ) -> Option<(&LinkOwner, &LinkHandshake)> {
         let handshake = self.links.handshake(link)?;
         let handshake = handshake.awaits_authorization().then_some(handshake)?;
         Some((self.links.task(link)?, handshake))

@@ -34,7 +34,7 @@ use crate::crypto;
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::hello::{
-    Hello, IdentityClaims, IdentityHash, LinkPurpose, LinkSecurity, Side, SignedIdentity,
+    ConnectionSide, Hello, IdentityClaims, IdentityHash, LinkPurpose, LinkSecurity, SignedIdentity,
     proof_statement, token_statement,
 };
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -110,7 +110,7 @@ impl LinkHandshake {
         let encoded = hello.encode();
         let proof = local.sign_hello(self.opened.side, &self.opened.channel, &encoded);
         self.ours = Some(hello);
-        if self.opened.side == Side::Listener {
+        if self.opened.side == ConnectionSide::Listener {
             debug_assert_eq!(self.stage, HandshakeStage::Authorizing);
             self.stage = HandshakeStage::Ready;
         }
@@ -260,7 +260,7 @@ impl LinkHandshake {
         &self.opened.channel
     }
 
-    pub(super) const fn side(&self) -> Side {
+    pub(super) const fn side(&self) -> ConnectionSide {
         self.opened.side
     }
 
@@ -276,8 +276,8 @@ impl LinkHandshake {
     /// hello.
     pub(super) fn correlation(&self) -> Option<CorrelationId> {
         let dialer = match self.opened.side {
-            Side::Dialer => self.ours(),
-            Side::Listener => self.theirs(),
+            ConnectionSide::Dialer => self.ours(),
+            ConnectionSide::Listener => self.theirs(),
         };
         self.opened
             .correlation
@@ -336,12 +336,12 @@ impl LinkHandshake {
 
     /// Returns the bytes over which the end `side` proves that it has the join token. Returns
     /// `None` before both ends have sent hellos.
-    pub(super) fn token_statement(&self, side: Side) -> Option<Vec<u8>> {
+    pub(super) fn token_statement(&self, side: ConnectionSide) -> Option<Vec<u8>> {
         let ours = self.ours.as_ref()?.encode();
         let theirs = &self.theirs.as_ref()?.encoded;
         let (dialer, listener) = match self.opened.side {
-            Side::Dialer => (&ours, theirs),
-            Side::Listener => (theirs, &ours),
+            ConnectionSide::Dialer => (&ours, theirs),
+            ConnectionSide::Listener => (theirs, &ours),
         };
         Some(token_statement(
             side,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::action::{AcceptedJoin, AdmissionAction, JoinOutcome, PeerInfo};
 use super::context::AdmissionContext;
 use super::handshake::LinkHandshake;
-use super::link::{ClosedLink, LinkClosure, LinkId, LinkTask};
+use super::link::{ClosedLink, LinkClosure, LinkId, LinkOwner};
 use super::link_table::LinkTable;
 use super::local_identity::LocalIdentity;
 use phalanx_gossip::member::Generation;
@@ -47,13 +47,13 @@ pub(super) struct Joiner {
 struct JoinAttempt {
     addr: SocketAddr,
     link: LinkId,
-    stage: AttemptStage,
+    stage: JoinAttemptStage,
     /// True if this node only wants to know whether a join would succeed.
     is_dry_run: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum AttemptStage {
+enum JoinAttemptStage {
     /// This node dials the contact point, and both ends authenticate.
     Dialing,
     /// The contact point checks the request and dials back.
@@ -83,11 +83,11 @@ impl Joiner {
             });
         }
         let join = context.secrets.join_id();
-        let link = links.dial(context, addr, LinkTask::JoinAttempt(join));
+        let link = links.dial(context, addr, LinkOwner::JoinAttempt(join));
         let attempt = JoinAttempt {
             addr,
             link,
-            stage: AttemptStage::Dialing,
+            stage: JoinAttemptStage::Dialing,
             is_dry_run,
         };
         self.attempts.insert(join, attempt);
@@ -105,7 +105,7 @@ impl Joiner {
         let Some(attempt) = self.attempts.get_mut(&join) else {
             return;
         };
-        attempt.stage = AttemptStage::Requested;
+        attempt.stage = JoinAttemptStage::Requested;
         let handshake = links.handshake(link).expect("the connection is open");
         let authenticated = handshake
             .authenticated()
@@ -143,7 +143,7 @@ impl Joiner {
         ring: WireKeyring,
     ) {
         let attempt = self.attempts.get(&join);
-        let attempt = attempt.filter(|attempt| attempt.stage == AttemptStage::Accepted);
+        let attempt = attempt.filter(|attempt| attempt.stage == JoinAttemptStage::Accepted);
         let Some(link) = attempt.map(|attempt| attempt.link) else {
             return;
         };
@@ -225,7 +225,7 @@ impl Joiner {
         }
         match (attempt.stage, frame) {
             (
-                AttemptStage::Requested,
+                JoinAttemptStage::Requested,
                 Frame::JoinAccept {
                     ring,
                     token,
@@ -240,7 +240,7 @@ impl Joiner {
                 if !context.local.accepts_contact_keys(&ring) {
                     return Err(RefusalCode::ProtocolViolation);
                 }
-                attempt.stage = AttemptStage::Accepted;
+                attempt.stage = JoinAttemptStage::Accepted;
                 context
                     .actions
                     .push_back(AdmissionAction::Accepted(AcceptedJoin {
@@ -256,7 +256,7 @@ impl Joiner {
                 links.restart_deadline(context, link);
             }
             (
-                AttemptStage::Requested,
+                JoinAttemptStage::Requested,
                 Frame::JoinRefused {
                     code,
                     cause,
@@ -277,7 +277,7 @@ impl Joiner {
                 self.end(context, links, join, outcome);
                 links.close(context, link, LinkClosure::Bye(code));
             }
-            (AttemptStage::Requested, Frame::JoinRetry { generation, .. })
+            (JoinAttemptStage::Requested, Frame::JoinRetry { generation, .. })
                 if generation <= generation_max =>
             {
                 let addr = attempt.addr;
@@ -285,7 +285,7 @@ impl Joiner {
                 links.close(context, link, LinkClosure::Bye(RefusalCode::TooManyRetries));
             }
             (
-                AttemptStage::Requested,
+                JoinAttemptStage::Requested,
                 Frame::DryRunResult {
                     clock,
                     code,
@@ -302,7 +302,10 @@ impl Joiner {
                 self.end(context, links, join, outcome);
                 links.close(context, link, LinkClosure::Bye(RefusalCode::Unreachable));
             }
-            (AttemptStage::Accepted, frame @ (Frame::Identities { .. } | Frame::Page { .. })) => {
+            (
+                JoinAttemptStage::Accepted,
+                frame @ (Frame::Identities { .. } | Frame::Page { .. }),
+            ) => {
                 links.restart_deadline(context, link);
                 return Ok(Some(frame));
             }
@@ -392,7 +395,7 @@ impl Joiner {
             && caller.generation == contact.generation
             && caller.identity == contact.identity;
         let knows_nonce = is_tls || theirs.echo == Some(ours.nonce);
-        if attempt.stage == AttemptStage::Requested && is_contact && knows_nonce {
+        if attempt.stage == JoinAttemptStage::Requested && is_contact && knows_nonce {
             Ok((!is_tls).then_some(contact.nonce))
         } else {
             Err(RefusalCode::NotPending)

@@ -7,7 +7,7 @@ use std::time::Duration;
 use phalanx_gossip::member::{IdentityDigest, MemberId};
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::frame::PeerCheckFailure;
-use phalanx_gossip::wire::hello::{JoinId, LinkPurpose, LinkSecurity, Side};
+use phalanx_gossip::wire::hello::{ConnectionSide, JoinId, LinkPurpose, LinkSecurity};
 use phalanx_gossip::wire::refusal::RefusalCode;
 
 /// The timeout of a dial-back.
@@ -94,7 +94,7 @@ pub struct LinkInfo {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpenedLink {
     /// The side of this node.
-    pub side: Side,
+    pub side: ConnectionSide,
     /// The address of the peer.
     pub peer: SocketAddr,
     /// The security of the connection.
@@ -116,7 +116,7 @@ impl OpenedLink {
 
 /// The task that needs a connection and ends with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum LinkTask {
+pub(super) enum LinkOwner {
     /// The peer dialed this node. The purpose is in its hello.
     Accepted,
     /// The parent wants to know whether this member and this node can authenticate each other.
@@ -145,7 +145,7 @@ pub(super) enum LinkTask {
     },
 }
 
-impl LinkTask {
+impl LinkOwner {
     /// Returns the purpose if this node dialed the connection.
     pub(super) const fn purpose(&self) -> Option<LinkPurpose> {
         match self {
@@ -225,7 +225,7 @@ impl LinkClosure {
 pub(super) struct ClosedLink {
     pub(super) link: LinkId,
     pub(super) addr: SocketAddr,
-    pub(super) task: LinkTask,
+    pub(super) task: LinkOwner,
     pub(super) end: LinkClosure,
     /// The problem with the certificate of the peer.
     pub(super) rejection: Option<String>,

@@ -1,6 +1,6 @@
 //! [`LinkTable`] has all connections of this node.
 //!
-//! Each entry has the handshake and the [`LinkTask`] that needs the connection. Only
+//! Each entry has the handshake and the [`LinkOwner`] that needs the connection. Only
 //! [`LinkTable::close`] removes an entry. It queues a [`ClosedLink`], and admission ends the task
 //! in it. This uses a `match`, so the compiler reports a kind of task that is not handled.
 
@@ -13,7 +13,7 @@ use super::context::AdmissionContext;
 use super::deadlines::DeadlineQueue;
 use super::handshake::{HandshakeStep, LinkHandshake};
 use super::identities::IdentityCache;
-use super::link::{ClosedLink, LinkClosure, LinkId, LinkInfo, LinkTask, OpenedLink};
+use super::link::{ClosedLink, LinkClosure, LinkId, LinkInfo, LinkOwner, OpenedLink};
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::frame::Frame;
@@ -44,7 +44,7 @@ struct LinkEntry {
     addr: SocketAddr,
     /// The handshake, or `None` while this node still dials.
     handshake: Option<Box<LinkHandshake>>,
-    task: LinkTask,
+    task: LinkOwner,
     /// The problem with the certificate of the peer.
     rejection: Option<String>,
     /// The correlation id, if the dial fails before there is a connection.
@@ -53,7 +53,7 @@ struct LinkEntry {
 
 /// The next step after an input on a connection.
 #[derive(Debug)]
-pub(super) enum LinkInput {
+pub(super) enum LinkInputOutcome {
     /// The contact point of this node's join has sent this frame.
     FromContact(JoinId, Frame),
     /// An authenticated node that joins through this one has sent this frame.
@@ -75,7 +75,7 @@ impl LinkTable {
         &mut self,
         context: &mut AdmissionContext<'_>,
         addr: SocketAddr,
-        task: LinkTask,
+        task: LinkOwner,
     ) -> LinkId {
         let purpose = task.purpose().expect("only work with a purpose dials");
         let link = LinkId::dialed(self.dialed);
@@ -111,7 +111,7 @@ impl LinkTable {
         // the TLS handshake. On all others it presents the current identity, because its record
         // refers to that one.
         let opened = match entry.task {
-            LinkTask::Member(_) | LinkTask::Messages(_) => opened,
+            LinkOwner::Member(_) | LinkOwner::Messages(_) => opened,
             _ => opened.without_our_leaf(),
         };
         let purpose = entry
@@ -143,7 +143,7 @@ impl LinkTable {
     ) {
         let is_full = self.unauthenticated_count() >= UNAUTHENTICATED_MAX;
         let handshake = Box::new(LinkHandshake::new(link, opened));
-        let entry = LinkEntry::new(opened.peer, Some(handshake), LinkTask::Accepted);
+        let entry = LinkEntry::new(opened.peer, Some(handshake), LinkOwner::Accepted);
         self.open.insert(link, entry);
         if is_full {
             return self.close(context, link, LinkClosure::busy(BUSY_RETRY_DELAY));
@@ -189,7 +189,7 @@ impl LinkTable {
         if let Some(ours) = handshake.and_then(LinkHandshake::ours) {
             self.own_nonces.remove(&ours.nonce);
         }
-        if handshake.is_some() && entry.task != LinkTask::HandedOver {
+        if handshake.is_some() && entry.task != LinkOwner::HandedOver {
             match end {
                 LinkClosure::Bye(_) => context.send(link, Frame::Bye),
                 LinkClosure::Refuse { code, after } => {
@@ -253,7 +253,7 @@ impl LinkTable {
                 after: Duration::ZERO,
             },
             // A check does not distinguish a slow dial from a slow handshake.
-            (None, LinkTask::Check { .. }) => LinkClosure::Bye(RefusalCode::HandshakeTimeout),
+            (None, LinkOwner::Check { .. }) => LinkClosure::Bye(RefusalCode::HandshakeTimeout),
             (None, _) => LinkClosure::Bye(RefusalCode::Unreachable),
         };
         self.close(context, link, end);
@@ -273,7 +273,7 @@ impl LinkTable {
 
     /// Replaces the task of a connection, and removes its deadline. The new task has its own
     /// deadline or none.
-    pub(super) fn set_task(&mut self, link: LinkId, task: LinkTask) {
+    pub(super) fn set_task(&mut self, link: LinkId, task: LinkOwner) {
         self.deadlines.clear(link);
         self.link_mut(link).task = task;
     }
@@ -288,7 +288,7 @@ impl LinkTable {
         cache: &IdentityCache,
         link: LinkId,
         frame: Frame,
-    ) -> Result<LinkInput, RefusalCode> {
+    ) -> Result<LinkInputOutcome, RefusalCode> {
         let entry = self.open.get_mut(&link);
         let Some(LinkEntry {
             handshake: Some(handshake),
@@ -297,15 +297,15 @@ impl LinkTable {
         }) = entry
         else {
             // This node has closed the connection, but the peer does not know that yet.
-            return Ok(LinkInput::Nothing);
+            return Ok(LinkInputOutcome::Nothing);
         };
         let end = match (frame, &*task) {
-            (_, LinkTask::HandedOver) => return Ok(LinkInput::Nothing),
+            (_, LinkOwner::HandedOver) => return Ok(LinkInputOutcome::Nothing),
             (Frame::Refused { code, after_ms }, _) => LinkClosure::Refused {
                 code,
                 after: Duration::from_millis(after_ms.into()),
             },
-            (frame, LinkTask::Authenticated) => return check_parent_frame(frame),
+            (frame, LinkOwner::Authenticated) => return check_parent_frame(frame),
             (Frame::Bye, _) => LinkClosure::Bye(RefusalCode::Unreachable),
             (frame, _) if handshake.authenticated().is_none() => {
                 let now = context.now;
@@ -314,18 +314,18 @@ impl LinkTable {
                 let step = handshake.handle_frame(now, local, cache, own_nonces, frame)?;
                 return Ok(self.advance(context, link, step));
             }
-            (frame, LinkTask::JoinAttempt(join)) => {
-                return Ok(LinkInput::FromContact(*join, frame));
+            (frame, LinkOwner::JoinAttempt(join)) => {
+                return Ok(LinkInputOutcome::FromContact(*join, frame));
             }
             (frame, task)
                 if task.is_from_non_member() && handshake.purpose() == Some(LinkPurpose::Join) =>
             {
-                return Ok(LinkInput::FromJoiner(frame));
+                return Ok(LinkInputOutcome::FromJoiner(frame));
             }
             _ => return Err(RefusalCode::ProtocolViolation),
         };
         self.close(context, link, end);
-        Ok(LinkInput::Nothing)
+        Ok(LinkInputOutcome::Nothing)
     }
 
     /// Continues a handshake after the verification of the peer's identity. An error refuses the
@@ -336,12 +336,12 @@ impl LinkTable {
         cache: &IdentityCache,
         link: LinkId,
         outcome: Result<(), RefusalCode>,
-    ) -> Result<LinkInput, RefusalCode> {
+    ) -> Result<LinkInputOutcome, RefusalCode> {
         let entry = self.open.get_mut(&link);
         let handshake = entry.and_then(|entry| entry.handshake.as_mut());
         let handshake = handshake.filter(|handshake| handshake.awaits_verification());
         let Some(handshake) = handshake else {
-            return Ok(LinkInput::Nothing);
+            return Ok(LinkInputOutcome::Nothing);
         };
         outcome?;
         let step = handshake.handle_verified(context.now, cache)?;
@@ -353,10 +353,10 @@ impl LinkTable {
         context: &mut AdmissionContext<'_>,
         link: LinkId,
         step: HandshakeStep,
-    ) -> LinkInput {
+    ) -> LinkInputOutcome {
         match step {
             HandshakeStep::Reply(frame) => context.send(link, frame),
-            HandshakeStep::PeerAuthenticated => return LinkInput::PeerAuthenticated,
+            HandshakeStep::PeerAuthenticated => return LinkInputOutcome::PeerAuthenticated,
             HandshakeStep::Complete => {
                 match self.handshake(link).and_then(LinkHandshake::purpose) {
                     Some(LinkPurpose::Member) => self.hand_to_parent(context, link),
@@ -365,10 +365,10 @@ impl LinkTable {
                 }
             }
             HandshakeStep::Verify(signed_identity) => {
-                return LinkInput::Verify(self.link_mut(link).addr.ip(), signed_identity);
+                return LinkInputOutcome::Verify(self.link_mut(link).addr.ip(), signed_identity);
             }
         }
-        LinkInput::Nothing
+        LinkInputOutcome::Nothing
     }
 
     /// Answers the hello of a dialer with this node's own. This tells the dialer that this node has
@@ -399,7 +399,7 @@ impl LinkTable {
 
     /// Completes a dial to a member, because the parent has accepted it.
     pub(super) fn complete_dial(&mut self, context: &mut AdmissionContext<'_>, link: LinkId) {
-        if matches!(self.link_mut(link).task, LinkTask::Messages(_)) {
+        if matches!(self.link_mut(link).task, LinkOwner::Messages(_)) {
             let ready = self.handshake_mut(link).create_ready();
             self.hand_over(context, link, Some(ready));
         } else {
@@ -410,7 +410,7 @@ impl LinkTable {
 
     /// Gives an authenticated connection to the parent, which exchanges frames on it.
     pub(super) fn hand_to_parent(&mut self, context: &mut AdmissionContext<'_>, link: LinkId) {
-        self.set_task(link, LinkTask::Authenticated);
+        self.set_task(link, LinkOwner::Authenticated);
         let handshake = self.handshake_mut(link);
         let authenticated = handshake.authenticated();
         let purpose = handshake.purpose();
@@ -430,7 +430,7 @@ impl LinkTable {
         link: LinkId,
         first: Option<Frame>,
     ) {
-        self.set_task(link, LinkTask::HandedOver);
+        self.set_task(link, LinkOwner::HandedOver);
         let handshake = self.handshake_mut(link);
         let authenticated = handshake.authenticated();
         context.actions.push_back(AdmissionAction::HandOver {
@@ -463,7 +463,7 @@ impl LinkTable {
         self.open.get(&link)?.handshake.as_deref()
     }
 
-    pub(super) fn task(&self, link: LinkId) -> Option<&LinkTask> {
+    pub(super) fn task(&self, link: LinkId) -> Option<&LinkOwner> {
         Some(&self.open.get(&link)?.task)
     }
 
@@ -521,12 +521,12 @@ impl LinkTable {
     pub(super) fn are_all_handed_over(&self) -> bool {
         self.open
             .values()
-            .all(|entry| matches!(entry.task, LinkTask::HandedOver | LinkTask::Authenticated))
+            .all(|entry| matches!(entry.task, LinkOwner::HandedOver | LinkOwner::Authenticated))
     }
 }
 
 impl LinkEntry {
-    const fn new(addr: SocketAddr, handshake: Option<Box<LinkHandshake>>, task: LinkTask) -> Self {
+    const fn new(addr: SocketAddr, handshake: Option<Box<LinkHandshake>>, task: LinkOwner) -> Self {
         Self {
             addr,
             handshake,
@@ -570,7 +570,7 @@ impl LinkEntry {
 
 /// Passes a frame on an authenticated connection to the parent, unless it belongs to a handshake or
 /// a join.
-fn check_parent_frame(frame: Frame) -> Result<LinkInput, RefusalCode> {
+fn check_parent_frame(frame: Frame) -> Result<LinkInputOutcome, RefusalCode> {
     match frame {
         Frame::Hello { .. }
         | Frame::Identity(_)
@@ -583,6 +583,6 @@ fn check_parent_frame(frame: Frame) -> Result<LinkInput, RefusalCode> {
         | Frame::DryRunJoin { .. }
         | Frame::DryRunResult { .. }
         | Frame::WantIdentity => Err(RefusalCode::ProtocolViolation),
-        frame => Ok(LinkInput::ForParent(frame)),
+        frame => Ok(LinkInputOutcome::ForParent(frame)),
     }
 }

@@ -9,7 +9,7 @@ use crate::crypto::{self, JoinToken};
 use phalanx_gossip::member::{ClusterOrigin, Lifecycle, MemberRecord, ProtocolRange};
 use phalanx_gossip::wire::frame::WireKeyring;
 use phalanx_gossip::wire::hello::{
-    Hello, IdentityClaims, KEY_IDS_MAX, LinkPurpose, LinkSecurity, Side, SignedIdentity,
+    ConnectionSide, Hello, IdentityClaims, KEY_IDS_MAX, LinkPurpose, LinkSecurity, SignedIdentity,
     proof_statement,
 };
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -153,7 +153,12 @@ impl LocalIdentity {
     }
 
     /// Returns the proof for this node's encoded hello. It is empty without TLS.
-    pub(super) fn sign_hello(&self, side: Side, channel: &LinkSecurity, hello: &[u8]) -> Vec<u8> {
+    pub(super) fn sign_hello(
+        &self,
+        side: ConnectionSide,
+        channel: &LinkSecurity,
+        hello: &[u8],
+    ) -> Vec<u8> {
         match (channel, self.credentials(channel)) {
             (LinkSecurity::Tls { exporter, .. }, Some(credentials)) => {
                 let statement = proof_statement(side, exporter, hello);

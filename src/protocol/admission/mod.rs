@@ -6,7 +6,7 @@
 //! | `handshake` | `LinkHandshake`: one handshake, after which both ends are authenticated |
 //! | `identities` | `IdentityCache`: verified identities, and the queue of verifications |
 //! | `joiner` | `Joiner`: this node's own attempts to join |
-//! | `acceptor` | `Acceptor`: other nodes that join through this one |
+//! | `acceptor` | `JoinAcceptor`: other nodes that join through this one |
 //! | `local_identity` | `LocalIdentity`: this node's hello and proofs, and the checks of each peer |
 //! | `link` | the id of a connection, its task, and how it closes |
 //! | `context` | `AdmissionContext`: the shared state, which the parts borrow during a call |
@@ -79,12 +79,12 @@ pub use link::{AuthenticatedLink, DIAL_BACK_TIMEOUT, LinkChange, LinkId, LinkInf
 pub use link_table::UNAUTHENTICATED_MAX;
 pub use options::{AdmissionOptions, DialBackPolicy, GossipCredentials, NodeIdentity};
 
-use acceptor::Acceptor;
+use acceptor::JoinAcceptor;
 use context::AdmissionState;
 use identities::{IdentityCache, VerifyResult, VerifyWaiter};
 use joiner::Joiner;
-use link::{LinkClosure, LinkTask};
-use link_table::{LinkInput, LinkTable};
+use link::{LinkClosure, LinkOwner};
+use link_table::{LinkInputOutcome, LinkTable};
 use local_identity::LocalIdentity;
 
 use crate::crypto::{JoinToken, SecretGenerator};
@@ -120,7 +120,7 @@ pub struct Admission {
     links: LinkTable,
     identities: IdentityCache,
     joiner: Joiner,
-    acceptor: Acceptor,
+    acceptor: JoinAcceptor,
 }
 
 // Inputs.
@@ -138,7 +138,7 @@ impl Admission {
             links: LinkTable::default(),
             identities: IdentityCache::default(),
             joiner: Joiner::default(),
-            acceptor: Acceptor::default(),
+            acceptor: JoinAcceptor::default(),
         }
     }
 
@@ -155,7 +155,7 @@ impl Admission {
             }
             LinkChange::Opened(opened) if link.is_dialed() => {
                 let echo = match self.links.task(link) {
-                    Some(LinkTask::DialBack(join)) => {
+                    Some(LinkOwner::DialBack(join)) => {
                         let local = context.local;
                         let links = &self.links;
                         self.acceptor.joiner_nonce(local, links, *join)
@@ -269,7 +269,8 @@ impl Admission {
                 if self.awaiting_authorization(link).is_some() {
                     // An error means that the peer was refused. No frame is at fault, so there is
                     // nothing to return.
-                    let _ = self.handle_received(now, link, Ok(LinkInput::PeerAuthenticated));
+                    let _ =
+                        self.handle_received(now, link, Ok(LinkInputOutcome::PeerAuthenticated));
                 }
             }
         }
@@ -318,14 +319,14 @@ impl Admission {
     /// Dials a member. [`AdmissionAction::Authenticated`] or [`AdmissionAction::DialFailed`]
     /// follows.
     pub fn dial_member(&mut self, now: Timestamp, id: &MemberId, addr: SocketAddr) -> LinkId {
-        let task = LinkTask::Member(id.clone());
+        let task = LinkOwner::Member(id.clone());
         self.links.dial(&mut self.state.context(now), addr, task)
     }
 
     /// Dials a member to exchange messages with it. [`AdmissionAction::HandOver`] or
     /// [`AdmissionAction::DialFailed`] follows.
     pub fn dial_for_messages(&mut self, now: Timestamp, id: &MemberId, addr: SocketAddr) -> LinkId {
-        let task = LinkTask::Messages(id.clone());
+        let task = LinkOwner::Messages(id.clone());
         self.links.dial(&mut self.state.context(now), addr, task)
     }
 
@@ -333,7 +334,7 @@ impl Admission {
     /// afterwards. [`AdmissionAction::Checked`] follows.
     pub fn check_member(&mut self, now: Timestamp, check: u64, id: &MemberId, addr: SocketAddr) {
         let id = id.clone();
-        let task = LinkTask::Check { check, id };
+        let task = LinkOwner::Check { check, id };
         self.links.dial(&mut self.state.context(now), addr, task);
     }
 
@@ -376,7 +377,7 @@ impl Admission {
                 let purpose = handshake.purpose();
                 let is_member =
                     matches!(purpose, Some(LinkPurpose::Member | LinkPurpose::Messages));
-                is_member && *task == LinkTask::Accepted
+                is_member && *task == LinkOwner::Accepted
             });
         let context = &mut self.state.context(now);
         match verdict {
@@ -401,16 +402,16 @@ impl Admission {
         let context = &mut self.state.context(now);
         match (task, verdict) {
             (_, Err(code)) => self.refuse_listener(now, link, code),
-            (LinkTask::OldAddress(join, _), Ok(())) => {
+            (LinkOwner::OldAddress(join, _), Ok(())) => {
                 let peer = peer.expect("it has authenticated");
                 let acceptor = &mut self.acceptor;
                 acceptor.handle_old_address(context, &mut self.links, link, join, &peer);
                 self.handle_closed(now);
             }
-            (LinkTask::JoinAttempt(join), Ok(())) => {
+            (LinkOwner::JoinAttempt(join), Ok(())) => {
                 self.joiner.request(context, &mut self.links, link, join);
             }
-            (LinkTask::Member(_) | LinkTask::Messages(_), Ok(())) => {
+            (LinkOwner::Member(_) | LinkOwner::Messages(_), Ok(())) => {
                 self.links.complete_dial(context, link);
             }
             (_, Ok(())) => {}
@@ -420,7 +421,7 @@ impl Admission {
     /// Refuses a peer that this node has dialed. If this was an attempt to join through the peer,
     /// the attempt ends as busy, because the peer may be acceptable later.
     pub fn refuse_listener(&mut self, now: Timestamp, link: LinkId, code: RefusalCode) {
-        if let Some(LinkTask::JoinAttempt(join)) = self.links.task(link) {
+        if let Some(LinkOwner::JoinAttempt(join)) = self.links.task(link) {
             let context = &mut self.state.context(now);
             self.joiner.postpone(context, &self.links, *join);
         }

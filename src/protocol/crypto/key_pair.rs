@@ -14,7 +14,7 @@ use aws_lc_rs::digest::{Context, SHA256};
 use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 use zeroize::Zeroizing;
 
-use super::pair_key::PairSecret;
+use super::pair_key::PairwiseSecret;
 use phalanx_gossip::wire::update::SIGNATURE_LEN;
 
 /// A key pair for signatures, and one for key agreement. Clones share the private keys, so cloning
@@ -70,7 +70,7 @@ impl GossipKeyPair {
     /// Returns `None` if the other key is one of the few with which everybody could calculate the
     /// secret (RFC 7748, section 6.1).
     #[must_use]
-    pub fn agree(&self, theirs: &[u8; 32]) -> Option<PairSecret> {
+    pub fn agree(&self, theirs: &[u8; 32]) -> Option<PairwiseSecret> {
         let peer = agreement::UnparsedPublicKey::new(&X25519, theirs);
         let (low, high) = if self.agreement < *theirs {
             (&self.agreement, theirs)
@@ -79,7 +79,7 @@ impl GossipKeyPair {
         };
         let derive = |shared: &[u8]| Ok(hash(b"Phalanx pair v1", &[shared, low, high]));
         let secret = agreement::agree(&self.agreement_key, peer, (), derive).ok()?;
-        Some(PairSecret::new(secret))
+        Some(PairwiseSecret::new(secret))
     }
 
     /// Signs a statement.

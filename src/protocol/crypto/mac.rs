@@ -9,7 +9,7 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::hmac;
 
 use super::keyring::{GossipKey, Keyring};
-use super::pair_key::PairSecret;
+use super::pair_key::PairwiseSecret;
 use phalanx_gossip::wire::datagram::{KeyId, TAG_LEN};
 
 /// The reason why a tag is wrong. Drop and count such a datagram, and never answer it.
@@ -34,7 +34,7 @@ impl Keyring {
     /// Returns the tag over `covered` for the other member of a pair, with the
     /// [active](Keyring::active) key.
     #[must_use]
-    pub fn tag(&self, pair: &PairSecret, covered: &[u8]) -> [u8; TAG_LEN] {
+    pub fn tag(&self, pair: &PairwiseSecret, covered: &[u8]) -> [u8; TAG_LEN] {
         tag(self.active_key(), pair, covered)
     }
 
@@ -46,7 +46,7 @@ impl Keyring {
     pub fn verify(
         &self,
         key: KeyId,
-        pair: &PairSecret,
+        pair: &PairwiseSecret,
         covered: &[u8],
         found: &[u8; TAG_LEN],
     ) -> Result<(), MacError> {
@@ -68,7 +68,7 @@ impl SequenceCounter {
     }
 }
 
-fn tag(key: &GossipKey, pair: &PairSecret, covered: &[u8]) -> [u8; TAG_LEN] {
+fn tag(key: &GossipKey, pair: &PairwiseSecret, covered: &[u8]) -> [u8; TAG_LEN] {
     let mut context = hmac::Context::with_key(key.mac());
     context.update(pair.bytes());
     context.update(covered);
@@ -83,11 +83,11 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::crypto::{GossipKeyPair, SecretGenerator, Seed};
+    use crate::crypto::{GossipKeyPair, RngSeed, SecretGenerator};
     use phalanx_time::Timestamp;
 
     fn keyring(seed: u8) -> Keyring {
-        let key = SecretGenerator::new(Seed::new([seed; 32])).gossip_key();
+        let key = SecretGenerator::new(RngSeed::new([seed; 32])).gossip_key();
         Keyring::new(Timestamp::ZERO, key, Duration::from_secs(30))
     }
 

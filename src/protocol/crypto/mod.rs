@@ -2,9 +2,9 @@
 //!
 //! | module | owns |
 //! |---|---|
-//! | `secrets` | [`Seed`] and [`SecretGenerator`], which derive all secrets and random seeds from 32 bytes |
+//! | `secrets` | [`RngSeed`] and [`SecretGenerator`], which derive all secrets and random seeds from 32 bytes |
 //! | `key_pair` | [`GossipKeyPair`], which proves the identity of a member for one generation |
-//! | `pair_key` | [`PairSecret`], a secret that only two members share |
+//! | `pair_key` | [`PairwiseSecret`], a secret that only two members share |
 //! | `keyring` | [`Keyring`], the gossip keys of the cluster |
 //! | `mac` | the tag of one datagram, and [`SequenceCounter`] |
 //! | `replay` | [`ReplayWindows`], which drops datagrams that arrive again |
@@ -30,6 +30,6 @@ pub use join_token::{JoinToken, TOKEN_LEN_MAX, TOKEN_LEN_MIN, TokenError};
 pub use key_pair::{GossipKeyPair, verify};
 pub use keyring::{AdvertisedKeys, EPOCH_JUMP_MAX, GossipKey, Keyring, SUPERSEDED_MAX};
 pub use mac::{MacError, SequenceCounter};
-pub use pair_key::PairSecret;
+pub use pair_key::PairwiseSecret;
 pub use replay::{REPLAY_WINDOW_LEN, ReplayWindows};
-pub use secrets::{SecretGenerator, Seed};
+pub use secrets::{RngSeed, SecretGenerator};

@@ -1,4 +1,4 @@
-//! [`PairSecret`] is a secret that only two members share. It proves which of them has sent a
+//! [`PairwiseSecret`] is a secret that only two members share. It proves which of them has sent a
 //! datagram, and that the target of a probe has acked to a relay.
 
 use std::fmt;
@@ -11,9 +11,9 @@ use phalanx_gossip::wire::message::{ACK_MAC_LEN, AckMac};
 
 /// The secret of a pair. See [`GossipKeyPair::agree`](super::GossipKeyPair::agree).
 #[derive(Clone, PartialEq, Eq)]
-pub struct PairSecret(Zeroizing<[u8; 32]>);
+pub struct PairwiseSecret(Zeroizing<[u8; 32]>);
 
-impl PairSecret {
+impl PairwiseSecret {
     pub(super) const fn new(bytes: Zeroizing<[u8; 32]>) -> Self {
         Self(bytes)
     }
@@ -46,9 +46,9 @@ impl PairSecret {
     }
 }
 
-impl fmt::Debug for PairSecret {
+impl fmt::Debug for PairwiseSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("PairSecret(..)")
+        f.write_str("PairwiseSecret(..)")
     }
 }
 
@@ -58,12 +58,12 @@ mod tests {
 
     #[test]
     fn ack_mac_fails_for_other_secret_probe_or_sender() {
-        let [one, other] = [1, 2].map(|byte| PairSecret::new(Zeroizing::new([byte; 32])));
+        let [one, other] = [1, 2].map(|byte| PairwiseSecret::new(Zeroizing::new([byte; 32])));
         let mac = one.ack_mac("a", 7);
         assert!(one.verify_ack_mac("a", 7, &mac));
         assert!(!one.verify_ack_mac("a", 8, &mac));
         assert!(!one.verify_ack_mac("b", 7, &mac), "it would prove itself");
         assert!(!other.verify_ack_mac("a", 7, &mac));
-        assert_eq!(format!("{one:?}"), "PairSecret(..)");
+        assert_eq!(format!("{one:?}"), "PairwiseSecret(..)");
     }
 }

@@ -1,4 +1,4 @@
-//! [`Seed`] and [`SecretGenerator`] derive all secrets and random seeds from 32 bytes that the
+//! [`RngSeed`] and [`SecretGenerator`] derive all secrets and random seeds from 32 bytes that the
 //! driver provides.
 //!
 //! The n-th secret is `HMAC-SHA-256(seed, label | 0x00 | n)`, with n in eight bytes, big endian. No
@@ -16,9 +16,9 @@ use phalanx_gossip::wire::hello::JoinId;
 
 /// The source of all randomness. It has 32 bytes from the operating system, or a constant in a
 /// simulation. They are overwritten with zeros when the seed is dropped.
-pub struct Seed(Zeroizing<[u8; 32]>);
+pub struct RngSeed(Zeroizing<[u8; 32]>);
 
-impl Seed {
+impl RngSeed {
     /// Creates a seed. These bytes reveal every secret of the node.
     #[must_use]
     pub fn new(bytes: [u8; 32]) -> Self {
@@ -26,13 +26,13 @@ impl Seed {
     }
 }
 
-impl fmt::Debug for Seed {
+impl fmt::Debug for RngSeed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Seed(..)")
+        f.write_str("RngSeed(..)")
     }
 }
 
-/// Derives secrets from a [`Seed`]. No secret is returned twice.
+/// Derives secrets from a [`RngSeed`]. No secret is returned twice.
 pub struct SecretGenerator {
     key: hmac::Key,
     drawn: u64,
@@ -41,7 +41,7 @@ pub struct SecretGenerator {
 impl SecretGenerator {
     /// Creates the source of all secrets from this seed.
     #[must_use]
-    pub fn new(seed: Seed) -> Self {
+    pub fn new(seed: RngSeed) -> Self {
         Self {
             key: hmac::Key::new(hmac::HMAC_SHA256, &*seed.0),
             drawn: 0,
@@ -52,7 +52,7 @@ impl SecretGenerator {
     /// secrets from this source.
     #[must_use]
     pub fn fork(&mut self, label: &'static str) -> Self {
-        Self::new(Seed(self.derive(label)))
+        Self::new(RngSeed(self.derive(label)))
     }
 
     /// Returns a seed for the random number generator of another part of the program.
@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn seeded_secret_generator_is_reproducible_without_repeats() {
         let draw = || {
-            let mut secrets = SecretGenerator::new(Seed::new([7; 32]));
+            let mut secrets = SecretGenerator::new(RngSeed::new([7; 32]));
             let mut fork = secrets.fork("part");
             let mut drawn: Vec<[u8; 32]> = (0..100).map(|_| secrets.nonce()).collect();
             drawn.extend((0..100).map(|_| fork.nonce()));
@@ -127,15 +127,15 @@ mod tests {
 
     #[test]
     fn secrets_depend_on_seed_and_label() {
-        let secrets = |byte| SecretGenerator::new(Seed::new([byte; 32]));
+        let secrets = |byte| SecretGenerator::new(RngSeed::new([byte; 32]));
         assert_ne!(secrets(1).nonce(), secrets(2).nonce());
         assert_ne!(secrets(1).random_seed("a"), secrets(1).random_seed("b"));
     }
 
     #[test]
     fn seed_debug_output_hides_secrets() {
-        assert_eq!(format!("{:?}", Seed::new([0x5a; 32])), "Seed(..)");
-        let secrets = SecretGenerator::new(Seed::new([0x5a; 32]));
+        assert_eq!(format!("{:?}", RngSeed::new([0x5a; 32])), "RngSeed(..)");
+        let secrets = SecretGenerator::new(RngSeed::new([0x5a; 32]));
         assert_eq!(format!("{secrets:?}"), "Secrets { drawn: 0, .. }");
     }
 }

@@ -2,13 +2,13 @@
 
 use std::net::SocketAddr;
 
-use super::connections::PeerJob;
+use super::connections::PendingPeerRequest;
 use super::{
-    CertificateOffer, ConnectError, ConnectivityCheckError, ContactPoint, ForgetError, Interned,
-    KeyStatus, LinkId, Membership, RotateError,
+    CertificateOffer, ConnectError, ConnectivityCheckError, ContactPoint, ForgetError,
+    GossipKeyStatus, KeyRotationError, LinkId, Membership, SharedInterners,
 };
 #[cfg(doc)]
-use super::{Event, Output, Swim};
+use super::{Event, MembershipOutput, Swim};
 use crate::crypto::JoinToken;
 use phalanx_gossip::member::{MemberId, Metadata, MetadataError};
 use phalanx_gossip::wire::correlation_id::CorrelationId;
@@ -61,7 +61,7 @@ impl Membership {
     }
 
     /// Finds out whether joins through these addresses would succeed, without joining.
-    /// [`Output::DryRunFinished`] has each result. From now on, no other node can join through this
+    /// [`MembershipOutput::DryRunFinished`] has each result. From now on, no other node can join through this
     /// one.
     pub fn dry_run(&mut self, now: Timestamp, addrs: Vec<SocketAddr>) {
         self.now = now;
@@ -90,7 +90,7 @@ impl Membership {
     }
 
     /// Shares data in memory with other nodes of this process from now on.
-    pub fn share(&mut self, interned: Interned) {
+    pub fn share(&mut self, interned: SharedInterners) {
         self.swim.share_records(interned.records);
         self.admission.share_identities(interned.identities);
         self.parts.identities.share(interned.signatures);
@@ -115,26 +115,26 @@ impl Membership {
     ///
     /// # Errors
     ///
-    /// [`RotateError`] if there is no new key. Then nothing has changed.
-    pub fn rotate_keys(&mut self, now: Timestamp) -> Result<KeyStatus, RotateError> {
+    /// [`KeyRotationError`] if there is no new key. Then nothing has changed.
+    pub fn rotate_keys(&mut self, now: Timestamp) -> Result<GossipKeyStatus, KeyRotationError> {
         self.now = now;
         let (mut context, parts) = self.split();
         if !context.is_tls() {
-            return Err(RotateError::Plaintext);
+            return Err(KeyRotationError::Plaintext);
         }
         if !parts.local.is_running() {
-            return Err(RotateError::NotRunning);
+            return Err(KeyRotationError::NotRunning);
         }
         parts.keys.rotate(&mut context, &mut parts.connections);
         self.run_to_quiescence();
-        self.parts.keys.status().ok_or(RotateError::Plaintext)
+        self.parts.keys.status().ok_or(KeyRotationError::Plaintext)
     }
 
     /// Presents another certificate as soon as the members would trust it. The generation stays the
     /// same. The new offer replaces an earlier one. If the node presents this certificate already,
     /// nothing follows.
     ///
-    /// [`Output::SignIdentity`] asks for a signed identity, which the key of the new certificate
+    /// [`MembershipOutput::SignIdentity`] asks for a signed identity, which the key of the new certificate
     /// must sign. After that, the node's record names the identity, with the next incarnation. Use
     /// the new certificate in TLS only then. Without TLS, nothing happens.
     pub fn offer_certificate(&mut self, now: Timestamp, offer: CertificateOffer) {
@@ -234,7 +234,7 @@ impl Membership {
         Ok(self.parts.metadata.local().version)
     }
 
-    /// Dials a live member for messages. [`Output::HandOver`] or [`Output::ConnectFailed`] follows,
+    /// Dials a live member for messages. [`MembershipOutput::HandOver`] or [`MembershipOutput::ConnectFailed`] follows,
     /// with the returned id.
     ///
     /// # Errors
@@ -263,7 +263,7 @@ impl Membership {
 
     /// Makes all live members connect to each other, including this node, to test whether they
     /// reach and trust each other. If there is a `chain`, all live members check instead whether
-    /// they would trust these certificates of this node. [`Output::ConnectivityChecked`] has the
+    /// they would trust these certificates of this node. [`MembershipOutput::ConnectivityChecked`] has the
     /// result, after twenty seconds at the latest.
     ///
     /// # Errors
@@ -281,7 +281,7 @@ impl Membership {
         }
         let (request, members) = parts.connectivity.start(&context, chain)?;
         for id in members {
-            self.with_connection(&id, PeerJob::PeerCheck(request));
+            self.with_connection(&id, PendingPeerRequest::PeerCheck(request));
         }
         self.run_to_quiescence();
         Ok(())

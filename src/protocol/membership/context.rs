@@ -8,7 +8,7 @@ use rand::seq::IteratorRandom;
 use rand_pcg::Pcg64;
 
 use super::options::MembershipOptions;
-use super::output::{Event, Output};
+use super::output::{Event, MembershipOutput};
 use crate::admission::{Admission, LinkId};
 use crate::crypto::SecretGenerator;
 use phalanx_gossip::member::MemberId;
@@ -28,23 +28,23 @@ pub(super) struct MembershipContext<'a> {
     pub(super) rng: &'a mut Pcg64,
     pub(super) swim: &'a mut Swim,
     pub(super) admission: &'a mut Admission,
-    pub(super) outbox: &'a mut VecDeque<Output>,
+    pub(super) outbox: &'a mut VecDeque<MembershipOutput>,
 }
 
 impl MembershipContext<'_> {
     /// Queues an output for the driver.
-    pub(super) fn emit(&mut self, output: Output) {
+    pub(super) fn emit(&mut self, output: MembershipOutput) {
         self.outbox.push_back(output);
     }
 
     /// Reports an event to the application.
     pub(super) fn report(&mut self, event: Event) {
-        self.emit(Output::Event(event));
+        self.emit(MembershipOutput::Event(event));
     }
 
     /// Sends a frame on a connection.
     pub(super) fn send(&mut self, link: LinkId, frame: Frame) {
-        self.emit(Output::Send(link, frame));
+        self.emit(MembershipOutput::Send(link, frame));
     }
 
     /// Returns the deadline for work that makes progress now. If there is no further progress until

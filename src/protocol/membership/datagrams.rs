@@ -14,16 +14,16 @@ use std::net::SocketAddr;
 
 use super::JoinDeps;
 use super::context::MembershipContext;
-use super::identities::Identities;
+use super::identities::IdentityVerifier;
 use super::local_member::LocalNode;
-use super::output::Output;
-use super::replication::gossip_keys::KeyManager;
+use super::output::MembershipOutput;
+use super::replication::gossip_keys::GossipKeyManager;
 use crate::admission::AmplificationLimit;
 use crate::crypto::{AdvertisedKeys, MacError, ReplayWindows, SequenceCounter};
 #[cfg(any(test, feature = "fault-injection"))]
 use phalanx_gossip::fault_injection::FaultSwitch;
 use phalanx_gossip::member::{Generation, MemberId};
-use phalanx_gossip::swim::BodyError;
+use phalanx_gossip::swim::GossipBodyError;
 use phalanx_gossip::wire::codec::DecodeError;
 use phalanx_gossip::wire::datagram::{self, Datagram, DatagramHeader, DatagramScope};
 use phalanx_gossip::wire::hash::cluster_hash;
@@ -58,10 +58,10 @@ pub enum DatagramError {
         /// Its sequence number.
         sequence: u64,
     },
-    /// Its sender is not a member, or an update in it is invalid. See [`BodyError`] for the rest of
+    /// Its sender is not a member, or an update in it is invalid. See [`GossipBodyError`] for the rest of
     /// the datagram.
     #[error(transparent)]
-    Body(#[from] BodyError),
+    Body(#[from] GossipBodyError),
     /// The node does not accept datagrams yet, or no longer does.
     #[error("the node is not running")]
     NotRunning,
@@ -246,10 +246,10 @@ impl DatagramCodec {
             return Err(MacError::UnknownKey { key }.into());
         }
         let secret = deps.identities.pair_secret(local, header.sender);
-        let (expected, secret) = secret.ok_or(BodyError::UnknownSender)?;
+        let (expected, secret) = secret.ok_or(GossipBodyError::UnknownSender)?;
         let got = header.generation;
         if got != expected {
-            return Err(BodyError::GenerationMismatch { got, expected }.into());
+            return Err(GossipBodyError::GenerationMismatch { got, expected }.into());
         }
         let keyring = deps.keys.keyring();
         Ok(keyring.verify(key, secret, datagram.covered, &tag)?)
@@ -287,7 +287,7 @@ impl DatagramCodec {
             DatagramError::Tag(_) => &mut stats.bad_tag,
             DatagramError::OtherRecipient { .. } => &mut stats.other_recipient,
             DatagramError::Replayed { .. } => &mut stats.replayed,
-            DatagramError::Body(BodyError::Malformed(_)) => &mut stats.malformed,
+            DatagramError::Body(GossipBodyError::Malformed(_)) => &mut stats.malformed,
             DatagramError::Body(_) => &mut stats.unknown_sender,
         };
         *counter += 1;
@@ -302,8 +302,8 @@ impl DatagramCodec {
         &mut self,
         context: &mut MembershipContext<'_>,
         local: &LocalNode,
-        identities: &mut Identities,
-        keys: &KeyManager,
+        identities: &mut IdentityVerifier,
+        keys: &GossipKeyManager,
         to: &MemberId,
         body: Vec<u8>,
     ) -> Option<Vec<u8>> {
@@ -328,7 +328,7 @@ impl DatagramCodec {
         self.stats.sent += 1;
         self.stats.sent_bytes += payload.len() as u64;
         TrafficStats::add(&mut self.stats.sent_by_kind, kind, payload.len());
-        context.emit(Output::Transmit { to: addr, payload });
+        context.emit(MembershipOutput::Transmit { to: addr, payload });
         None
     }
 
@@ -338,8 +338,8 @@ impl DatagramCodec {
         &mut self,
         context: &MembershipContext<'_>,
         local: &LocalNode,
-        identities: &mut Identities,
-        keys: &KeyManager,
+        identities: &mut IdentityVerifier,
+        keys: &GossipKeyManager,
         to: &MemberId,
         body: Vec<u8>,
     ) -> Option<Vec<u8>> {

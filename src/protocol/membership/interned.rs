@@ -1,4 +1,4 @@
-//! [`Interned`] is the data that the nodes of one process share.
+//! [`SharedInterners`] is the data that the nodes of one process share.
 
 use crate::admission::IdentityInterner;
 use phalanx_gossip::swim::RecordStore;
@@ -8,7 +8,7 @@ use phalanx_trust::SignatureCache;
 /// store and verify it a thousand times. Clones share it too. It does not change the behaviour of a
 /// node.
 #[derive(Clone, Debug, Default)]
-pub struct Interned {
+pub struct SharedInterners {
     /// Their records and suspicions.
     pub(super) records: RecordStore,
     /// The identities of the members.
@@ -16,7 +16,7 @@ pub struct Interned {
     pub(super) signatures: SignatureCache,
 }
 
-impl Interned {
+impl SharedInterners {
     /// Returns the signatures that the nodes have verified. Their
     /// [`TlsContext`](phalanx_trust::TlsContext) can use them too.
     #[must_use]

@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 
 use super::context::MembershipContext;
 use super::options::MembershipOptions;
-use super::output::{Event, Output};
+use super::output::{Event, MembershipOutput};
 use crate::admission::{self, GossipCredentials, NodeIdentity};
 use crate::crypto::GossipKeyPair;
 use phalanx_gossip::member::{
@@ -30,7 +30,7 @@ use phalanx_time::Timestamp;
 /// This node. See the [module documentation](self).
 #[derive(Debug)]
 pub(super) struct LocalNode {
-    stage: NodeStage,
+    stage: NodePhase,
     generation: Generation,
     /// True if the node is draining. This also applies to later generations.
     is_draining: bool,
@@ -47,7 +47,7 @@ pub(super) struct LocalNode {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum NodeStage {
+enum NodePhase {
     /// Its identity is being signed. Without TLS, there is no identity, and the node runs
     /// immediately.
     Signing,
@@ -62,7 +62,7 @@ enum NodeStage {
 impl LocalNode {
     pub(super) const fn new(generation: Generation) -> Self {
         Self {
-            stage: NodeStage::Signing,
+            stage: NodePhase::Signing,
             generation,
             is_draining: false,
             leave_deadline: None,
@@ -77,7 +77,7 @@ impl LocalNode {
     /// Starts a generation. With TLS, its identity must be signed before the node can run.
     pub(super) fn begin(&mut self, context: &mut MembershipContext<'_>, generation: Generation) {
         self.generation = generation;
-        self.stage = NodeStage::Signing;
+        self.stage = NodePhase::Signing;
         if context.is_tls() {
             let key_pair = context.secrets.gossip_key_pair();
             self.key_pair = Some(key_pair.clone());
@@ -85,14 +85,14 @@ impl LocalNode {
         }
     }
 
-    /// Enters [`NodeStage::Running`] if the generation is new and its identity is signed. Returns
+    /// Enters [`NodePhase::Running`] if the generation is new and its identity is signed. Returns
     /// whether it did.
     pub(super) fn try_start(
         &mut self,
         context: &mut MembershipContext<'_>,
         metadata: MetadataVersion,
     ) -> bool {
-        if self.stage != NodeStage::Signing || self.pending_claims.is_some() {
+        if self.stage != NodePhase::Signing || self.pending_claims.is_some() {
             return false;
         }
         let digest = self.signed_identity().map(|signed| signed.hash().digest());
@@ -115,7 +115,7 @@ impl LocalNode {
         if *context.swim.local().record() != record {
             context.swim.set_local(context.now, record);
         }
-        self.stage = NodeStage::Running;
+        self.stage = NodePhase::Running;
         self.publish_record(context);
         true
     }
@@ -124,7 +124,7 @@ impl LocalNode {
     pub(super) fn publish_record(&mut self, context: &mut MembershipContext<'_>) {
         let local = context.swim.local();
         let version = Some((local.record().generation, local.record().incarnation));
-        if self.published == version || self.stage != NodeStage::Running {
+        if self.published == version || self.stage != NodePhase::Running {
             return;
         }
         self.published = version;
@@ -154,7 +154,7 @@ impl LocalNode {
     ) {
         let claims = identity_claims(context.options, self.generation, key_pair, serial);
         if let Some(claims) = claims {
-            context.emit(Output::SignIdentity(claims.encode()));
+            context.emit(MembershipOutput::SignIdentity(claims.encode()));
             self.serial = serial;
             self.pending_claims = Some(claims);
         }
@@ -183,7 +183,7 @@ impl LocalNode {
             key_pair,
             signed_identity,
         });
-        if self.stage == NodeStage::Running {
+        if self.stage == NodePhase::Running {
             let record = MemberRecord {
                 identity: Some(digest),
                 ..context.swim.local().record().clone()
@@ -200,7 +200,7 @@ impl LocalNode {
 
     /// Tells the other members to give this node no more work.
     pub(super) fn drain(&mut self, context: &mut MembershipContext<'_>) {
-        if !std::mem::replace(&mut self.is_draining, true) && self.stage == NodeStage::Running {
+        if !std::mem::replace(&mut self.is_draining, true) && self.stage == NodePhase::Running {
             let record = MemberRecord {
                 lifecycle: Lifecycle::Draining,
                 ..context.swim.local().record().clone()
@@ -212,14 +212,14 @@ impl LocalNode {
     /// Starts a graceful leave. [`Event::LeaveFinished`] follows.
     pub(super) fn leave(&mut self, context: &mut MembershipContext<'_>, deadline: Timestamp) {
         match self.stage {
-            NodeStage::Running => {
-                self.stage = NodeStage::Leaving;
+            NodePhase::Running => {
+                self.stage = NodePhase::Leaving;
                 self.leave_deadline = Some(deadline);
                 context.admission.set_leaving(context.now);
                 context.swim.leave(context.now);
             }
-            NodeStage::Signing => self.finish_leave(context, 0),
-            NodeStage::Leaving | NodeStage::Stopped => {}
+            NodePhase::Signing => self.finish_leave(context, 0),
+            NodePhase::Leaving | NodePhase::Stopped => {}
         }
     }
 
@@ -236,8 +236,8 @@ impl LocalNode {
         context: &mut MembershipContext<'_>,
         acknowledged: usize,
     ) {
-        if self.stage != NodeStage::Stopped {
-            self.stage = NodeStage::Stopped;
+        if self.stage != NodePhase::Stopped {
+            self.stage = NodePhase::Stopped;
             self.leave_deadline = None;
             context.report(Event::LeaveFinished { acknowledged });
         }
@@ -251,7 +251,7 @@ impl LocalNode {
         addr: Option<SocketAddr>,
         correlation: Option<CorrelationId>,
     ) {
-        self.stage = NodeStage::Stopped;
+        self.stage = NodePhase::Stopped;
         context.report(Event::Stopped {
             code,
             addr,
@@ -268,21 +268,21 @@ impl LocalNode {
 
     /// Returns whether the node has started and is not leaving.
     pub(super) fn is_running(&self) -> bool {
-        self.stage == NodeStage::Running
+        self.stage == NodePhase::Running
     }
 
     /// Returns whether the node exchanges datagrams, because it is running or leaving.
     pub(super) const fn is_active(&self) -> bool {
-        matches!(self.stage, NodeStage::Running | NodeStage::Leaving)
+        matches!(self.stage, NodePhase::Running | NodePhase::Leaving)
     }
 
     /// Returns whether the node is leaving or has ended.
     pub(super) const fn is_leaving_or_stopped(&self) -> bool {
-        matches!(self.stage, NodeStage::Leaving | NodeStage::Stopped)
+        matches!(self.stage, NodePhase::Leaving | NodePhase::Stopped)
     }
 
     pub(super) fn is_stopped(&self) -> bool {
-        self.stage == NodeStage::Stopped
+        self.stage == NodePhase::Stopped
     }
 
     pub(super) const fn next_timeout(&self) -> Option<Timestamp> {

@@ -8,7 +8,7 @@
 //!   changed.
 //! * **Commands** come from the application, such as `join` and `leave`.
 //! * **Output** comes from [`Membership::poll_output`]. After every input and command, call it
-//!   until it returns [`Output::Wait`].
+//!   until it returns [`MembershipOutput::Wait`].
 //! * **Views** change nothing.
 //!
 //! The first argument is the time, `now`. It never goes back. The same seed and the same inputs
@@ -83,22 +83,22 @@ pub use datagrams::{DatagramError, DatagramStats, TrafficStats};
 #[doc(hidden)]
 pub use identities::IdAvailability;
 pub use identities::{
-    CertificateOffer, FETCH_ATTEMPTS_MAX, MemberCertificates, PENDING_PAGE_RECORDS_MAX,
-    PENDING_RECORD_TIMEOUT, PENDING_RECORDS_MAX, PendingCertificate, RecordStats, SoonestExpiry,
-    UNVALIDATED_PER_KEY_MAX, UntrustedMember,
+    CertificateOffer, EarliestCertExpiry, FETCH_ATTEMPTS_MAX, MemberCertificates,
+    PENDING_PAGE_RECORDS_MAX, PENDING_RECORD_TIMEOUT, PENDING_RECORDS_MAX, PendingCertificate,
+    RecordStats, UNVALIDATED_PER_KEY_MAX, UntrustedMember,
 };
-pub use interned::Interned;
+pub use interned::SharedInterners;
 pub use joining::{ADDRESS_BOOK_LEN_MAX, JoinCoordinator};
-pub use options::{CertExpiryPolicy, LocalCertificate, LocalMember, MembershipOptions};
+pub use options::{CertExpiryPolicy, LocalCertificate, LocalMemberConfig, MembershipOptions};
 pub use output::{
-    ChainId, ChainToVerify, DryRunOutcome, Event, MembershipTimer, Output, PeerCheckReport,
-    TransportChoice, Wakeup,
+    ChainToVerify, ChainVerificationId, DryRunOutcome, Event, MembershipOutput, MembershipTimer,
+    NextWakeup, PeerCheckReport, TransportChoice,
 };
 pub use phalanx_gossip::member::ContactPoint;
 pub use phalanx_gossip::wire::frame::VOTERS_MAX;
 pub use replication::barrier::{BARRIER_SUBJECT, PropagationBarrier};
 pub use replication::fetcher::FETCHES_MAX;
-pub use replication::gossip_keys::{KeyManager, KeyStatus, RotateError};
+pub use replication::gossip_keys::{GossipKeyManager, GossipKeyStatus, KeyRotationError};
 pub use replication::metadata::MemberMetadata;
 pub use status::live_view::{LiveMember, LiveView};
 pub use status::quorum::{QuorumCount, QuorumStatus, QuorumTracker, VoterMismatch};
@@ -109,11 +109,11 @@ pub use crate::admission::{
     DialBackPolicy, FrameError, LinkChange, LinkId, LinkInfo, LinkSecurity, OpenedLink, PeerInfo,
     VerificationId,
 };
-use crate::crypto::{SecretGenerator, Seed};
+use crate::crypto::{RngSeed, SecretGenerator};
 #[cfg(any(test, feature = "fault-injection"))]
 use phalanx_gossip::fault_injection::FaultSwitch;
 use phalanx_gossip::member::{Generation, MemberId};
-use phalanx_gossip::swim::{self, LinkEnd, PortState, Swim};
+use phalanx_gossip::swim::{self, DisconnectKind, PortState, Swim};
 pub use phalanx_gossip::swim::{
     ForgetError, Member, PeerProbeStats, RTT_BUCKET_BOUNDS, RttHistogram, SwimConfig,
     SwimConfigError,
@@ -132,22 +132,22 @@ pub struct Membership {
     rng: Pcg64,
     swim: Swim,
     admission: Admission,
-    parts: Parts,
+    parts: MembershipComponents,
     /// The latest `now`.
     now: Timestamp,
     /// The next wakeup that the driver was asked for, until it has happened.
-    wakeup: Option<Wakeup>,
-    outbox: VecDeque<Output>,
+    wakeup: Option<NextWakeup>,
+    outbox: VecDeque<MembershipOutput>,
 }
 
 /// The parts of a node, which own its state. See the [module documentation](self).
 #[derive(Debug)]
-struct Parts {
+struct MembershipComponents {
     connections: PeerConnections,
     datagrams: datagrams::DatagramCodec,
-    identities: identities::Identities,
+    identities: identities::IdentityVerifier,
     joining: JoinCoordinator,
-    keys: KeyManager,
+    keys: GossipKeyManager,
     local: local_member::LocalNode,
     metadata: replication::metadata::MetadataStore,
     flap_damper: status::flapping::FlapDamper,
@@ -159,11 +159,11 @@ struct Parts {
 #[derive(Debug)]
 struct JoinDeps<'a> {
     connections: &'a mut PeerConnections,
-    identities: &'a mut identities::Identities,
-    keys: &'a mut KeyManager,
+    identities: &'a mut identities::IdentityVerifier,
+    keys: &'a mut GossipKeyManager,
 }
 
-impl Parts {
+impl MembershipComponents {
     /// Borrows the joins, and the parts that they use.
     const fn for_joining(&mut self) -> (&mut JoinCoordinator, JoinDeps<'_>) {
         let deps = JoinDeps {
@@ -180,7 +180,7 @@ impl Parts {
         options: &MembershipOptions,
         swim: Option<(Timestamp, swim::SwimTimer)>,
         admission: Option<Timestamp>,
-    ) -> Option<Wakeup> {
+    ) -> Option<NextWakeup> {
         let Self {
             connections,
             identities,
@@ -227,7 +227,7 @@ impl Parts {
             .iter()
             .filter_map(|(at, timer)| Some(((*at)?, timer)))
             .min_by_key(|(at, _)| *at)?;
-        Some(Wakeup { at, timer: *timer })
+        Some(NextWakeup { at, timer: *timer })
     }
 }
 
@@ -259,7 +259,7 @@ impl Membership {
     /// Creates a node. Its generation comes from `now`. With TLS, the first output asks for a
     /// signature of its identity.
     #[must_use]
-    pub fn new(now: Timestamp, options: MembershipOptions, seed: Seed) -> Self {
+    pub fn new(now: Timestamp, options: MembershipOptions, seed: RngSeed) -> Self {
         let mut secrets = SecretGenerator::new(seed);
         let generation = Generation::new(now.as_millis());
         let record = local_member::local_record(&options, generation, None);
@@ -273,12 +273,12 @@ impl Membership {
         let admission_options = local_member::admission_options(&options);
         let admission = Admission::new(admission_options, secrets.fork("admission"));
         let random = secrets.random_seed("cluster").to_be_bytes();
-        let parts = Parts {
+        let parts = MembershipComponents {
             connections: PeerConnections::default(),
             datagrams: datagrams::DatagramCodec::new(&options.cluster, generation),
-            identities: identities::Identities::new(now),
+            identities: identities::IdentityVerifier::new(now),
             joining: JoinCoordinator::new(now, &options, random),
-            keys: KeyManager::new(now, &options, secrets.gossip_key()),
+            keys: GossipKeyManager::new(now, &options, secrets.gossip_key()),
             local: local_member::LocalNode::new(generation),
             metadata: replication::metadata::MetadataStore::new(options.local.id.clone()),
             flap_damper: status::flapping::FlapDamper::default(),
@@ -365,8 +365,8 @@ impl Membership {
         self.now = now;
         self.admission.handle_link(now, link, change);
         let end = match change {
-            LinkChange::Closed(_) => Some(LinkEnd::Lost),
-            LinkChange::Ended => Some(LinkEnd::Closed),
+            LinkChange::Closed(_) => Some(DisconnectKind::Lost),
+            LinkChange::Ended => Some(DisconnectKind::Closed),
             LinkChange::Failed(_) | LinkChange::Opened(_) => None,
         };
         if end.is_some() {
@@ -385,7 +385,7 @@ impl Membership {
         self.run_to_quiescence();
     }
 
-    /// Handles the result of [`Output::SignIdentity`].
+    /// Handles the result of [`MembershipOutput::SignIdentity`].
     pub fn handle_signed(&mut self, now: Timestamp, signed_identity: SignedIdentity) {
         self.now = now;
         let (mut context, parts) = self.split();
@@ -393,7 +393,7 @@ impl Membership {
         self.run_to_quiescence();
     }
 
-    /// Handles the result of [`Output::VerifyIdentity`].
+    /// Handles the result of [`MembershipOutput::VerifyIdentity`].
     pub fn handle_verified(
         &mut self,
         now: Timestamp,
@@ -405,14 +405,14 @@ impl Membership {
         self.run_to_quiescence();
     }
 
-    /// Handles the result of [`Output::CheckPort`].
+    /// Handles the result of [`MembershipOutput::CheckPort`].
     pub fn handle_port(&mut self, now: Timestamp, check: u64, state: PortState) {
         self.now = now;
         self.swim.handle_port(now, check, state);
         self.run_to_quiescence();
     }
 
-    /// Handles the result of [`Output::Resolve`]. Pass no addresses if the name could not be
+    /// Handles the result of [`MembershipOutput::Resolve`]. Pass no addresses if the name could not be
     /// resolved.
     pub fn handle_resolved(
         &mut self,
@@ -427,12 +427,12 @@ impl Membership {
         self.run_to_quiescence();
     }
 
-    /// Handles the result of [`Output::VerifyChain`]. `fault` is `None` if this node would accept
+    /// Handles the result of [`MembershipOutput::VerifyChain`]. `fault` is `None` if this node would accept
     /// the certificates.
     pub fn handle_chain_verified(
         &mut self,
         now: Timestamp,
-        id: ChainId,
+        id: ChainVerificationId,
         fault: Option<PeerCheckFailure>,
     ) {
         self.now = now;
@@ -483,7 +483,7 @@ impl Membership {
 
     /// Reports that sends block from now on, or that they no longer do. Timers go on meanwhile.
     /// Lifeguard's experiments need this anomaly. While it lasts, the driver must hold back all
-    /// [`Output`]s that send something.
+    /// [`MembershipOutput`]s that send something.
     pub fn handle_blocked(&mut self, now: Timestamp, blocked: bool) {
         self.now = now;
         self.swim.handle_blocked(now, blocked);
@@ -493,8 +493,8 @@ impl Membership {
 
 // Output and views.
 impl Membership {
-    /// Returns the next output. Call it until it returns [`Output::Wait`].
-    pub fn poll_output(&mut self) -> Output {
+    /// Returns the next output. Call it until it returns [`MembershipOutput::Wait`].
+    pub fn poll_output(&mut self) -> MembershipOutput {
         if let Some(output) = self.outbox.pop_front() {
             return output;
         }
@@ -506,11 +506,11 @@ impl Membership {
         let admission = self.admission.next_timeout();
         let wakeup = self.parts.next_wakeup(&self.options, swim, admission);
         // A timer that is late is due now. Its delay was counted before.
-        self.wakeup = wakeup.map(|Wakeup { at, timer }| Wakeup {
+        self.wakeup = wakeup.map(|NextWakeup { at, timer }| NextWakeup {
             at: at.max(self.now),
             timer,
         });
-        Output::Wait(self.wakeup)
+        MembershipOutput::Wait(self.wakeup)
     }
 
     /// Returns this node as a member.
@@ -571,7 +571,7 @@ impl Membership {
     }
 
     /// Returns the gossip keys.
-    pub const fn keys(&self) -> &KeyManager {
+    pub const fn keys(&self) -> &GossipKeyManager {
         &self.parts.keys
     }
 

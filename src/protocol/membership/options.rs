@@ -16,7 +16,7 @@ use phalanx_trust::TlsContext;
 #[derive(Clone, Debug)]
 pub struct MembershipOptions {
     /// The properties of this node.
-    pub local: LocalMember,
+    pub local: LocalMemberConfig,
     /// The name of the cluster. Nodes with another cluster name are refused.
     pub cluster: String,
     /// The id of the cluster. If both ends have one, the two must be equal.
@@ -92,7 +92,7 @@ pub enum CertExpiryPolicy {
 
 /// The properties of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LocalMember {
+pub struct LocalMemberConfig {
     /// Its id.
     pub id: MemberId,
     /// The kind of node.
@@ -111,7 +111,7 @@ pub struct LocalMember {
     pub metadata: Metadata,
 }
 
-impl LocalMember {
+impl LocalMemberConfig {
     /// Returns the address for the identity as `host:port`, with the host name if there is one.
     pub(super) fn advertised_text(&self) -> String {
         match &self.host {

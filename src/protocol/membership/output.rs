@@ -1,4 +1,4 @@
-//! [`Output`] is a request from the state machine to its driver.
+//! [`MembershipOutput`] is a request from the state machine to its driver.
 
 use std::net::SocketAddr;
 
@@ -6,16 +6,16 @@ use crate::admission::{JoinOutcome, LinkId, PeerInfo, VerificationId, VerifiedId
 use phalanx_gossip::member::{ContactPoint, MemberId};
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::frame::{Frame, PeerCheckFailure};
-use phalanx_gossip::wire::hello::{Side, SignedIdentity};
+use phalanx_gossip::wire::hello::{ConnectionSide, SignedIdentity};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 pub use phalanx_gossip::event::Event;
 
-/// A request to the driver. Do all of them until [`Output::Wait`].
+/// A request to the driver. Do all of them until [`MembershipOutput::Wait`].
 #[derive(Clone, Debug)]
 #[must_use]
-pub enum Output {
+pub enum MembershipOutput {
     /// Try a TCP connection to this address, close it immediately, and pass the outcome to
     /// [`super::Membership::handle_port`]. Give up after
     /// [`PORT_CHECK_TIMEOUT`](phalanx_gossip::swim::PORT_CHECK_TIMEOUT).
@@ -42,14 +42,14 @@ pub enum Output {
     /// Use a message connection from now on. Both ends are authenticated, and the other end is a
     /// live member. It carries no more frames. When it has ended, call
     /// [`super::Membership::disconnect`], or report [`super::LinkChange::Closed`] if it was lost.
-    /// End it if [`Output::Close`] names it.
+    /// End it if [`MembershipOutput::Close`] names it.
     HandOver {
         /// The connection.
         link: LinkId,
         /// The member at the other end.
         peer: PeerInfo,
         /// The side of this node.
-        side: Side,
+        side: ConnectionSide,
         /// The last frame of the dialer's handshake. Send it before anything else.
         first: Option<Frame>,
     },
@@ -57,7 +57,7 @@ pub enum Output {
     /// to [`super::Membership::handle_chain_verified`].
     VerifyChain {
         /// The id for the reply.
-        id: ChainId,
+        id: ChainVerificationId,
         /// The certificates.
         chain: ChainToVerify,
     },
@@ -99,7 +99,7 @@ pub enum Output {
     },
     /// There is nothing more to do. Call [`super::Membership::handle_timeout`] at this time, if
     /// there is one.
-    Wait(Option<Wakeup>),
+    Wait(Option<NextWakeup>),
 }
 
 /// The possible transports of a connection.
@@ -114,7 +114,7 @@ pub enum TransportChoice {
 
 /// The time of the next call, and the reason for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Wakeup {
+pub struct NextWakeup {
     /// The time.
     pub at: Timestamp,
     /// The reason, for logs and tests.
@@ -154,9 +154,9 @@ pub struct PeerCheckReport {
     pub fault: Option<PeerCheckFailure>,
 }
 
-/// The id of one [`Output::VerifyChain`].
+/// The id of one [`MembershipOutput::VerifyChain`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ChainId(pub(super) u64);
+pub struct ChainVerificationId(pub(super) u64);
 
 /// Certificates of a member that must be verified as in a handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -43,8 +43,8 @@ pub enum ClockChange {
 /// The clocks of one node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NodeClocks {
-    wall: Clock,
-    monotonic: Clock,
+    wall: DriftingClock,
+    monotonic: DriftingClock,
 }
 
 /// The values that the clocks showed when a process started.
@@ -56,7 +56,7 @@ pub(crate) struct ClockAnchor {
 
 /// A clock that shows `reading` when the network's time is `at`, and runs on from there.
 #[derive(Clone, Copy, Debug)]
-struct Clock {
+struct DriftingClock {
     at: Timestamp,
     reading: Timestamp,
     /// The speed, in millionths of the speed of the network's time.
@@ -66,7 +66,7 @@ struct Clock {
 impl NodeClocks {
     /// Creates two clocks that show the network's time, which starts at `start`.
     pub(crate) const fn new(start: Timestamp) -> Self {
-        let accurate = Clock {
+        let accurate = DriftingClock {
             at: start,
             reading: start,
             rate: MILLION,
@@ -114,7 +114,7 @@ impl NodeClocks {
     }
 }
 
-impl Clock {
+impl DriftingClock {
     /// Changes the clock. Only a wall clock can run back, or be set to the network's time.
     fn change(&mut self, now: Timestamp, change: ClockChange, is_wall: bool) {
         let reading = self.read(now);

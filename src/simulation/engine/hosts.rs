@@ -14,8 +14,8 @@ use crate::model::nodes::NodeId;
 use crate::model::rng::derive_seed;
 use phalanx_gossip::event::Event;
 use phalanx_gossip::member::MemberId;
-use phalanx_protocol::crypto::Seed;
-use phalanx_protocol::membership::{ContactPoint, Interned, Membership, MembershipOptions};
+use phalanx_protocol::crypto::RngSeed;
+use phalanx_protocol::membership::{ContactPoint, Membership, MembershipOptions, SharedInterners};
 use phalanx_time::Timestamp;
 use phalanx_trust::TlsContext;
 
@@ -26,7 +26,7 @@ pub(crate) struct HostTable {
     addresses: AddressTable,
     ids: HashMap<Box<str>, NodeId>,
     /// The data that the state machines of one run share to save memory.
-    interned: Interned,
+    interned: SharedInterners,
 }
 
 impl HostTable {
@@ -35,7 +35,7 @@ impl HostTable {
             hosts: Vec::new(),
             addresses: AddressTable::default(),
             ids: HashMap::default(),
-            interned: Interned::default(),
+            interned: SharedInterners::default(),
         }
     }
 
@@ -85,7 +85,7 @@ impl HostTable {
         assert!(host.process.is_none(), "{} is running", host.name());
         host.starts += 1;
         let name = format!("life {} of {}", host.starts, host.name());
-        let seed = Seed::new(derive_seed(seed, &name));
+        let seed = RngSeed::new(derive_seed(seed, &name));
         let wall = host.clocks.wall(now);
         let mut membership = Membership::new(wall, host.options.clone(), seed);
         membership.share(self.interned.clone());

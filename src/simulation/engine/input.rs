@@ -4,14 +4,14 @@
 use std::net::SocketAddr;
 
 use crate::model::nodes::NodeId;
-use crate::model::tcp::{EndpointId, TcpConnectionId};
+use crate::model::tcp::{TcpConnectionId, TcpEndpointId};
 use crate::model::traffic::PacketKind;
 use phalanx_gossip::swim::PortState;
 use phalanx_gossip::wire::frame::{Frame, PeerCheckFailure};
 use phalanx_gossip::wire::hello::SignedIdentity;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::admission::{LinkChange, LinkId, VerificationId};
-use phalanx_protocol::membership::{ChainId, ContactPoint, FailedHandshake};
+use phalanx_protocol::membership::{ChainVerificationId, ContactPoint, FailedHandshake};
 use phalanx_time::Timestamp;
 use phalanx_trust::VerifiedIdentitySignature;
 
@@ -25,11 +25,11 @@ pub(crate) enum ScheduledEvent {
     /// The SYN of a port check reaches a host.
     PortCheck(PortCheckSyn),
     /// A segment reaches one end of a connection.
-    Segment(EndpointId, TcpSegment),
+    Segment(TcpEndpointId, TcpSegment),
     /// A node may have finished the message that it was busy with.
     ServiceDone(NodeId),
     /// The segments to an end may have waited too long for an acknowledgement, since this time.
-    StreamTimeout(EndpointId, Timestamp),
+    StreamTimeout(TcpEndpointId, Timestamp),
     /// A node may have to be woken.
     Timer(NodeId),
 }
@@ -47,16 +47,16 @@ pub(crate) enum NodeInput {
         payload: Vec<u8>,
     },
     /// A segment of a connection arrives.
-    Segment(EndpointId, TcpSegment),
+    Segment(TcpEndpointId, TcpSegment),
     /// The other end of a connection has acknowledged nothing for too long.
-    TimedOut(EndpointId),
+    TimedOut(TcpEndpointId),
 }
 
 /// The driver's response to a request of the state machine.
 #[derive(Debug)]
 pub(crate) enum DriverResponse {
     /// The certificate chain that a member would present was verified or rejected.
-    ChainVerified(ChainId, Option<PeerCheckFailure>),
+    ChainVerified(ChainVerificationId, Option<PeerCheckFailure>),
     /// A dial has failed, because there is no host at the address, or because a firewall rejects
     /// it.
     DialFailed(LinkId),

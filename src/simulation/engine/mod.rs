@@ -4,7 +4,7 @@
 //! | module | owns |
 //! |---|---|
 //! | `network`, `options` | `Network`: the API that tests call, and its options |
-//! | `world` | `World`: all parts, and the event loop |
+//! | `world` | `SimWorld`: all parts, and the event loop |
 //! | `event_queue`, `input` | the scheduled events, the virtual time, and the inputs of nodes |
 //! | `hosts`, `process`, `clock`, `tls` | hosts, with their processes, clocks and credentials |
 //! | `udp`, `tcp`, `tcp_table`, `port_check`, `net_context` | the transport models |

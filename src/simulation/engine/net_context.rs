@@ -3,13 +3,13 @@
 use super::event_queue::EventQueue;
 use super::hosts::HostTable;
 use super::input::ScheduledEvent;
-use crate::model::fabric::Fabric;
+use crate::model::fabric::NetworkFabric;
 use crate::transcript::Transcript;
 
 /// The parts of the world that the UDP and TCP models borrow for one call.
 #[derive(Debug)]
 pub(crate) struct NetContext<'a> {
-    pub(crate) fabric: &'a mut Fabric<ScheduledEvent>,
+    pub(crate) fabric: &'a mut NetworkFabric<ScheduledEvent>,
     pub(crate) hosts: &'a HostTable,
     pub(crate) queue: &'a mut EventQueue<ScheduledEvent>,
     pub(crate) transcript: &'a mut Transcript,

@@ -1,7 +1,7 @@
 //! [`Network`]: the virtual network, as tests, examples and scenarios use it.
 //!
 //! The network adds nodes, injects faults, advances time, and shows the views of nodes. The parts
-//! in its [`World`] do the work.
+//! in its [`SimWorld`] do the work.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,11 +11,11 @@ use super::input::{DriverResponse, NodeInput, ScheduledEvent, TcpSegment};
 use super::invariants::{RecoveryOptions, check, compatible_groups, views_stay_stable};
 use super::options::{NetworkOptions, plain_options};
 use super::udp::ForgeryKind;
-use super::world::World;
+use super::world::SimWorld;
 use crate::model::fault_rule::{FaultRule, RuleId};
 use crate::model::link::LinkConfig;
 use crate::model::nodes::NodeId;
-use crate::model::tcp::ResumeMode;
+use crate::model::tcp::RetransmitMode;
 use crate::model::traffic::NodeTraffic;
 use crate::model::violation::InvariantViolation;
 use crate::transcript::{ProcessState, Transcript};
@@ -31,7 +31,7 @@ use phalanx_trust::TlsContext;
 /// Nodes on a virtual network in virtual time. See the [module](crate).
 #[derive(Debug)]
 pub struct Network {
-    pub(crate) world: World,
+    pub(crate) world: SimWorld,
 }
 
 // Setting up.
@@ -40,7 +40,7 @@ impl Network {
     #[must_use]
     pub fn new(options: NetworkOptions, seed: u64) -> Self {
         Self {
-            world: World::new(options, seed),
+            world: SimWorld::new(options, seed),
         }
     }
 
@@ -276,7 +276,7 @@ impl Network {
         let Some((effect, datagrams)) = removed else {
             return;
         };
-        world.resume_connections(ResumeMode::after(effect));
+        world.resume_connections(RetransmitMode::after(effect));
         for (delay, arrival) in datagrams {
             world.queue.push(now + delay, arrival);
         }

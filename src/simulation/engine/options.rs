@@ -9,7 +9,7 @@ use crate::transcript::TranscriptDetail;
 use phalanx_gossip::member::{MemberId, Metadata, Role};
 use phalanx_gossip::swim::SwimConfig;
 use phalanx_protocol::admission::DialBackPolicy;
-use phalanx_protocol::membership::{LocalMember, MembershipOptions};
+use phalanx_protocol::membership::{LocalMemberConfig, MembershipOptions};
 use phalanx_time::Timestamp;
 use phalanx_trust::TlsContext;
 
@@ -64,7 +64,7 @@ impl Default for NetworkOptions {
 pub fn plain_options(number: u32) -> MembershipOptions {
     let [_, b, c, d] = number.to_be_bytes();
     MembershipOptions {
-        local: LocalMember {
+        local: LocalMemberConfig {
             id: MemberId::new(&number.to_string()).expect("digits"),
             role: Role::Broker,
             advertised: SocketAddr::from(([10, b, c, d], 26_502)),

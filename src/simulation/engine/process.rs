@@ -20,12 +20,12 @@ use std::time::Duration;
 use super::clock::ClockAnchor;
 use super::input::{DriverResponse, NodeInput, TcpEvent, TcpSegment};
 use super::tls::HostCredentials;
-use crate::model::tcp::EndpointId;
+use crate::model::tcp::TcpEndpointId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::DEFAULT_RELOAD_INTERVAL;
 use phalanx_node::security::rotation::CertRotation;
 use phalanx_protocol::admission::LinkChange;
-use phalanx_protocol::membership::{Membership, Output};
+use phalanx_protocol::membership::{Membership, MembershipOutput};
 use phalanx_time::Timestamp;
 use phalanx_trust::TlsContext;
 
@@ -200,7 +200,7 @@ pub(crate) struct InputProcessor {
     /// The number of inputs that still wait since a pause. Timers fire after them.
     backlog: usize,
     blocked: bool,
-    blocked_outputs: Vec<Output>,
+    blocked_outputs: Vec<MembershipOutput>,
 }
 
 impl InputProcessor {
@@ -229,7 +229,7 @@ impl InputProcessor {
 
     /// Unblocks a process. Returns the outputs that it could not send, or `None` if the process was
     /// not blocked.
-    pub(crate) fn unblock(&mut self) -> Option<Vec<Output>> {
+    pub(crate) fn unblock(&mut self) -> Option<Vec<MembershipOutput>> {
         if !self.blocked {
             return None;
         }
@@ -238,14 +238,17 @@ impl InputProcessor {
     }
 
     /// Holds back an output that a blocked process wants to send. Returns any other output.
-    pub(crate) fn defer_if_blocked(&mut self, output: Output) -> Option<Output> {
+    pub(crate) fn defer_if_blocked(
+        &mut self,
+        output: MembershipOutput,
+    ) -> Option<MembershipOutput> {
         let sends = matches!(
             output,
-            Output::CheckPort { .. }
-                | Output::Close(_)
-                | Output::Open { .. }
-                | Output::Send(..)
-                | Output::Transmit { .. }
+            MembershipOutput::CheckPort { .. }
+                | MembershipOutput::Close(_)
+                | MembershipOutput::Open { .. }
+                | MembershipOutput::Send(..)
+                | MembershipOutput::Transmit { .. }
         );
         if sends && self.blocked {
             self.blocked_outputs.push(output);
@@ -306,7 +309,7 @@ impl InputProcessor {
     }
 
     /// Returns the ends of connections with frames that the process has not read.
-    pub(crate) fn unread_ends(&self) -> Vec<EndpointId> {
+    pub(crate) fn unread_ends(&self) -> Vec<TcpEndpointId> {
         let end = |input: &NodeInput| match input {
             NodeInput::Segment(end, TcpSegment::Frame(..)) => Some(*end),
             _ => None,

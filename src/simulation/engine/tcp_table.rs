@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::input::TcpSegment;
 use crate::model::nodes::NodeId;
-use crate::model::tcp::{EndpointId, TcpConnectionId, TcpFlow, TcpTable};
+use crate::model::tcp::{TcpConnectionId, TcpEndpointId, TcpFlow, TcpTable};
 use phalanx_protocol::admission::LinkId;
 
 /// The table of all connections.
@@ -17,7 +17,7 @@ pub(crate) struct TcpConnections {
 
 #[derive(Debug, Default)]
 struct ProcessLinks {
-    ends: BTreeMap<LinkId, EndpointId>,
+    ends: BTreeMap<LinkId, TcpEndpointId>,
     accepted: u64,
 }
 
@@ -57,13 +57,13 @@ impl TcpConnections {
             TcpEndpoint::new(listener, dialer, None, exporter),
         );
         let table = self.link_table_mut(dialer);
-        table.ends.insert(link, EndpointId::dialer(id));
+        table.ends.insert(link, TcpEndpointId::dialer(id));
         id
     }
 
     /// Opens an end whose handshake is complete. Returns its link id and the value that both nodes
     /// export from TLS, or `None` if the end was not opening.
-    pub(crate) fn open(&mut self, end: EndpointId) -> Option<(LinkId, [u8; 32])> {
+    pub(crate) fn open(&mut self, end: TcpEndpointId) -> Option<(LinkId, [u8; 32])> {
         let endpoint = self.end(end)?;
         let node = endpoint.node;
         let known = endpoint.link;
@@ -84,7 +84,7 @@ impl TcpConnections {
     }
 
     /// Closes an end. Returns whether the other end must be notified.
-    pub(crate) fn close(&mut self, end: EndpointId) -> bool {
+    pub(crate) fn close(&mut self, end: TcpEndpointId) -> bool {
         let Some(endpoint) = self.end_mut(end) else {
             return false;
         };
@@ -94,7 +94,7 @@ impl TcpConnections {
     }
 
     /// Closes an end without notice. Its waiting segments are lost.
-    pub(crate) fn abandon(&mut self, end: EndpointId) {
+    pub(crate) fn abandon(&mut self, end: TcpEndpointId) {
         if let Some(endpoint) = self.end_mut(end) {
             endpoint.abandon();
         }
@@ -106,19 +106,19 @@ impl TcpConnections {
     }
 
     /// Returns the ends of a process that has ended, in dial order, and clears their link ids.
-    pub(crate) fn end_process(&mut self, node: NodeId) -> Vec<EndpointId> {
+    pub(crate) fn end_process(&mut self, node: NodeId) -> Vec<TcpEndpointId> {
         *self.link_table_mut(node) = ProcessLinks::default();
         self.ends_of(node)
     }
 
     /// Returns the ends of a node that are not closed, in dial order.
-    pub(crate) fn ends_of(&self, node: NodeId) -> Vec<EndpointId> {
+    pub(crate) fn ends_of(&self, node: NodeId) -> Vec<TcpEndpointId> {
         self.table
             .ends(|end| end.node == node && end.state != TcpState::Closed)
     }
 
     /// Removes the link id of an end, and returns it.
-    pub(crate) fn remove_link_id(&mut self, end: EndpointId) -> Option<LinkId> {
+    pub(crate) fn remove_link_id(&mut self, end: TcpEndpointId) -> Option<LinkId> {
         let endpoint = self.end(end)?;
         let node = endpoint.node;
         let link = endpoint.link?;
@@ -126,27 +126,27 @@ impl TcpConnections {
         Some(link)
     }
 
-    pub(crate) fn end_mut(&mut self, id: EndpointId) -> Option<&mut TcpEndpoint> {
+    pub(crate) fn end_mut(&mut self, id: TcpEndpointId) -> Option<&mut TcpEndpoint> {
         self.table.end_mut(id)
     }
 
-    pub(crate) fn end(&self, id: EndpointId) -> Option<&TcpEndpoint> {
+    pub(crate) fn end(&self, id: TcpEndpointId) -> Option<&TcpEndpoint> {
         self.table.end(id)
     }
 
     /// Returns the end to which a process gives this link id.
-    pub(crate) fn find(&self, node: NodeId, link: LinkId) -> Option<EndpointId> {
+    pub(crate) fn find(&self, node: NodeId, link: LinkId) -> Option<TcpEndpointId> {
         self.link_tables.get(node.index())?.ends.get(&link).copied()
     }
 
     /// Returns the node that sends to this end, and the node that holds it.
-    pub(crate) fn nodes(&self, to: EndpointId) -> Option<(NodeId, NodeId)> {
+    pub(crate) fn nodes(&self, to: TcpEndpointId) -> Option<(NodeId, NodeId)> {
         let flow = &self.end(to)?.inbound;
         Some((flow.from, flow.to))
     }
 
     /// Returns the ends with segments that are not acknowledged and can still arrive, in dial order.
-    pub(crate) fn unacknowledged(&self) -> Vec<EndpointId> {
+    pub(crate) fn unacknowledged(&self) -> Vec<TcpEndpointId> {
         self.table
             .ends(|end| end.inbound.unacknowledged_since.is_some() && !end.inbound.is_blackholed)
     }

@@ -19,7 +19,7 @@ use rustls::pki_types::CertificateDer;
 
 use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity};
 use phalanx_node::security::rotation::CertRotation;
-use phalanx_protocol::membership::Interned;
+use phalanx_protocol::membership::SharedInterners;
 use phalanx_trust::{ClientAuth, TlsContext};
 
 /// The certificates, the key and the truststore of a node.
@@ -31,7 +31,7 @@ pub(crate) struct HostCredentials {
 }
 
 impl HostCredentials {
-    pub(crate) fn new(trust: TlsContext, interned: &Interned) -> Self {
+    pub(crate) fn new(trust: TlsContext, interned: &SharedInterners) -> Self {
         trust.set_signature_cache(interned.signatures().clone());
         Self {
             leaf: *trust.leaf_sha256().as_bytes(),

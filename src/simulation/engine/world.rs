@@ -1,8 +1,8 @@
-//! [`World`]: all parts of the virtual network, and the loop that gives each event to its node.
+//! [`SimWorld`]: all parts of the virtual network, and the loop that gives each event to its node.
 //!
-//! An event comes from the [`EventQueue`]. [`World::handle_input`] passes it to the state machine
-//! of its node. [`World::run_to_quiescence`] then polls the state machine for outputs, and
-//! [`World::handle_output`] executes each of them. For example, it sends, dials or signs. The step
+//! An event comes from the [`EventQueue`]. [`SimWorld::handle_input`] passes it to the state machine
+//! of its node. [`SimWorld::run_to_quiescence`] then polls the state machine for outputs, and
+//! [`SimWorld::handle_output`] executes each of them. For example, it sends, dials or signs. The step
 //! of the node ends when there are no more outputs.
 //!
 //! ```text
@@ -20,16 +20,16 @@ use std::time::Duration;
 use super::event_queue::EventQueue;
 use super::hosts::HostTable;
 use super::input::{DriverResponse, NodeInput, PortCheckSyn, ScheduledEvent};
-use super::invariants::{CheckContext, InvariantChecker};
+use super::invariants::{InvariantChecker, InvariantContext};
 use super::net_context::NetContext;
 use super::options::NetworkOptions;
 use super::process::SimProcess;
 use super::tcp::TcpStack;
 use super::udp::UdpStack;
-use crate::model::fabric::Fabric;
+use crate::model::fabric::NetworkFabric;
 use crate::model::nodes::NodeId;
 use crate::model::rng::SimRng;
-use crate::model::tcp::ResumeMode;
+use crate::model::tcp::RetransmitMode;
 use crate::model::traffic::PacketKind;
 use crate::model::violation::{InvariantFailure, InvariantViolation};
 use crate::transcript::{ProcessState, Transcript};
@@ -38,17 +38,19 @@ use phalanx_gossip::wire::hello::SignedIdentity;
 use phalanx_node::DEFAULT_RELOAD_INTERVAL;
 use phalanx_node::transport::signed_identity;
 use phalanx_protocol::admission::VerificationId;
-use phalanx_protocol::membership::{ChainId, ChainToVerify, ContactPoint, Membership, Output};
+use phalanx_protocol::membership::{
+    ChainToVerify, ChainVerificationId, ContactPoint, Membership, MembershipOutput,
+};
 use phalanx_time::Timestamp;
 
 /// All parts of the virtual network.
 #[derive(Debug)]
-pub(crate) struct World {
+pub(crate) struct SimWorld {
     pub(crate) options: NetworkOptions,
     pub(crate) seed: u64,
     pub(crate) queue: EventQueue<ScheduledEvent>,
     pub(crate) hosts: HostTable,
-    pub(crate) fabric: Fabric<ScheduledEvent>,
+    pub(crate) fabric: NetworkFabric<ScheduledEvent>,
     pub(crate) udp: UdpStack,
     pub(crate) tcp: TcpStack,
     pub(crate) transcript: Transcript,
@@ -56,23 +58,23 @@ pub(crate) struct World {
     /// Draws the time that signatures and verifications take.
     signing: SimRng,
     #[cfg(test)]
-    pub(crate) interference: crate::tests::fault_injection::ActiveInterference,
+    pub(crate) interference: crate::tests::fault_injection::ActiveFaultHooks,
 }
 
-impl World {
+impl SimWorld {
     pub(crate) fn new(options: NetworkOptions, seed: u64) -> Self {
         Self {
             seed,
             queue: EventQueue::new(options.start),
             hosts: HostTable::new(),
-            fabric: Fabric::new(seed, options.link),
+            fabric: NetworkFabric::new(seed, options.link),
             udp: UdpStack::new(seed, options.eavesdrop),
             tcp: TcpStack::new(seed, &options),
             transcript: Transcript::new(seed, options.start, options.detail),
             checker: InvariantChecker::default(),
             signing: SimRng::new(seed, "signing"),
             #[cfg(test)]
-            interference: crate::tests::fault_injection::ActiveInterference::default(),
+            interference: crate::tests::fault_injection::ActiveFaultHooks::default(),
             options,
         }
     }
@@ -115,8 +117,10 @@ impl World {
     }
 
     /// Splits the borrow into the checker and the parts that it reads.
-    pub(crate) const fn checker_context(&mut self) -> (&mut InvariantChecker, CheckContext<'_>) {
-        let context = CheckContext {
+    pub(crate) const fn checker_context(
+        &mut self,
+    ) -> (&mut InvariantChecker, InvariantContext<'_>) {
+        let context = InvariantContext {
             now: self.queue.now(),
             hosts: &self.hosts,
             transcript: &mut self.transcript,
@@ -126,7 +130,7 @@ impl World {
 }
 
 // Events.
-impl World {
+impl SimWorld {
     /// Handles the next event. Returns false if there is none before `end`, or if a violation has
     /// stopped the run.
     pub(crate) fn step(&mut self, end: Timestamp) -> bool {
@@ -216,7 +220,7 @@ impl World {
 }
 
 // The step of a node.
-impl World {
+impl SimWorld {
     /// Gives an input to the state machine of a node, and executes the state machine's requests.
     /// Every input from the network passes through this function.
     pub(crate) fn handle_input(&mut self, node: NodeId, input: NodeInput) {
@@ -313,7 +317,7 @@ impl World {
         }
         while let Some(output) = self.next_output(node) {
             match output {
-                Output::Wait(wakeup) => {
+                MembershipOutput::Wait(wakeup) => {
                     if let Some(process) = self.hosts.process_mut(node) {
                         process.wakeup = wakeup.map(|wakeup| wakeup.at);
                     }
@@ -338,7 +342,7 @@ impl World {
     }
 
     /// Returns the next request of a running node's state machine.
-    fn next_output(&mut self, node: NodeId) -> Option<Output> {
+    fn next_output(&mut self, node: NodeId) -> Option<MembershipOutput> {
         let process = self.hosts.process_mut(node)?;
         let output = process.membership.poll_output();
         #[cfg(test)]
@@ -347,8 +351,8 @@ impl World {
     }
 
     /// Executes an output of a node's state machine. Every output passes through this function,
-    /// except [`Output::Wait`].
-    pub(crate) fn handle_output(&mut self, node: NodeId, output: Output) {
+    /// except [`MembershipOutput::Wait`].
+    pub(crate) fn handle_output(&mut self, node: NodeId, output: MembershipOutput) {
         let now = self.time_at(node);
         let Some(process) = self.hosts.process_mut(node) else {
             return;
@@ -357,15 +361,15 @@ impl World {
             return;
         };
         match output {
-            Output::CheckPort { check, addr } => {
+            MembershipOutput::CheckPort { check, addr } => {
                 let (_, mut net) = self.tcp();
                 PortCheckSyn::begin(&mut net, node, check, addr);
             }
-            Output::Close(link) => {
+            MembershipOutput::Close(link) => {
                 let (tcp, mut net) = self.tcp();
                 tcp.close(&mut net, node, link);
             }
-            Output::Event(event) => {
+            MembershipOutput::Event(event) => {
                 let (checker, mut context) = self.checker_context();
                 if checker.handle_event(&mut context, node, &event)
                     && let Some(process) = self.hosts.process_mut(node)
@@ -374,34 +378,36 @@ impl World {
                 }
                 self.hosts[node].record_event(now, event);
             }
-            Output::SuppressedEvent(event) => {
+            MembershipOutput::SuppressedEvent(event) => {
                 let (checker, mut context) = self.checker_context();
                 checker.handle_suppressed_event(&mut context, node, &event);
             }
             // No scenario runs a connectivity check or a dry run, and no node sends messages.
-            Output::ConnectFailed { .. }
-            | Output::ConnectivityChecked(_)
-            | Output::DryRunFinished(_)
-            | Output::Wait(_) => {}
-            Output::VerifyChain { id, chain: request } => self.verify_chain(node, id, &request),
-            Output::HandOver { link, first, .. } => {
+            MembershipOutput::ConnectFailed { .. }
+            | MembershipOutput::ConnectivityChecked(_)
+            | MembershipOutput::DryRunFinished(_)
+            | MembershipOutput::Wait(_) => {}
+            MembershipOutput::VerifyChain { id, chain: request } => {
+                self.verify_chain(node, id, &request)
+            }
+            MembershipOutput::HandOver { link, first, .. } => {
                 if let Some(first) = first {
                     let (tcp, mut net) = self.tcp();
                     tcp.send_frame(&mut net, node, link, &first);
                 }
             }
-            Output::Open { link, addr, .. } => {
+            MembershipOutput::Open { link, addr, .. } => {
                 let (tcp, mut net) = self.tcp();
                 tcp.dial(&mut net, node, link, addr);
             }
-            Output::Resolve(point) => self.resolve(node, point),
-            Output::Send(link, frame) => {
+            MembershipOutput::Resolve(point) => self.resolve(node, point),
+            MembershipOutput::Send(link, frame) => {
                 let (tcp, mut net) = self.tcp();
                 tcp.send_frame(&mut net, node, link, &frame);
             }
-            Output::SignIdentity(fields) => self.sign(node, fields),
-            Output::Transmit { to, payload } => self.transmit(node, to, payload),
-            Output::VerifyIdentity {
+            MembershipOutput::SignIdentity(fields) => self.sign(node, fields),
+            MembershipOutput::Transmit { to, payload } => self.transmit(node, to, payload),
+            MembershipOutput::VerifyIdentity {
                 id,
                 signed_identity: identity,
             } => {
@@ -449,7 +455,7 @@ impl World {
 }
 
 // The tasks of a node's driver, except sockets.
-impl World {
+impl SimWorld {
     /// Resolves a contact point. Only addresses resolve. A host name resolves to no address.
     fn resolve(&mut self, node: NodeId, point: ContactPoint) {
         let ip = point.host.parse();
@@ -477,7 +483,7 @@ impl World {
         self.respond_after_crypto_delay(node, DriverResponse::Verified(id, outcome));
     }
 
-    fn verify_chain(&mut self, node: NodeId, id: ChainId, request: &ChainToVerify) {
+    fn verify_chain(&mut self, node: NodeId, id: ChainVerificationId, request: &ChainToVerify) {
         let host = &self.hosts[node];
         let now = self.now();
         let date = host.wall_clock(now);
@@ -522,7 +528,7 @@ impl World {
 }
 
 // Processes and hosts.
-impl World {
+impl SimWorld {
     /// Starts a process on a host.
     pub(crate) fn start(&mut self, node: NodeId) {
         let process_number = self.hosts.start(node, self.now(), self.seed);
@@ -533,7 +539,7 @@ impl World {
         };
         self.record_node_event(node, Some(ProcessState::Up), &text);
         if !std::mem::replace(&mut self.hosts[node].is_reachable, true) {
-            self.resume_connections(ResumeMode::AfterBackoff);
+            self.resume_connections(RetransmitMode::AfterBackoff);
         }
         self.run_to_quiescence(node);
     }
@@ -557,7 +563,7 @@ impl World {
     }
 
     /// Continues the connections whose path is open again.
-    pub(crate) fn resume_connections(&mut self, resume: ResumeMode) {
+    pub(crate) fn resume_connections(&mut self, resume: RetransmitMode) {
         let (tcp, mut net) = self.tcp();
         tcp.resume(&mut net, resume);
     }

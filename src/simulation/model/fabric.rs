@@ -1,4 +1,4 @@
-//! [`Fabric`]: the network between the hosts. It decides whether and when each packet arrives.
+//! [`NetworkFabric`]: the network between the hosts. It decides whether and when each packet arrives.
 //!
 //! The fabric owns the links, the active rules with the datagrams that they hold, the random
 //! generators for packets, and the traffic counters. It knows neither connections nor processes.
@@ -11,7 +11,7 @@ use foldhash::HashMap;
 
 use super::fault_rule::{FaultEffect, FaultRule, IpProtocol, RuleId};
 use super::latency::Latency;
-use super::link::{Bandwidth, FlowState, LinkConfig, LossModel};
+use super::link::{Bandwidth, LinkConfig, LinkFlowState, LossModel};
 use super::nodes::NodeId;
 use super::rng::{PacketRngs, SimRng};
 use super::traffic::{NodeTraffic, PacketKind};
@@ -31,20 +31,20 @@ pub(crate) const SYN_RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The network between the hosts. `Arrival` is the event of a datagram that a rule can hold.
 #[derive(Debug)]
-pub(crate) struct Fabric<Arrival> {
+pub(crate) struct NetworkFabric<Arrival> {
     seed: u64,
     default_link: LinkConfig,
     links: BTreeMap<(NodeId, NodeId), LinkConfig>,
     /// The state of the links with burst loss or limited bandwidth.
-    flows: HashMap<(NodeId, NodeId), FlowState>,
-    rules: BTreeMap<RuleId, ActiveRule<Arrival>>,
+    flows: HashMap<(NodeId, NodeId), LinkFlowState>,
+    rules: BTreeMap<RuleId, ActiveFaultRule<Arrival>>,
     next_rule_id: usize,
-    senders: Vec<Sender>,
+    senders: Vec<SendingHost>,
 }
 
 /// One host, from the fabric's point of view.
 #[derive(Debug)]
-struct Sender {
+struct SendingHost {
     /// The generators for segments of connections.
     tcp: PacketRngs,
     /// The generators for datagrams.
@@ -73,7 +73,7 @@ pub(crate) struct PacketDelivery {
 }
 
 // Called by the network, to set the fabric up and to change it.
-impl<Arrival> Fabric<Arrival> {
+impl<Arrival> NetworkFabric<Arrival> {
     /// Creates a fabric in which all links are alike.
     pub(crate) fn new(seed: u64, default_link: LinkConfig) -> Self {
         Self {
@@ -89,7 +89,7 @@ impl<Arrival> Fabric<Arrival> {
 
     /// Connects the next host. Its random generators have the name of its member.
     pub(crate) fn add_host(&mut self, name: &str) {
-        self.senders.push(Sender {
+        self.senders.push(SendingHost {
             tcp: PacketRngs::new(self.seed, &format!("tcp of {name}")),
             udp: PacketRngs::new(self.seed, &format!("udp of {name}")),
             traffic: NodeTraffic::default(),
@@ -116,7 +116,7 @@ impl<Arrival> Fabric<Arrival> {
             fault: id,
             phase: FaultPhase::Begins { nodes, text },
         });
-        let rule = ActiveRule {
+        let rule = ActiveFaultRule {
             rule,
             rng: SimRng::new(self.seed, &format!("rule {}", id.0)),
             flows: HashMap::default(),
@@ -150,7 +150,7 @@ impl<Arrival> Fabric<Arrival> {
 }
 
 // Called for each packet.
-impl<Arrival> Fabric<Arrival> {
+impl<Arrival> NetworkFabric<Arrival> {
     /// Sends a packet.
     pub(crate) fn send(&mut self, now: Timestamp, packet: &Packet) -> PacketDelivery {
         let mut state = PacketState::new(packet, now);
@@ -170,7 +170,7 @@ impl<Arrival> Fabric<Arrival> {
             let flow = self.flows.entry((packet.from, packet.to)).or_default();
             state.apply_link(&link, flow, rngs);
         } else {
-            state.apply_link(&link, &mut FlowState::default(), rngs);
+            state.apply_link(&link, &mut LinkFlowState::default(), rngs);
         }
         PacketDelivery {
             held_by,
@@ -319,20 +319,20 @@ impl PacketDelivery {
 
 /// An active rule, with its random generator and its state.
 #[derive(Debug)]
-struct ActiveRule<Arrival> {
+struct ActiveFaultRule<Arrival> {
     rule: FaultRule,
     rng: SimRng,
-    flows: HashMap<(NodeId, NodeId), FlowState>,
+    flows: HashMap<(NodeId, NodeId), LinkFlowState>,
     held: Vec<(Duration, Arrival)>,
 }
 
-impl<Arrival> ActiveRule<Arrival> {
+impl<Arrival> ActiveFaultRule<Arrival> {
     /// Applies the rule to a packet. Returns whether the packet is held until the rule is removed.
     fn apply_rule(&mut self, packet: &Packet, state: &mut PacketState) -> bool {
         if !self.rule.matches(packet.from, packet.to, packet.protocol) {
             return false;
         }
-        let mut stateless = FlowState::default();
+        let mut stateless = LinkFlowState::default();
         let flow = match self.rule.effect {
             FaultEffect::Lose(LossModel::Burst { .. }) | FaultEffect::Throttle(_) => {
                 self.flows.entry((packet.from, packet.to)).or_default()
@@ -371,7 +371,7 @@ impl PacketState {
     }
 
     /// Applies one effect to the packet. `flow` is the state left by earlier packets.
-    fn apply_effect(&mut self, effect: FaultEffect, flow: &mut FlowState, rng: &mut SimRng) {
+    fn apply_effect(&mut self, effect: FaultEffect, flow: &mut LinkFlowState, rng: &mut SimRng) {
         match effect {
             FaultEffect::Cut | FaultEffect::Reject => self.is_lost = true,
             FaultEffect::Delay(latency) => {
@@ -390,7 +390,7 @@ impl PacketState {
     }
 
     /// Enqueues the packet at a bottleneck. A packet that is already lost uses no capacity.
-    fn enqueue(&mut self, bandwidth: Bandwidth, flow: &mut FlowState) {
+    fn enqueue(&mut self, bandwidth: Bandwidth, flow: &mut LinkFlowState) {
         if self.is_lost {
             return;
         }
@@ -401,7 +401,7 @@ impl PacketState {
         }
     }
 
-    fn apply_link(&mut self, link: &LinkConfig, flow: &mut FlowState, rngs: &mut PacketRngs) {
+    fn apply_link(&mut self, link: &LinkConfig, flow: &mut LinkFlowState, rngs: &mut PacketRngs) {
         self.apply_effect(FaultEffect::Lose(link.loss), flow, &mut rngs.loss);
         self.apply_effect(
             FaultEffect::Duplicate(link.duplicate),

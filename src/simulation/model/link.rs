@@ -79,7 +79,7 @@ impl LossModel {
     }
 
     /// Draws whether the next packet of a flow is lost.
-    pub(crate) fn should_drop(self, flow: &mut FlowState, rng: &mut SimRng) -> bool {
+    pub(crate) fn should_drop(self, flow: &mut LinkFlowState, rng: &mut SimRng) -> bool {
         match self {
             Self::Uniform(rate) => rng.random_bool(rate),
             Self::Burst {
@@ -132,7 +132,7 @@ impl Bandwidth {
     /// full.
     pub(crate) fn enqueue(
         self,
-        flow: &mut FlowState,
+        flow: &mut LinkFlowState,
         now: Timestamp,
         len: usize,
         may_wait: bool,
@@ -168,7 +168,7 @@ impl fmt::Display for Bandwidth {
 
 /// The state that earlier packets have left in one direction between two nodes.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct FlowState {
+pub(crate) struct LinkFlowState {
     /// True during a burst of loss.
     is_bad: bool,
     /// The time at which the last packet in its queue will have left.
@@ -202,7 +202,7 @@ mod tests {
     /// Returns the share of packets that are lost, and the average number that are lost in a row.
     fn losses(loss: LossModel) -> (f64, f64) {
         const PACKETS: usize = 200_000;
-        let mut flow = FlowState::default();
+        let mut flow = LinkFlowState::default();
         let mut rng = SimRng::new(3, "loss");
         let drops: Vec<_> = (0..PACKETS)
             .map(|_| loss.should_drop(&mut flow, &mut rng))
@@ -219,7 +219,7 @@ mod tests {
             queue: 2_500,
         };
         let now = Timestamp::from_secs(1);
-        let mut flow = FlowState::default();
+        let mut flow = LinkFlowState::default();
         for (after, len, may_wait, left_after) in [
             (0, 1_000, false, Some(1_000)),
             (0, 1_000, false, Some(2_000)),

@@ -11,12 +11,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::fabric::Fabric;
+use super::fabric::NetworkFabric;
 use super::fault_rule::FaultEffect;
 use super::nodes::NodeId;
 use super::traffic::PacketKind;
 use crate::transcript::{PacketOutcome, SentPacket, Transcript};
-use phalanx_gossip::wire::hello::Side;
+use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_time::Timestamp;
 
 /// Identifies a connection. Connections are numbered in dial order.
@@ -25,16 +25,16 @@ pub(crate) struct TcpConnectionId(u64);
 
 /// One end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct EndpointId {
+pub(crate) struct TcpEndpointId {
     pub(crate) connection: TcpConnectionId,
-    pub(crate) side: Side,
+    pub(crate) side: ConnectionSide,
 }
 
-impl EndpointId {
+impl TcpEndpointId {
     pub(crate) const fn dialer(connection: TcpConnectionId) -> Self {
         Self {
             connection,
-            side: Side::Dialer,
+            side: ConnectionSide::Dialer,
         }
     }
 
@@ -82,20 +82,20 @@ impl<E> TcpTable<E> {
         ends.is_some_and(|ends| ends.iter().all(is_closed)) && self.open.remove(&id).is_some()
     }
 
-    pub(crate) fn end(&self, id: EndpointId) -> Option<&E> {
+    pub(crate) fn end(&self, id: TcpEndpointId) -> Option<&E> {
         Some(&self.open.get(&id.connection)?[id.side as usize])
     }
 
-    pub(crate) fn end_mut(&mut self, id: EndpointId) -> Option<&mut E> {
+    pub(crate) fn end_mut(&mut self, id: TcpEndpointId) -> Option<&mut E> {
         Some(&mut self.open.get_mut(&id.connection)?[id.side as usize])
     }
 
     /// Returns the ends that meet a condition, in dial order.
-    pub(crate) fn ends(&self, is_wanted: impl Fn(&E) -> bool) -> Vec<EndpointId> {
+    pub(crate) fn ends(&self, is_wanted: impl Fn(&E) -> bool) -> Vec<TcpEndpointId> {
         self.open
             .iter()
             .flat_map(|(id, ends)| {
-                let dialer = EndpointId::dialer(*id);
+                let dialer = TcpEndpointId::dialer(*id);
                 [dialer, dialer.other()].into_iter().zip(ends)
             })
             .filter(|(_, end)| is_wanted(end))
@@ -119,7 +119,7 @@ pub(crate) struct TcpFlow<S> {
 
 /// The properties of a segment that decide when it arrives.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Transmission {
+pub(crate) struct SegmentInfo {
     pub(crate) kind: PacketKind,
     /// The number of bytes of the stream.
     pub(crate) len: usize,
@@ -135,13 +135,13 @@ pub(crate) struct Transmission {
 
 /// The time at which stalled segments are retransmitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ResumeMode {
+pub(crate) enum RetransmitMode {
     /// At the sender's next retransmission timeout, which has backed off in the meantime.
     AfterBackoff,
     Immediately,
 }
 
-impl ResumeMode {
+impl RetransmitMode {
     /// Returns the mode after a rule with this effect is removed.
     pub(crate) const fn after(effect: FaultEffect) -> Self {
         match effect {
@@ -169,12 +169,12 @@ impl<S> TcpFlow<S> {
         &mut self,
         now: Timestamp,
         segment: S,
-        transmission: Transmission,
-        fabric: &mut Fabric<Arrival>,
+        transmission: SegmentInfo,
+        fabric: &mut NetworkFabric<Arrival>,
         transcript: &mut Transcript,
     ) -> Option<(Timestamp, S)> {
         let Self { from, to, .. } = *self;
-        let Transmission {
+        let SegmentInfo {
             kind,
             len,
             records_len,
@@ -221,14 +221,14 @@ impl<S> TcpFlow<S> {
     pub(crate) fn resume<Arrival>(
         &mut self,
         now: Timestamp,
-        mode: ResumeMode,
+        mode: RetransmitMode,
         timeout: Duration,
-        fabric: &mut Fabric<Arrival>,
+        fabric: &mut NetworkFabric<Arrival>,
     ) -> Vec<S> {
         let Some(since) = self.unacknowledged_since.take() else {
             return Vec::new();
         };
-        if mode == ResumeMode::AfterBackoff {
+        if mode == RetransmitMode::AfterBackoff {
             let longest = now.saturating_since(since).min(timeout);
             self.schedule_arrival(now + fabric.draw_backoff(self.from, longest));
         }

@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 
 use super::timeline::ChartSeries;
-use super::{FaultSpan, ReportMeta, micros};
+use super::{FaultSpan, HtmlReportMeta, micros};
 use crate::model::nodes::NodeId;
 use crate::transcript::{FaultPhase, PacketOutcome, Transcript, TranscriptEntry};
 
@@ -13,7 +13,7 @@ const LINES_MAX: usize = 20_000;
 /// The most messages that a page has. The page says if some are missing.
 const MESSAGES_MAX: usize = 200_000;
 
-pub(super) fn data(transcript: &Transcript, meta: &ReportMeta<'_>) -> Value {
+pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value {
     let last = transcript
         .entries()
         .last()
@@ -58,7 +58,7 @@ pub(super) fn data(transcript: &Transcript, meta: &ReportMeta<'_>) -> Value {
 }
 
 /// Returns the faults of the network, and the other faults of nodes.
-fn fault_spans(transcript: &Transcript, meta: &ReportMeta<'_>) -> Vec<Value> {
+fn fault_spans(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Vec<Value> {
     let mut spans = Vec::new();
     for entry in transcript.entries() {
         let TranscriptEntry::Fault { at, fault, phase } = entry else {
@@ -95,7 +95,7 @@ fn fault_spans(transcript: &Transcript, meta: &ReportMeta<'_>) -> Vec<Value> {
 /// views are left out.
 fn lines(
     transcript: &Transcript,
-    meta: &ReportMeta<'_>,
+    meta: &HtmlReportMeta<'_>,
 ) -> (Vec<(u64, &'static str, String)>, usize) {
     let mut entries: Vec<&TranscriptEntry> = transcript.entries().iter().collect();
     entries.retain(|entry| !matches!(entry, TranscriptEntry::Sent(_)));

@@ -23,7 +23,7 @@ use data::data;
 
 /// The parts of a page that do not come from the transcript.
 #[derive(Clone, Debug, Default)]
-pub struct ReportMeta<'a> {
+pub struct HtmlReportMeta<'a> {
     /// The title of the run.
     pub title: &'a str,
     /// A description of the run, in one or two sentences.
@@ -42,7 +42,7 @@ pub struct ReportMeta<'a> {
 
 /// Returns the HTML page of a run.
 #[must_use]
-pub fn page(transcript: &Transcript, meta: &ReportMeta<'_>) -> String {
+pub fn page(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> String {
     // Within a script element, only this sequence could end the data early.
     let json = data(transcript, meta).to_string().replace("</", r"<\/");
     include_str!("page.html")
@@ -82,11 +82,11 @@ mod tests {
 
     #[test]
     fn report_page_is_escaped_and_self_contained() {
-        let meta = ReportMeta {
+        let meta = HtmlReportMeta {
             title: "halves <of four>",
             description: "</script><b>not a tag</b>",
             replay_command: "phalanx simulate halves.yaml --seeds 3",
-            ..ReportMeta::default()
+            ..HtmlReportMeta::default()
         };
         let page = page(halves().transcript(), &meta);
         assert!(page.contains("<title>halves &lt;of four></title>"));

@@ -33,7 +33,7 @@ use serde_json::{Value as Json, json};
 use serde_saphyr::{Error as YamlError, UserMessageFormatter};
 
 pub use execution::evaluate::RunOutcome;
-pub use execution::plan::{EntrySpan, FaultAction, FaultSpan, PlanStep, RunPlan};
+pub use execution::plan::{FaultAction, FaultSpan, PlanStep, RunPlan, TimelineSpan};
 pub use execution::run::run;
 pub use execution::shrink::{ShrinkResult, shrink};
 pub use execution::sim_runner::SimRunner;
@@ -329,7 +329,7 @@ impl LoadedScenario {
 }
 
 /// Returns the line of an error, and an explanation.
-fn explain(error: &YamlError) -> spec::validate::CheckError {
+fn explain(error: &YamlError) -> spec::validate::ScenarioLineError {
     let error = error.without_snippet();
     let line = error.location().map_or(1, |location| location.line());
     let message = match error {

@@ -18,7 +18,7 @@ use super::execution::plan::FaultAction;
 use super::spec::certificate::CertificateSpec;
 use super::{DurationSpec, LoadedScenario, ScenarioCase, ScenarioCost, SimRunner, run};
 use crate::tests::fault_injection::{
-    Interference, claim_first_cluster_origin, disable_redial, drop_acks, drop_death_events,
+    FaultHook, claim_first_cluster_origin, disable_redial, drop_acks, drop_death_events,
     drop_gossip_updates, drop_key_frames, drop_metadata_requests, drop_ping_reqs, drop_tcp_probes,
     forge_acks_for_dead, forward_garbage, hide_accusations, isolate_restarted_nodes,
     leave_silently, refuse_port_checks, report_left_as_dead, send_tenfold,
@@ -30,17 +30,17 @@ const SEEDS: u64 = 20;
 
 /// The cause of the failure.
 #[derive(Clone, Copy, Debug)]
-enum Mutation {
+enum InjectedBug {
     /// Faults between the state machines and the network.
-    Io(&'static [Interference]),
+    Io(&'static [FaultHook]),
     /// A change of the scenario's nodes or steps.
     Case(fn(&mut ScenarioCase)),
 }
 
 /// The fault that each scenario must notice.
-const MUTATIONS: &[(Mutation, &[&str])] = {
-    use Interference::{Input, Output};
-    use Mutation::{Case, Io};
+const MUTATIONS: &[(InjectedBug, &[&str])] = {
+    use FaultHook::{Input, Output};
+    use InjectedBug::{Case, Io};
     &[
         (
             Io(&[Input(drop_acks)]),
@@ -361,7 +361,7 @@ fn change_certificates(case: &mut ScenarioCase, mut change: impl FnMut(&mut Cert
     }
 }
 
-fn rows() -> impl Iterator<Item = (&'static str, Mutation)> {
+fn rows() -> impl Iterator<Item = (&'static str, InjectedBug)> {
     MUTATIONS
         .iter()
         .flat_map(|(mutation, files)| files.iter().map(|file| (*file, *mutation)))
@@ -387,13 +387,13 @@ fn mutation_errors(directory: &str, cost: ScenarioCost) -> Vec<String> {
         .collect()
 }
 
-fn mutation_error(loaded: &LoadedScenario, mutation: Mutation) -> Option<String> {
+fn mutation_error(loaded: &LoadedScenario, mutation: InjectedBug) -> Option<String> {
     let name = &loaded.scenario.name;
     let detected = (1..=SEEDS).find_map(|seed| {
         let mut case = loaded.case(seed);
         let interference = match mutation {
-            Mutation::Io(interference) => interference,
-            Mutation::Case(change) => {
+            InjectedBug::Io(interference) => interference,
+            InjectedBug::Case(change) => {
                 change(&mut case);
                 &[]
             }

@@ -3,9 +3,9 @@ use std::path::Path;
 use super::*;
 use crate::NodeId;
 use crate::engine::input::NodeInput;
-use crate::engine::world::World;
-use crate::tests::fault_injection::{Interference, change_metadata_forever};
-use phalanx_protocol::membership::Output;
+use crate::engine::world::SimWorld;
+use crate::tests::fault_injection::{FaultHook, change_metadata_forever};
+use phalanx_protocol::membership::MembershipOutput;
 
 const FILE: &str = "halves.yaml";
 
@@ -56,7 +56,7 @@ fn failed_expectation_has_readable_message() {
 /// All expectations are satisfied, but the cluster has not recovered.
 #[test]
 fn scenario_checks_liveness_after_last_fault() {
-    use Interference::{Input, Output};
+    use FaultHook::{Input, Output};
     let text = HALVES.replace(
         "  eventually:\n",
         "  finally:\n    - {after: 25s, views: truth}\n  eventually:\n",
@@ -80,19 +80,23 @@ fn scenario_checks_liveness_after_last_fault() {
 }
 
 /// Returns whether this is the first node, less than a second before the end of its scenario.
-fn is_near_end(world: &World, node: NodeId) -> bool {
+fn is_near_end(world: &SimWorld, node: NodeId) -> bool {
     let end = world.transcript.start() + Duration::from_millis(59_200);
     node == NodeId(0) && world.now() >= end
 }
 
 /// Makes a node assume that it is late, and then leaves it no time to recover.
-fn degrade_health_near_end(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
-    let (Output::Wait(Some(wakeup)), true) = (&output, is_near_end(world, node)) else {
+fn degrade_health_near_end(
+    world: &mut SimWorld,
+    node: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
+    let (MembershipOutput::Wait(Some(wakeup)), true) = (&output, is_near_end(world, node)) else {
         return Some(output);
     };
     let core = &mut world.hosts.process_mut(node)?.membership;
     if core.swim().prober().awareness() > 0 {
-        return Some(Output::Wait(None));
+        return Some(MembershipOutput::Wait(None));
     }
     let late = wakeup.at + Duration::from_secs(1);
     let noise = core.handle_datagram(late, ([192, 0, 2, 1], 9).into(), b"noise");
@@ -101,7 +105,7 @@ fn degrade_health_near_end(world: &mut World, node: NodeId, output: Output) -> O
 }
 
 fn drop_inputs_while_unhealthy(
-    world: &mut World,
+    world: &mut SimWorld,
     node: NodeId,
     input: NodeInput,
 ) -> Option<NodeInput> {

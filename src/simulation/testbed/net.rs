@@ -1,6 +1,6 @@
 //! [`SimNet`]: the hosts of a [`Testbed`](super::Testbed), and the packets in flight between them.
 //!
-//! The [`Fabric`] and the [`TcpFlow`]s decide whether and when a packet arrives, as in the
+//! The [`NetworkFabric`] and the [`TcpFlow`]s decide whether and when a packet arrives, as in the
 //! simulator of the state machine. For a node, sockets behave like those of Linux:
 //!
 //! * A port without a listener refuses a connection immediately. A cut path gives no response.
@@ -23,12 +23,12 @@ use tokio::sync::mpsc::{Sender, UnboundedSender};
 use tokio::time::Instant;
 
 use crate::model::ca::{CertValidity, CertificateAuthority, NodeCertificate};
-use crate::model::fabric::{Fabric, RETRANSMIT_TIMEOUT, SYN_RETRANSMIT_TIMEOUT};
+use crate::model::fabric::{NetworkFabric, RETRANSMIT_TIMEOUT, SYN_RETRANSMIT_TIMEOUT};
 use crate::model::fault_rule::{FaultRule, RuleId};
 use crate::model::link::LinkConfig;
 use crate::model::nodes::NodeId;
 use crate::model::rng::SimRng;
-use crate::model::tcp::{EndpointId, ResumeMode, TcpFlow, TcpTable, Transmission};
+use crate::model::tcp::{RetransmitMode, SegmentInfo, TcpEndpointId, TcpFlow, TcpTable};
 use crate::model::traffic::PacketKind;
 use crate::transcript::{ProcessState, Transcript, TranscriptDetail};
 use phalanx_gossip::member::MemberId;
@@ -47,7 +47,7 @@ const TCP_USER_TIMEOUT: Duration = Duration::from_secs(924);
 pub(super) struct SimNet {
     started: Instant,
     authority: CertificateAuthority,
-    fabric: Fabric<InFlightPacket>,
+    fabric: NetworkFabric<InFlightPacket>,
     pub(super) transcript: Transcript,
     hosts: Vec<TestbedHost>,
     connections: TcpTable<SocketState>,
@@ -62,11 +62,11 @@ struct TestbedHost {
     certificate: NodeCertificate,
     random: SimRng,
     last_port: u16,
-    listeners: BTreeMap<u16, UnboundedSender<(EndpointId, ChunkReceiver, SocketAddr)>>,
+    listeners: BTreeMap<u16, UnboundedSender<(TcpEndpointId, ChunkReceiver, SocketAddr)>>,
     udp_sockets: BTreeMap<u16, Sender<(SocketAddr, Vec<u8>)>>,
     /// The ends that its process had when it was killed. The value is true if an end had unread
     /// bytes.
-    pending_closes: Option<BTreeMap<EndpointId, bool>>,
+    pending_closes: Option<BTreeMap<TcpEndpointId, bool>>,
 }
 
 /// The state of an end, and of the segments in flight to it.
@@ -91,7 +91,7 @@ struct InFlightDatagram {
 /// A datagram or a segment that arrives at a host.
 enum InFlightPacket {
     Datagram(InFlightDatagram),
-    Segment(EndpointId, StreamChunk),
+    Segment(TcpEndpointId, StreamChunk),
 }
 
 // Hosts.
@@ -101,7 +101,7 @@ impl SimNet {
         Self {
             started: Instant::now(),
             authority: CertificateAuthority::new(seed, "testbed", validity()),
-            fabric: Fabric::new(seed, LinkConfig::LAN),
+            fabric: NetworkFabric::new(seed, LinkConfig::LAN),
             transcript: Transcript::new(seed, START, TranscriptDetail::Packets),
             hosts: Vec::new(),
             connections: TcpTable::default(),
@@ -241,7 +241,7 @@ impl SimNet {
         for (delay, arrival) in datagrams {
             self.push(now + delay, arrival);
         }
-        let mode = ResumeMode::after(effect);
+        let mode = RetransmitMode::after(effect);
         let can_resume = |SocketState { inbound, .. }: &SocketState| {
             !inbound.waiting.is_empty() && !self.fabric.is_stalled(inbound.from, inbound.to)
         };
@@ -334,7 +334,7 @@ impl SimNet {
         &mut self,
         node: NodeId,
         port: u16,
-        listener: UnboundedSender<(EndpointId, ChunkReceiver, SocketAddr)>,
+        listener: UnboundedSender<(TcpEndpointId, ChunkReceiver, SocketAddr)>,
     ) -> Result<SocketAddr, ErrorKind> {
         let addr = self.open_port(node, port);
         let listeners = &mut self.hosts[node.index()].listeners;
@@ -382,7 +382,7 @@ impl SimNet {
         &mut self,
         node: NodeId,
         to: SocketAddr,
-    ) -> Option<(EndpointId, ChunkReceiver)> {
+    ) -> Option<(TcpEndpointId, ChunkReceiver)> {
         let host = self.host_at(node, to.ip())?;
         let from = self.open_port(node, 0);
         let listener = self.hosts[host.index()]
@@ -391,23 +391,23 @@ impl SimNet {
             .filter(|listener| !listener.is_closed())?;
         let (near, arriving) = SocketState::new(node, host);
         let (far, accepted) = SocketState::new(host, node);
-        let dialer = EndpointId::dialer(self.connections.insert(near, far));
+        let dialer = TcpEndpointId::dialer(self.connections.insert(near, far));
         listener.send((dialer.other(), accepted, from)).ok()?;
         Some((dialer, arriving))
     }
 
     /// Sends a segment from an end to the other end.
-    pub(super) fn send_from(&mut self, from: EndpointId, segment: StreamChunk) {
+    pub(super) fn send_from(&mut self, from: TcpEndpointId, segment: StreamChunk) {
         self.send(from.other(), segment);
     }
 
     /// Sends a segment to an end, or holds it back while it cannot pass.
-    fn send(&mut self, to: EndpointId, segment: StreamChunk) {
+    fn send(&mut self, to: TcpEndpointId, segment: StreamChunk) {
         let now = self.now();
         let Some(SocketState { inbound, .. }) = self.connections.end_mut(to) else {
             return;
         };
-        let transmission = Transmission {
+        let transmission = SegmentInfo {
             kind: PacketKind::Application,
             len: segment.as_ref().map_or(0, Bytes::len),
             // The bytes of a real node already contain its records.
@@ -430,7 +430,7 @@ impl SimNet {
         }
     }
 
-    fn arrive(&mut self, to: EndpointId, segment: StreamChunk) {
+    fn arrive(&mut self, to: TcpEndpointId, segment: StreamChunk) {
         let is_data = segment.as_ref().is_ok_and(|bytes| !bytes.is_empty());
         if let Some(end) = self.connections.end(to)
             && end.reader.send(segment).is_err()
@@ -441,7 +441,7 @@ impl SimNet {
     }
 
     /// Closes an end, as the kernel does after the last handle is closed.
-    pub(super) fn close(&mut self, id: EndpointId, is_unread: bool) {
+    pub(super) fn close(&mut self, id: TcpEndpointId, is_unread: bool) {
         let Some(end) = self.connections.end_mut(id) else {
             return;
         };

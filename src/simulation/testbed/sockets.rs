@@ -21,7 +21,7 @@ use super::net::{ChunkReceiver, SimNet};
 use crate::model::fabric::SYN_RETRANSMIT_TIMEOUT;
 use crate::model::nodes::NodeId;
 use crate::model::rng::SimRng;
-use crate::model::tcp::EndpointId;
+use crate::model::tcp::TcpEndpointId;
 use phalanx_node::runtime::traits::{
     AsyncTcpListener, AsyncTcpStream, AsyncUdpSocket, BoxedTcpStream, NodeRuntime,
 };
@@ -149,7 +149,7 @@ impl SecureRandom for SeededRandom {
 struct SimTcpListener(
     SharedNet,
     SocketAddr,
-    Mutex<UnboundedReceiver<(EndpointId, ChunkReceiver, SocketAddr)>>,
+    Mutex<UnboundedReceiver<(TcpEndpointId, ChunkReceiver, SocketAddr)>>,
 );
 
 impl AsyncTcpListener for SimTcpListener {
@@ -216,7 +216,7 @@ fn copy((from, payload): (SocketAddr, Vec<u8>), buffer: &mut [u8]) -> (usize, So
 
 /// One end of a connection.
 #[derive(Debug)]
-struct SimTcpStream(SharedNet, EndpointId, Mutex<ReceiveBuffer>);
+struct SimTcpStream(SharedNet, TcpEndpointId, Mutex<ReceiveBuffer>);
 
 #[derive(Debug)]
 struct ReceiveBuffer {
@@ -226,7 +226,7 @@ struct ReceiveBuffer {
 }
 
 impl SimTcpStream {
-    fn new(network: &SharedNet, end: EndpointId, arriving: ChunkReceiver) -> Self {
+    fn new(network: &SharedNet, end: TcpEndpointId, arriving: ChunkReceiver) -> Self {
         let inbox = ReceiveBuffer {
             arriving,
             unread: Bytes::new(),

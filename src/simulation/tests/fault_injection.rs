@@ -1,4 +1,4 @@
-//! [`Interference`]: faults between the state machine of a node and the virtual network, for tests
+//! [`FaultHook`]: faults between the state machine of a node and the virtual network, for tests
 //! only.
 //!
 //! An invariant or a scenario that never fails proves nothing. Therefore each of them is run once
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use crate::engine::input::{DriverResponse, NodeInput, ScheduledEvent};
 use crate::engine::network::Network;
-use crate::engine::world::World;
+use crate::engine::world::SimWorld;
 use crate::model::nodes::NodeId;
 use crate::model::traffic::PacketKind;
 use phalanx_gossip::member::Lifecycle;
@@ -25,7 +25,7 @@ use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::hello::Hello;
 use phalanx_gossip::wire::message::{GossipBody, GossipMessage, encode_message};
 use phalanx_gossip::wire::update::UpdateRef;
-use phalanx_protocol::membership::{Event, Membership, Output};
+use phalanx_protocol::membership::{Event, Membership, MembershipOutput};
 
 /// An address where no node ever is (RFC 5737).
 const UNREACHABLE_ADDR: SocketAddr =
@@ -33,14 +33,14 @@ const UNREACHABLE_ADDR: SocketAddr =
 
 /// One way to interfere.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Interference {
+pub(crate) enum FaultHook {
     /// Breaks the state machine from inside. This is for faults that no change from outside can
     /// cause.
     Core(phalanx_gossip::fault_injection::FaultSwitch),
     /// Sees each input before the node receives it. `None` drops it.
-    Input(fn(&mut World, NodeId, NodeInput) -> Option<NodeInput>),
+    Input(fn(&mut SimWorld, NodeId, NodeInput) -> Option<NodeInput>),
     /// Sees each output of the state machine before the network executes it. `None` drops it.
-    Output(fn(&mut World, NodeId, Output) -> Option<Output>),
+    Output(fn(&mut SimWorld, NodeId, MembershipOutput) -> Option<MembershipOutput>),
     /// Gives a node neither inputs nor time as soon as this function returns true for its state
     /// machine.
     FreezeWhen(fn(&Membership) -> bool),
@@ -48,20 +48,20 @@ pub(crate) enum Interference {
 
 /// The active interferences, and their state.
 #[derive(Debug, Default)]
-pub(crate) struct ActiveInterference {
-    list: Vec<Interference>,
+pub(crate) struct ActiveFaultHooks {
+    list: Vec<FaultHook>,
     /// The addresses that each run of a node has dialed.
     dialed: BTreeSet<(NodeId, u32, SocketAddr)>,
 }
 
 impl Network {
     /// Interferes with all nodes from now on, in addition to the active interferences.
-    pub(crate) fn interfere(&mut self, list: &[Interference]) {
+    pub(crate) fn interfere(&mut self, list: &[FaultHook]) {
         self.world.interference.list.extend(list);
     }
 }
 
-impl World {
+impl SimWorld {
     /// Returns the changed input for a node, or `None` if it is dropped.
     pub(crate) fn interfere_with_input(
         &mut self,
@@ -70,8 +70,8 @@ impl World {
     ) -> Option<NodeInput> {
         for index in 0..self.interference.list.len() {
             input = match self.interference.list[index] {
-                Interference::Input(change) => change(self, node, input)?,
-                Interference::FreezeWhen(when) if self.membership(node).is_some_and(when) => {
+                FaultHook::Input(change) => change(self, node, input)?,
+                FaultHook::FreezeWhen(when) if self.membership(node).is_some_and(when) => {
                     return None;
                 }
                 _ => input,
@@ -82,31 +82,39 @@ impl World {
 
     /// Returns the changed output of a node's state machine, or the next output if this one is
     /// dropped.
-    pub(crate) fn interfere_with_output(&mut self, node: NodeId, mut output: Output) -> Output {
+    pub(crate) fn interfere_with_output(
+        &mut self,
+        node: NodeId,
+        mut output: MembershipOutput,
+    ) -> MembershipOutput {
         loop {
             if let Some(left) = self.change_output(node, output) {
                 return left;
             }
             output = match self.hosts.process_mut(node) {
                 Some(process) => process.membership.poll_output(),
-                None => return Output::Wait(None),
+                None => return MembershipOutput::Wait(None),
             };
         }
     }
 
-    fn change_output(&mut self, node: NodeId, mut output: Output) -> Option<Output> {
+    fn change_output(
+        &mut self,
+        node: NodeId,
+        mut output: MembershipOutput,
+    ) -> Option<MembershipOutput> {
         for index in 0..self.interference.list.len() {
             output = match (self.interference.list[index], output) {
-                (Interference::Core(switch), output) => {
+                (FaultHook::Core(switch), output) => {
                     let process = self.hosts.process_mut(node)?;
                     process.membership.inject_fault(switch);
                     output
                 }
-                (Interference::Output(change), output) => change(self, node, output)?,
-                (Interference::FreezeWhen(when), Output::Wait(_))
+                (FaultHook::Output(change), output) => change(self, node, output)?,
+                (FaultHook::FreezeWhen(when), MembershipOutput::Wait(_))
                     if self.membership(node).is_some_and(when) =>
                 {
-                    Output::Wait(None)
+                    MembershipOutput::Wait(None)
                 }
                 (_, output) => output,
             };
@@ -118,7 +126,7 @@ impl World {
 // Faults in the inputs of a state machine.
 
 /// Drops all acks that arrive as datagrams.
-pub(crate) fn drop_acks(_: &mut World, _: NodeId, input: NodeInput) -> Option<NodeInput> {
+pub(crate) fn drop_acks(_: &mut SimWorld, _: NodeId, input: NodeInput) -> Option<NodeInput> {
     let is_ack = matches!(
         input,
         NodeInput::Datagram {
@@ -133,11 +141,11 @@ pub(crate) fn drop_acks(_: &mut World, _: NodeId, input: NodeInput) -> Option<No
 
 /// Forges acks and open ports for members that do not run. This works only without TLS.
 pub(crate) fn forge_acks_for_dead(
-    world: &mut World,
+    world: &mut SimWorld,
     node: NodeId,
-    output: Output,
-) -> Option<Output> {
-    if let Output::CheckPort { check, addr } = output {
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
+    if let MembershipOutput::CheckPort { check, addr } = output {
         let host = world.hosts.node_at(addr);
         let is_dead = host.is_some_and(|host| world.membership(host).is_none());
         if is_dead {
@@ -145,7 +153,7 @@ pub(crate) fn forge_acks_for_dead(
             return None;
         }
     }
-    if let Output::Transmit { to, payload } = &output
+    if let MembershipOutput::Transmit { to, payload } = &output
         && let Some(ack) = forged_ack(world, node, payload)
     {
         let ack = NodeInput::Datagram {
@@ -159,7 +167,7 @@ pub(crate) fn forge_acks_for_dead(
     Some(output)
 }
 
-fn respond_to_port_check(world: &mut World, node: NodeId, seq: u64, state: PortState) {
+fn respond_to_port_check(world: &mut SimWorld, node: NodeId, seq: u64, state: PortState) {
     let response = DriverResponse::PortChecked {
         host: None,
         seq,
@@ -168,7 +176,7 @@ fn respond_to_port_check(world: &mut World, node: NodeId, seq: u64, state: PortS
     world.respond_after(node, Duration::ZERO, response);
 }
 
-fn forged_ack(world: &World, node: NodeId, ping: &[u8]) -> Option<Vec<u8>> {
+fn forged_ack(world: &SimWorld, node: NodeId, ping: &[u8]) -> Option<Vec<u8>> {
     let Datagram { header, body, .. } = datagram::parse(ping).ok()?;
     let GossipMessage::Ping { probe, .. } = GossipBody::decode(body).ok()?.message else {
         return None;
@@ -198,18 +206,28 @@ fn forged_ack(world: &World, node: NodeId, ping: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Sends no requests for metadata.
-pub(crate) fn drop_metadata_requests(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+pub(crate) fn drop_metadata_requests(
+    _: &mut SimWorld,
+    _: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
     (!matches!(
         output,
-        Output::Send(_, Frame::WantMetadata(_) | Frame::WantMetadataDelta(_))
+        MembershipOutput::Send(_, Frame::WantMetadata(_) | Frame::WantMetadataDelta(_))
     ))
     .then_some(output)
 }
 
 /// Sends no requests for indirect probes.
-pub(crate) fn drop_ping_reqs(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+pub(crate) fn drop_ping_reqs(
+    _: &mut SimWorld,
+    _: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
     let is_request = match &output {
-        Output::Transmit { payload, .. } => PacketKind::of_datagram(payload) == PacketKind::PingReq,
+        MembershipOutput::Transmit { payload, .. } => {
+            PacketKind::of_datagram(payload) == PacketKind::PingReq
+        }
         _ => false,
     };
     (!is_request).then_some(output)
@@ -217,11 +235,17 @@ pub(crate) fn drop_ping_reqs(_: &mut World, _: NodeId, output: Output) -> Option
 
 /// Hides from each member that others suspect it or have declared it dead, so that it cannot
 /// refute.
-pub(crate) fn hide_accusations(_: &mut World, _: NodeId, mut output: Output) -> Option<Output> {
+pub(crate) fn hide_accusations(
+    _: &mut SimWorld,
+    _: NodeId,
+    mut output: MembershipOutput,
+) -> Option<MembershipOutput> {
     match &mut output {
-        Output::Transmit { payload, .. } => (!accuses_recipient(payload)).then_some(output),
-        Output::Send(_, Frame::Body(body)) => (!accuses(body, None)).then_some(output),
-        Output::Send(_, Frame::Page { entries, .. }) => {
+        MembershipOutput::Transmit { payload, .. } => {
+            (!accuses_recipient(payload)).then_some(output)
+        }
+        MembershipOutput::Send(_, Frame::Body(body)) => (!accuses(body, None)).then_some(output),
+        MembershipOutput::Send(_, Frame::Page { entries, .. }) => {
             entries.retain(|entry| entry.accusation.is_none());
             Some(output)
         }
@@ -250,15 +274,15 @@ pub(crate) fn accuses(body: &[u8], member: Option<&str>) -> bool {
 
 /// Changes the metadata of the first node every ten seconds.
 pub(crate) fn change_metadata_forever(
-    world: &mut World,
+    world: &mut SimWorld,
     node: NodeId,
-    output: Output,
-) -> Option<Output> {
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
     let now = world.time_at(node);
     let process = world.hosts.process_mut(node)?;
     let since = process.membership.local().since();
     let is_due = node == NodeId(0) && now >= since + Duration::from_secs(10);
-    if !is_due || !matches!(output, Output::Wait(_)) {
+    if !is_due || !matches!(output, MembershipOutput::Wait(_)) {
         return Some(output);
     }
     let mood = Some(since.as_micros().to_string().into_bytes());
@@ -269,18 +293,26 @@ pub(crate) fn change_metadata_forever(
 }
 
 /// Sends gossip keys only to joining nodes.
-pub(crate) fn drop_key_frames(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
-    (!matches!(output, Output::Send(_, Frame::Keys(_)))).then_some(output)
+pub(crate) fn drop_key_frames(
+    _: &mut SimWorld,
+    _: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
+    (!matches!(output, MembershipOutput::Send(_, Frame::Keys(_)))).then_some(output)
 }
 
 /// Passes no updates on, neither by gossip nor by sync. This works only without TLS.
-pub(crate) fn drop_gossip_updates(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+pub(crate) fn drop_gossip_updates(
+    _: &mut SimWorld,
+    _: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
     match output {
-        Output::Transmit { to, payload } => {
+        MembershipOutput::Transmit { to, payload } => {
             let payload = without_updates(&payload)?;
-            Some(Output::Transmit { to, payload })
+            Some(MembershipOutput::Transmit { to, payload })
         }
-        Output::Send(_, Frame::Body(_) | Frame::Sync { .. }) => None,
+        MembershipOutput::Send(_, Frame::Body(_) | Frame::Sync { .. }) => None,
         other => Some(other),
     }
 }
@@ -300,21 +332,36 @@ fn without_updates(payload: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Drops everything that a leaving node sends.
-pub(crate) fn leave_silently(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+pub(crate) fn leave_silently(
+    world: &mut SimWorld,
+    node: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
     let core = world.membership(node)?;
     let is_leaving = core.local().record().lifecycle == Lifecycle::Left;
-    let sends = matches!(output, Output::Send(..) | Output::Transmit { .. });
+    let sends = matches!(
+        output,
+        MembershipOutput::Send(..) | MembershipOutput::Transmit { .. }
+    );
     (!is_leaving || !sends).then_some(output)
 }
 
 /// Sends no probes over connections.
-pub(crate) fn drop_tcp_probes(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
-    (!matches!(output, Output::Send(_, Frame::Probe { .. }))).then_some(output)
+pub(crate) fn drop_tcp_probes(
+    _: &mut SimWorld,
+    _: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
+    (!matches!(output, MembershipOutput::Send(_, Frame::Probe { .. }))).then_some(output)
 }
 
 /// Dials each contact point once, and never again dials a member that was lost.
-pub(crate) fn disable_redial(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
-    let Output::Open {
+pub(crate) fn disable_redial(
+    world: &mut SimWorld,
+    node: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
+    let MembershipOutput::Open {
         link,
         addr,
         transport,
@@ -337,7 +384,7 @@ pub(crate) fn disable_redial(world: &mut World, node: NodeId, output: Output) ->
     } else {
         UNREACHABLE_ADDR
     };
-    Some(Output::Open {
+    Some(MembershipOutput::Open {
         link,
         addr,
         transport,
@@ -346,27 +393,27 @@ pub(crate) fn disable_redial(world: &mut World, node: NodeId, output: Output) ->
 
 /// Claims in every hello that the node belongs to the cluster of the first node.
 pub(crate) fn claim_first_cluster_origin(
-    world: &mut World,
+    world: &mut SimWorld,
     _: NodeId,
-    output: Output,
-) -> Option<Output> {
-    let Output::Send(link, Frame::Hello { hello, proof }) = output else {
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
+    let MembershipOutput::Send(link, Frame::Hello { hello, proof }) = output else {
         return Some(output);
     };
     let mut hello = Hello::decode(&hello).expect("a core sends sound frames");
     let first = world.hosts.process(NodeId(0));
     hello.origin = first.and_then(|first| first.membership.joining().cluster().origin);
     let hello = hello.encode();
-    Some(Output::Send(link, Frame::Hello { hello, proof }))
+    Some(MembershipOutput::Send(link, Frame::Hello { hello, proof }))
 }
 
 /// Refuses all connections that only test whether a process listens.
 pub(crate) fn refuse_port_checks(
-    world: &mut World,
+    world: &mut SimWorld,
     node: NodeId,
-    output: Output,
-) -> Option<Output> {
-    let Output::CheckPort { check, .. } = output else {
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
+    let MembershipOutput::CheckPort { check, .. } = output else {
         return Some(output);
     };
     respond_to_port_check(world, node, check, PortState::Refused);
@@ -374,24 +421,38 @@ pub(crate) fn refuse_port_checks(
 }
 
 /// Hides the deaths of members from the application.
-pub(crate) fn drop_death_events(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
-    (!matches!(output, Output::Event(Event::MemberDied { .. }))).then_some(output)
+pub(crate) fn drop_death_events(
+    _: &mut SimWorld,
+    _: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
+    (!matches!(output, MembershipOutput::Event(Event::MemberDied { .. }))).then_some(output)
 }
 
 /// Reports members that have left as dead to the application.
-pub(crate) fn report_left_as_dead(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+pub(crate) fn report_left_as_dead(
+    _: &mut SimWorld,
+    _: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
     Some(match output {
-        Output::Event(Event::MemberLeft(record)) => Output::Event(Event::MemberDied {
-            by: record.id.clone(),
-            record,
-        }),
+        MembershipOutput::Event(Event::MemberLeft(record)) => {
+            MembershipOutput::Event(Event::MemberDied {
+                by: record.id.clone(),
+                record,
+            })
+        }
         other => other,
     })
 }
 
 /// Sends every datagram ten times.
-pub(crate) fn send_tenfold(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
-    if let Output::Transmit { to, payload } = &output {
+pub(crate) fn send_tenfold(
+    world: &mut SimWorld,
+    node: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
+    if let MembershipOutput::Transmit { to, payload } = &output {
         for _ in 1..10 {
             world.transmit(node, *to, payload.clone());
         }
@@ -401,26 +462,30 @@ pub(crate) fn send_tenfold(world: &mut World, node: NodeId, output: Output) -> O
 
 /// Cuts off every node that was started again.
 pub(crate) fn isolate_restarted_nodes(
-    world: &mut World,
+    world: &mut SimWorld,
     node: NodeId,
-    output: Output,
-) -> Option<Output> {
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
     let is_restarted = world.hosts[node].starts > 1;
     match output {
-        Output::Open {
+        MembershipOutput::Open {
             link, transport, ..
-        } if is_restarted => Some(Output::Open {
+        } if is_restarted => Some(MembershipOutput::Open {
             link,
             addr: UNREACHABLE_ADDR,
             transport,
         }),
-        Output::Send(..) | Output::Transmit { .. } if is_restarted => None,
+        MembershipOutput::Send(..) | MembershipOutput::Transmit { .. } if is_restarted => None,
         other => Some(other),
     }
 }
 
 /// Forwards datagrams that do not belong to the protocol to another node.
-pub(crate) fn forward_garbage(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+pub(crate) fn forward_garbage(
+    world: &mut SimWorld,
+    node: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
     if let (Some(left @ 1..), None) = (world.checker.reply_budget(), world.checker.sender) {
         let mut others = world.hosts.nodes();
         let other = others.find(|other| *other != node)?;

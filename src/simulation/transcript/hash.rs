@@ -13,7 +13,7 @@ impl TraceHash {
     }
 
     /// Adds an event of `node` at a time. Each kind of event has a fixed count of numbers.
-    pub(super) fn add(&mut self, at: Timestamp, kind: EventKind, node: u64, numbers: &[u64]) {
+    pub(super) fn add(&mut self, at: Timestamp, kind: TraceEventKind, node: u64, numbers: &[u64]) {
         self.step(at.as_micros());
         self.step(kind as u64);
         self.step(node);
@@ -45,7 +45,7 @@ impl TraceHash {
 
 /// The kind of an event.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum EventKind {
+pub(super) enum TraceEventKind {
     Change = 1,
     Delivery,
     Text,
@@ -57,7 +57,12 @@ mod tests {
 
     fn hash(at: u64, node: u64, numbers: &[u64], text: &str) -> u64 {
         let mut hash = TraceHash::default();
-        hash.add(Timestamp::from_micros(at), EventKind::Text, node, numbers);
+        hash.add(
+            Timestamp::from_micros(at),
+            TraceEventKind::Text,
+            node,
+            numbers,
+        );
         hash.add_text(text);
         hash.get()
     }

@@ -19,7 +19,7 @@ pub use entry::{
 
 use std::time::Duration;
 
-use self::hash::{EventKind, TraceHash};
+use self::hash::{TraceEventKind, TraceHash};
 use crate::model::nodes::NodeId;
 use crate::model::traffic::PacketKind;
 use phalanx_gossip::event::Event;
@@ -65,7 +65,7 @@ impl Transcript {
     /// therefore all its fields.
     pub(super) fn push(&mut self, entry: TranscriptEntry) {
         let text = self.format_entry(&entry);
-        self.hash.add(entry.at(), EventKind::Text, 0, &[]);
+        self.hash.add(entry.at(), TraceEventKind::Text, 0, &[]);
         self.hash.add_text(&text);
         self.entries.push(entry);
     }
@@ -115,7 +115,7 @@ impl Transcript {
         ];
         let observer = change.observer.0.into();
         self.hash
-            .add(change.at, EventKind::Change, observer, &numbers);
+            .add(change.at, TraceEventKind::Change, observer, &numbers);
         if self.detail >= TranscriptDetail::Views {
             self.entries.push(TranscriptEntry::Change(change));
         }
@@ -138,7 +138,7 @@ impl Transcript {
     ) {
         let numbers = [kind as u64, len as u64];
         self.hash
-            .add(at, EventKind::Delivery, node.0.into(), &numbers);
+            .add(at, TraceEventKind::Delivery, node.0.into(), &numbers);
     }
 
     /// Returns the seed of the run.

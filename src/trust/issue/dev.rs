@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::{
-    Ca, CaRequest, IssueError, IssuedCertificate, KeyKind, NewFiles, NodeCertRequest, NodeKey,
+    Ca, CaRequest, FileBatch, IssueError, IssuedCertificate, KeyKind, NodeCertRequest, NodeKey,
     self_signed,
 };
 use crate::store::options::{InlinePem, TlsConfig};
@@ -98,7 +98,7 @@ impl DevCertificates {
         directory: &Path,
         names: &[String],
     ) -> Result<Vec<DevNodeFiles>, IssueError> {
-        let mut files = NewFiles::default();
+        let mut files = FileBatch::default();
         let mut nodes = Vec::with_capacity(names.len());
         for name in names {
             nodes.push(add(&mut files, self.issue(name)?, directory, name));
@@ -126,7 +126,7 @@ pub fn write_shared(
     now: Timestamp,
 ) -> Result<DevNodeFiles, IssueError> {
     let issued = self_signed(&request(name, lifetime), KeyKind::default(), now)?;
-    let mut files = NewFiles::default();
+    let mut files = FileBatch::default();
     let node = add(&mut files, issued, directory, name);
     files.write()?;
     Ok(node)
@@ -142,7 +142,7 @@ fn request(name: &str, lifetime: Duration) -> NodeCertRequest {
 }
 
 fn add(
-    files: &mut NewFiles,
+    files: &mut FileBatch,
     issued: IssuedCertificate,
     directory: &Path,
     name: &str,

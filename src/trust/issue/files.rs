@@ -1,4 +1,4 @@
-//! [`NewFiles`]: writes several new files, or none of them. It never overwrites a file.
+//! [`FileBatch`]: writes several new files, or none of them. It never overwrites a file.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -10,7 +10,7 @@ use super::IssueError;
 
 /// Files that are written together.
 #[derive(Default)]
-pub struct NewFiles(Vec<NewFile>);
+pub struct FileBatch(Vec<NewFile>);
 
 struct NewFile {
     path: PathBuf,
@@ -18,7 +18,7 @@ struct NewFile {
     mode: u32,
 }
 
-impl NewFiles {
+impl FileBatch {
     /// Adds a file that everybody may read, such as a certificate.
     pub fn add(&mut self, path: PathBuf, text: String) {
         self.push(path, Zeroizing::new(text), 0o644);

@@ -20,7 +20,7 @@ use thiserror::Error;
 
 pub(super) use ca::self_signed;
 pub use ca::{Ca, CaRequest, IssuedCertificate};
-pub use files::NewFiles;
+pub use files::FileBatch;
 pub use key::{KeyKind, NodeKey};
 pub use node_request::NodeCertRequest;
 pub use signing_request::{NewSigningRequest, SigningRequest};

@@ -265,7 +265,7 @@ fn issuing_respects_name_constraints() {
 #[test]
 fn new_files_are_written_all_or_nothing() {
     let directory = CaDirectory::new();
-    let mut files = NewFiles::default();
+    let mut files = FileBatch::default();
     files.add(directory.path("new/a.pem"), "a".to_owned());
     files.add_secret(directory.path("a.key"), "key".to_owned().into());
     files.add(directory.path("b.pem"), "b".to_owned());

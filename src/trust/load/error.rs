@@ -126,7 +126,7 @@ pub enum CertLoadErrorKind {
     )]
     IsDirectory,
     /// The private key does not belong to the first certificate of the chain file.
-    #[error("it does not belong to the first certificate of {chain}, {subject}{}", KeyOwner(.owner))]
+    #[error("it does not belong to the first certificate of {chain}, {subject}{}", KeyMismatchSuffix(.owner))]
     KeyMismatch {
         /// The certificate file.
         chain: String,
@@ -361,9 +361,9 @@ const fn own_certificate_remedy(cause: &VerifyError) -> &'static str {
 }
 
 /// The end of the text of a key mismatch. It names the certificate to which the key belongs.
-struct KeyOwner<'a>(&'a Option<(usize, String)>);
+struct KeyMismatchSuffix<'a>(&'a Option<(usize, String)>);
 
-impl fmt::Display for KeyOwner<'_> {
+impl fmt::Display for KeyMismatchSuffix<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Some((position, subject)) => write!(

@@ -91,7 +91,7 @@ pub struct KeyStore {
 
 /// The password of a private key.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(from = "PassphraseTable")]
+#[serde(from = "PassphraseRepr")]
 #[non_exhaustive]
 pub enum Passphrase {
     /// The password is the first line of this file.
@@ -252,16 +252,16 @@ impl TlsConfig {
     deny_unknown_fields,
     expecting = "expected a table with either `file` or `literal`"
 )]
-enum PassphraseTable {
+enum PassphraseRepr {
     File { file: PathBuf },
     Literal { literal: Secret },
 }
 
-impl From<PassphraseTable> for Passphrase {
-    fn from(table: PassphraseTable) -> Self {
+impl From<PassphraseRepr> for Passphrase {
+    fn from(table: PassphraseRepr) -> Self {
         match table {
-            PassphraseTable::File { file } => Self::File(file),
-            PassphraseTable::Literal { literal } => Self::Literal(literal),
+            PassphraseRepr::File { file } => Self::File(file),
+            PassphraseRepr::Literal { literal } => Self::Literal(literal),
         }
     }
 }

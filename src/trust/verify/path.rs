@@ -56,7 +56,7 @@ pub(crate) fn verify(
     truststore.revocations().check(&leaf)?;
     check_end_entity(&leaf, role, now)?;
     let (sent, unreadable) = read_others(&leaf, others);
-    let mut builder = PathBuilder {
+    let mut builder = CertPathBuilder {
         truststore,
         sent: &sent,
         leaf: &leaf,
@@ -97,7 +97,7 @@ pub(crate) fn check_issuer(
     leaf: &ParsedCertificate,
     now: Timestamp,
 ) -> Result<(), VerifyError> {
-    let mut builder = PathBuilder {
+    let mut builder = CertPathBuilder {
         truststore,
         sent: &[],
         leaf,
@@ -199,7 +199,7 @@ fn read_others(
 }
 
 /// A depth-first search from the peer's certificate to a trusted certificate.
-struct PathBuilder<'a> {
+struct CertPathBuilder<'a> {
     truststore: &'a Truststore,
     sent: &'a [ParsedCertificate],
     leaf: &'a ParsedCertificate,
@@ -213,7 +213,7 @@ struct PathBuilder<'a> {
     failure: Option<VerifyError>,
 }
 
-impl<'a> PathBuilder<'a> {
+impl<'a> CertPathBuilder<'a> {
     fn run(&mut self) -> Option<&'a TrustedCertificate> {
         let listed = self.truststore.find_by_der(self.leaf.der()).find(|anchor| {
             anchor.origin() != AnchorOrigin::SystemRoots || self.check_public_ca(anchor).is_ok()

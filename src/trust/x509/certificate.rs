@@ -34,7 +34,7 @@ pub(crate) struct ParsedCertificate {
     validity: ValidityPeriod,
     spki: SubjectPublicKeyInfoDer<'static>,
     signed: SignedData,
-    extensions: Extensions,
+    extensions: CertExtensions,
     is_for_development: bool,
 }
 
@@ -66,7 +66,7 @@ pub(crate) struct SignedData {
 
 /// The extensions that the rules need.
 #[derive(Clone, Default)]
-pub(crate) struct Extensions {
+pub(crate) struct CertExtensions {
     pub(crate) basic_constraints: Option<BasicConstraints>,
     pub(crate) key_usage: Option<KeyUsage>,
     pub(crate) extended_key_usage: Option<ExtendedKeyUsage>,
@@ -220,7 +220,7 @@ impl ParsedCertificate {
                 algorithm: outer_algorithm(parsed).ok_or(CertificateError::BadDer)?,
                 signature: parsed.signature_value.data.to_vec(),
             },
-            extensions: Extensions::read(tbs.extensions())?,
+            extensions: CertExtensions::read(tbs.extensions())?,
             is_for_development: is_for_development(&tbs.subject),
         })
     }
@@ -254,7 +254,7 @@ impl ParsedCertificate {
         &self.signed
     }
 
-    pub(crate) const fn extensions(&self) -> &Extensions {
+    pub(crate) const fn extensions(&self) -> &CertExtensions {
         &self.extensions
     }
 
@@ -292,7 +292,7 @@ impl ExtendedKeyUsage {
     }
 }
 
-impl Extensions {
+impl CertExtensions {
     fn read(list: &[X509Extension<'_>]) -> Result<Self, CertificateError> {
         let mut read = Self::default();
         let mut seen = BTreeSet::new();

@@ -14,14 +14,14 @@ use super::names::CertNames;
 
 /// The name constraints of one CA.
 pub(crate) struct NameConstraints {
-    permitted: Vec<Subtree>,
-    excluded: Vec<Subtree>,
+    permitted: Vec<NameSubtree>,
+    excluded: Vec<NameSubtree>,
     /// The constraints that webpki checks, in the form that it needs.
     others: Vec<u8>,
 }
 
 /// A name that a constraint allows or forbids, with all names below it.
-enum Subtree {
+enum NameSubtree {
     Directory(DistinguishedName),
     Host(String),
     Uri(String),
@@ -51,14 +51,14 @@ impl NameConstraints {
                 match base.tag() {
                     Tag(4) => {
                         let (_, name) = X509Name::from_der(base.data).ok()?;
-                        bases.push(Subtree::Directory(DistinguishedName::from(&name)));
+                        bases.push(NameSubtree::Directory(DistinguishedName::from(&name)));
                         continue;
                     }
                     Tag(6) => {
-                        bases.push(Subtree::Uri(text()?.to_ascii_lowercase()));
+                        bases.push(NameSubtree::Uri(text()?.to_ascii_lowercase()));
                         continue;
                     }
-                    Tag(2) => bases.push(Subtree::Host(text()?.to_ascii_lowercase())),
+                    Tag(2) => bases.push(NameSubtree::Host(text()?.to_ascii_lowercase())),
                     _ => {}
                 }
                 others.extend(tlv(SEQUENCE, subtree.data));
@@ -88,7 +88,7 @@ impl NameConstraints {
             .filter(|name| name.contains('.') && !name.contains(' '))
             .map(|name| name.to_ascii_lowercase());
         self.allows(hosts, |name, base| match base {
-            Subtree::Host(base) => Some(is_below(name, base)),
+            NameSubtree::Host(base) => Some(is_below(name, base)),
             _ => None,
         })
     }
@@ -96,13 +96,13 @@ impl NameConstraints {
     /// Returns whether a certificate with this subject and these names is permitted. This does not
     /// check common names.
     pub(crate) fn permits(&self, subject: &DistinguishedName, names: &CertNames) -> bool {
-        let is_directory = |name: &&DistinguishedName, base: &Subtree| match base {
-            Subtree::Directory(base) => Some(name.is_below(base)),
+        let is_directory = |name: &&DistinguishedName, base: &NameSubtree| match base {
+            NameSubtree::Directory(base) => Some(name.is_below(base)),
             _ => None,
         };
-        let is_uri = |host: &String, base: &Subtree| match base {
-            Subtree::Uri(base) if base.starts_with('.') => Some(host.ends_with(base)),
-            Subtree::Uri(base) => Some(host == base),
+        let is_uri = |host: &String, base: &NameSubtree| match base {
+            NameSubtree::Uri(base) if base.starts_with('.') => Some(host.ends_with(base)),
+            NameSubtree::Uri(base) => Some(host == base),
             _ => None,
         };
         let subject = Some(subject).filter(|subject| !subject.is_empty());
@@ -111,11 +111,13 @@ impl NameConstraints {
             && match uris {
                 Some(uris) => self.allows(uris.into_iter(), |host, base| is_uri(host, base)),
                 // A URI without a host does not obey any constraint.
-                None => !self.subtrees().any(|base| matches!(base, Subtree::Uri(_))),
+                None => !self
+                    .subtrees()
+                    .any(|base| matches!(base, NameSubtree::Uri(_))),
             }
     }
 
-    fn subtrees(&self) -> impl Iterator<Item = &Subtree> {
+    fn subtrees(&self) -> impl Iterator<Item = &NameSubtree> {
         self.permitted.iter().chain(&self.excluded)
     }
 
@@ -123,7 +125,7 @@ impl NameConstraints {
     fn allows<T>(
         &self,
         mut names: impl Iterator<Item = T>,
-        is_within: impl Fn(&T, &Subtree) -> Option<bool>,
+        is_within: impl Fn(&T, &NameSubtree) -> Option<bool>,
     ) -> bool {
         names.all(|name| {
             let mut permitted = self

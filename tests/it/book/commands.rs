@@ -37,7 +37,7 @@ const LANGUAGES: &[&str] = &[
 
 /// One step of a page.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum PageStep {
+pub(super) enum BookPageStep {
     Write { file: String, content: String },
     Run(CommandBlock),
 }
@@ -130,7 +130,10 @@ fn every_page_with_commands_has_test() {
     let mut wanted = Vec::new();
     for page in pages() {
         let steps = steps(&page).unwrap_or_else(|error| panic!("{error}"));
-        if steps.iter().any(|step| matches!(step, PageStep::Run(_))) {
+        if steps
+            .iter()
+            .any(|step| matches!(step, BookPageStep::Run(_)))
+        {
             wanted.push(page.file);
         }
     }
@@ -140,7 +143,7 @@ fn every_page_with_commands_has_test() {
 }
 
 /// Returns the steps of a page, in order.
-fn steps(page: &MarkdownPage) -> Result<Vec<PageStep>, String> {
+fn steps(page: &MarkdownPage) -> Result<Vec<BookPageStep>, String> {
     let mut steps = Vec::new();
     let mut previous_info = "";
     for block in page.blocks() {
@@ -158,7 +161,7 @@ fn steps(page: &MarkdownPage) -> Result<Vec<PageStep>, String> {
             return Err(format!("{location}: cannot be pasted into a shell: {line}"));
         }
         match (language, mark) {
-            ("sh", None) => steps.push(PageStep::Run(CommandBlock {
+            ("sh", None) => steps.push(BookPageStep::Run(CommandBlock {
                 line: block.line,
                 text: block.lines.join("\n"),
                 expected_output: None,
@@ -166,7 +169,7 @@ fn steps(page: &MarkdownPage) -> Result<Vec<PageStep>, String> {
             ("sh", Some(mark)) if SKIP_REASONS.contains(&mark) => {}
             ("sh", Some(mark)) => return Err(format!("{location}: {mark:?} is no reason")),
             ("console", _) => match steps.last_mut() {
-                Some(PageStep::Run(commands)) if previous_info == "sh" => {
+                Some(BookPageStep::Run(commands)) if previous_info == "sh" => {
                     commands.expected_output = Some(owned(&block))
                 }
                 _ if previous_info.starts_with("sh,") => {}
@@ -177,7 +180,7 @@ fn steps(page: &MarkdownPage) -> Result<Vec<PageStep>, String> {
                     if !page.text.contains(&format!("`{file}`")) {
                         return Err(format!("{location}: the page does not name {file}"));
                     }
-                    steps.push(PageStep::Write {
+                    steps.push(BookPageStep::Write {
                         file: file.to_owned(),
                         content: block.lines.join("\n") + "\n",
                     });
@@ -239,7 +242,7 @@ fn page_parser_separates_commands_from_output() {
         file: "page.md".to_owned(),
         text: text.to_owned(),
     };
-    let file = PageStep::Write {
+    let file = BookPageStep::Write {
         file: "a.yaml".to_owned(),
         content: "b: 1\n".to_owned(),
     };
@@ -254,7 +257,7 @@ fn page_parser_separates_commands_from_output() {
         text: "f".to_owned(),
         expected_output: None,
     };
-    let expected = [file, PageStep::Run(failing), PageStep::Run(silent)];
+    let expected = [file, BookPageStep::Run(failing), BookPageStep::Run(silent)];
     assert_eq!(steps(&page).unwrap(), expected);
     for wrong in [
         "bash\na",

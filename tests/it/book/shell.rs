@@ -11,7 +11,7 @@ use std::{env, fs, process, thread};
 
 use tempfile::TempDir;
 
-use super::commands::PageStep;
+use super::commands::BookPageStep;
 use super::page::root;
 use crate::support::{free_ports, is_installed, wait_until};
 
@@ -75,7 +75,7 @@ pub(super) struct ShellSession {
 
 impl ShellSession {
     /// Runs all commands. Returns `None` if the shell or a program that the page needs is missing.
-    pub(super) fn start(shell: &'static str, steps: &[PageStep]) -> Option<Self> {
+    pub(super) fn start(shell: &'static str, steps: &[BookPageStep]) -> Option<Self> {
         let script = script(steps);
         let needs = |program: &&str| script.split_whitespace().any(|word| word == *program);
         let needed = OPTIONAL.into_iter().filter(needs).chain([shell]);
@@ -102,12 +102,12 @@ impl ShellSession {
     }
 
     /// Returns the differences between the results and the page.
-    pub(super) fn mismatches(&self, steps: &[PageStep], file: &str) -> Vec<String> {
+    pub(super) fn mismatches(&self, steps: &[BookPageStep], file: &str) -> Vec<String> {
         let all_statuses = statuses(self.directory.path());
         let mut statuses = all_statuses.lines();
         let mut mismatches = Vec::new();
         for (number, step) in steps.iter().enumerate() {
-            let PageStep::Run(commands) = step else {
+            let BookPageStep::Run(commands) = step else {
                 continue;
             };
             let output = self.directory.path().join(format!("out.{number}"));
@@ -188,14 +188,14 @@ impl Drop for ShellProcess {
 
 /// Returns a script with the blocks as written. After each block, the shell records how many
 /// commands have failed. It ends if this number differs from the page.
-fn script(steps: &[PageStep]) -> String {
+fn script(steps: &[BookPageStep]) -> String {
     let mut script = String::from("trap 'failures=$((failures + 1))' ERR\n");
     for (number, step) in steps.iter().enumerate() {
         match step {
-            PageStep::Write { file, content } => {
+            BookPageStep::Write { file, content } => {
                 script += &format!("cat > {file} <<'END OF FILE'\n{content}END OF FILE\n");
             }
-            PageStep::Run(commands) => {
+            BookPageStep::Run(commands) => {
                 let text = &commands.text;
                 let failures = commands.failures();
                 script += &format!(

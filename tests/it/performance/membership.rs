@@ -73,10 +73,10 @@ fn mass_join(count: u32, seed: u64) -> Duration {
 }
 
 /// A description, and the function that measures the result and checks its limits.
-type Measurement = (&'static str, fn() -> String);
+type PerformanceCheck = (&'static str, fn() -> String);
 
 /// The first table of `docs/explanation/measured-results.md`.
-const MEASUREMENTS: [Measurement; 5] = [
+const MEASUREMENTS: [PerformanceCheck; 5] = [
     (
         "100 nodes join through one contact point within 1 s",
         measure_mass_join,

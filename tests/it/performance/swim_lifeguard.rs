@@ -11,7 +11,8 @@ mod swim;
 use std::time::Duration;
 
 use lifeguard::{
-    AnomalyPattern, IntervalCounts, LifeguardFeatures, LifeguardSetup, interval, threshold,
+    AnomalyPattern, IntervalExperimentCounts, LifeguardFeatures, LifeguardSetup, interval,
+    threshold,
 };
 
 const MILLISECOND: Duration = Duration::from_millis(1);
@@ -35,7 +36,7 @@ fn lifeguard_cuts_false_positives_by_95_percent() {
     let [swim, lifeguard] = [LifeguardFeatures::SWIM, LifeguardFeatures::LIFEGUARD]
         .map(|features| interval(setup(features), pattern, 1));
     println!("figure Lifeguard, C 16, D 2,048 ms, I 4 ms: {swim:?} without, {lifeguard:?} with");
-    let IntervalCounts {
+    let IntervalExperimentCounts {
         false_positives,
         messages,
         ..

@@ -20,17 +20,17 @@ const TOLERANCE_PERCENT: usize = 2;
 /// A stream that counts the bytes of each flight and records their direction.
 struct CountingStream {
     stream: TcpStream,
-    flights: Vec<(Direction, usize)>,
+    flights: Vec<(FlightDirection, usize)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Direction {
+enum FlightDirection {
     In,
     Out,
 }
 
 impl CountingStream {
-    fn count(&mut self, direction: Direction, len: usize) {
+    fn count(&mut self, direction: FlightDirection, len: usize) {
         match self.flights.last_mut() {
             Some((last, total)) if *last == direction => *total += len,
             _ => self.flights.push((direction, len)),
@@ -41,7 +41,7 @@ impl CountingStream {
 impl Read for CountingStream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let len = self.stream.read(buffer)?;
-        self.count(Direction::In, len);
+        self.count(FlightDirection::In, len);
         Ok(len)
     }
 }
@@ -49,7 +49,7 @@ impl Read for CountingStream {
 impl Write for CountingStream {
     fn write(&mut self, buffer: &[u8]) -> io::Result<usize> {
         let len = self.stream.write(buffer)?;
-        self.count(Direction::Out, len);
+        self.count(FlightDirection::Out, len);
         Ok(len)
     }
 
@@ -59,7 +59,7 @@ impl Write for CountingStream {
 }
 
 /// Returns the flights of a handshake between two nodes with this trust, as the dialer sees them.
-fn flights(trust: &TlsContext) -> Vec<(Direction, usize)> {
+fn flights(trust: &TlsContext) -> Vec<(FlightDirection, usize)> {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let addr = listener.local_addr().unwrap();
     let (server_config, _verdict) = trust.server_config();
@@ -101,13 +101,13 @@ fn simulated_handshake_sizes_match_real_tls() {
         let trust = certificate.load(None, now).unwrap();
         let model = TlsFlights::of(&trust);
         let expected = [
-            (Direction::Out, model.client_hello),
-            (Direction::In, model.server),
-            (Direction::Out, model.client_finished),
+            (FlightDirection::Out, model.client_hello),
+            (FlightDirection::In, model.server),
+            (FlightDirection::Out, model.client_finished),
         ];
         let real = flights(&trust);
         println!("{name}: real {real:?}, model {expected:?}");
-        let directions = |flights: &[(Direction, usize)]| {
+        let directions = |flights: &[(FlightDirection, usize)]| {
             flights
                 .iter()
                 .map(|(direction, _)| *direction)

@@ -38,7 +38,7 @@ const ENTER: &str = "\n\n\n\n\n\n\n\n\n";
 /// The location of the root certificate in Cribl's recipe.
 #[cfg(feature = "daemon")]
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum RootLocation {
+pub(crate) enum RootCertLocation {
     /// After the node's own certificate, in one file.
     InChainFile,
     /// In a separate file.
@@ -68,7 +68,7 @@ impl OpensslRecipe {
     ///
     /// Prints a note and returns `None` if openssl is not installed.
     #[cfg(feature = "daemon")]
-    pub(crate) fn leader_and_worker(root: RootLocation) -> Option<Self> {
+    pub(crate) fn leader_and_worker(root: RootCertLocation) -> Option<Self> {
         let mut recipe = Self::new()?;
         for command in LEADER_AND_WORKER.lines().filter(|line| !line.is_empty()) {
             recipe.run(command, "");
@@ -76,12 +76,12 @@ impl OpensslRecipe {
         for name in ["leader", "worker"] {
             let key = format!("{name}.key");
             match root {
-                RootLocation::InChainFile => {
+                RootCertLocation::InChainFile => {
                     let chain = format!("{name}-chain.pem");
                     recipe.run(&format!("cat {name}.pem root.pem > {chain}"), "");
                     recipe.node(&chain, &key, None);
                 }
-                RootLocation::Separate => {
+                RootCertLocation::Separate => {
                     recipe.node(&format!("{name}.pem"), &key, Some("root.pem"))
                 }
             }

@@ -3,7 +3,7 @@
 //! Both sides write the same buffer until they have written enough bytes, and read into a buffer of
 //! the same length. The time ends when the reader confirms that it has all bytes.
 
-use peers::baseline::{self, Duplex};
+use peers::baseline::{self, AsyncDuplex};
 use peers::fixture::{BenchFixture, TransportMode, check_transport, id};
 use peers::ratio::{MeasurementUnit, RatioBenchmark, RatioGoal};
 use peers::{BenchArgs, BoxError};
@@ -67,8 +67,8 @@ async fn compare_with_bare(
     ratio: RatioBenchmark,
     len: usize,
 ) -> Result<RatioBenchmark, BoxError> {
-    let ours = StreamPair::start(fixture, mode).await?;
-    let mut bare = BareConnection::start(fixture, mode).await?;
+    let ours = StreamBenchNodes::start(fixture, mode).await?;
+    let mut bare = BaselineConnection::start(fixture, mode).await?;
     let round = async || Ok((ours.copy(len).await?, bare.copy(len).await?));
     ratio.measure(args, round).await
 }
@@ -79,8 +79,8 @@ async fn compare_tls_with_plain(
     ratio: RatioBenchmark,
     len: usize,
 ) -> Result<RatioBenchmark, BoxError> {
-    let tls = StreamPair::start(fixture, TransportMode::Tls).await?;
-    let plain = StreamPair::start(fixture, TransportMode::Plain).await?;
+    let tls = StreamBenchNodes::start(fixture, TransportMode::Tls).await?;
+    let plain = StreamBenchNodes::start(fixture, TransportMode::Plain).await?;
     let round = async || Ok((tls.copy(len).await?, plain.copy(len).await?));
     ratio.measure(args, round).await
 }
@@ -92,19 +92,19 @@ async fn compare_bare_tls_with_plain(
     ratio: RatioBenchmark,
     len: usize,
 ) -> Result<RatioBenchmark, BoxError> {
-    let mut tls = BareConnection::start(fixture, TransportMode::Tls).await?;
-    let mut plain = BareConnection::start(fixture, TransportMode::Plain).await?;
+    let mut tls = BaselineConnection::start(fixture, TransportMode::Tls).await?;
+    let mut plain = BaselineConnection::start(fixture, TransportMode::Plain).await?;
     let round = async || Ok((tls.copy(len).await?, plain.copy(len).await?));
     ratio.measure(args, round).await
 }
 
 /// Two nodes. The second one reads streams.
-pub(crate) struct StreamPair {
+pub(crate) struct StreamBenchNodes {
     nodes: Vec<Node>,
     _reader: HandlerGuard,
 }
 
-impl StreamPair {
+impl StreamBenchNodes {
     async fn start(fixture: &BenchFixture, mode: TransportMode) -> Result<Self, BoxError> {
         let ours = Self::between(fixture.nodes(mode, 2).await?);
         ours.copy(BUFFER_LEN).await?;
@@ -143,12 +143,12 @@ impl StreamPair {
 }
 
 /// A bare connection. Its listener reads.
-struct BareConnection {
-    dialer: Option<Box<dyn Duplex>>,
-    listener: Option<Box<dyn Duplex>>,
+struct BaselineConnection {
+    dialer: Option<Box<dyn AsyncDuplex>>,
+    listener: Option<Box<dyn AsyncDuplex>>,
 }
 
-impl BareConnection {
+impl BaselineConnection {
     async fn start(fixture: &BenchFixture, mode: TransportMode) -> Result<Self, BoxError> {
         let (dialer, listener) = baseline::connect(fixture, mode).await?;
         Ok(Self {

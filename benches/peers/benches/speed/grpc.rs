@@ -36,7 +36,7 @@ pub(crate) struct EchoClient(Grpc<Channel>);
 impl EchoClient {
     pub(crate) async fn connect(fixture: &BenchFixture) -> Result<Self, BoxError> {
         let (dialer, listener) = baseline::tls(fixture, b"h2").await?;
-        let incoming = tokio_stream::once(Ok::<_, io::Error>(ServerStream(listener)));
+        let incoming = tokio_stream::once(Ok::<_, io::Error>(GrpcServerStream(listener)));
         let server = Server::builder()
             .initial_connection_window_size(WINDOW)
             .initial_stream_window_size(WINDOW)
@@ -65,15 +65,15 @@ impl EchoClient {
 }
 
 /// The server's end of the connection. tonic accepts any type that reports the peer's address.
-struct ServerStream(TlsStream<TcpStream>);
+struct GrpcServerStream(TlsStream<TcpStream>);
 
-impl Connected for ServerStream {
+impl Connected for GrpcServerStream {
     type ConnectInfo = ();
 
     fn connect_info(&self) {}
 }
 
-impl AsyncRead for ServerStream {
+impl AsyncRead for GrpcServerStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -83,7 +83,7 @@ impl AsyncRead for ServerStream {
     }
 }
 
-impl AsyncWrite for ServerStream {
+impl AsyncWrite for GrpcServerStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -45,8 +45,8 @@ async fn compare_with_idle(
     mode: TransportMode,
     ratio: RatioBenchmark,
 ) -> Result<RatioBenchmark, BoxError> {
-    let requester = requests::RequestPair::start(fixture, mode).await?;
-    let copier = bulk::StreamPair::between(requester.nodes.clone());
+    let requester = requests::RequestBenchNodes::start(fixture, mode).await?;
+    let copier = bulk::StreamBenchNodes::between(requester.nodes.clone());
     let copier = Arc::new(copier);
     let mut all = Vec::new();
     let round = async || {
@@ -70,8 +70,8 @@ async fn compare_with_idle(
 
 /// Measures the time of requests while a stream is always active.
 async fn latencies_during_bulk(
-    requester: &requests::RequestPair,
-    copier: &Arc<bulk::StreamPair>,
+    requester: &requests::RequestBenchNodes,
+    copier: &Arc<bulk::StreamBenchNodes>,
 ) -> Result<Vec<f64>, BoxError> {
     let is_done = Arc::new(AtomicBool::new(false));
     let copying = {

@@ -2,7 +2,7 @@
 //! request with a bare exchange of frames.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use peers::baseline::{self, Duplex};
+use peers::baseline::{self, AsyncDuplex};
 use peers::fixture::{BenchFixture, TransportMode, check_transport, id};
 use peers::ratio::{MeasurementUnit, RatioBenchmark, RatioGoal, percentile};
 use peers::{BenchArgs, BoxError};
@@ -67,7 +67,7 @@ async fn compare_with_frames(
     ratio: RatioBenchmark,
     len: usize,
 ) -> Result<RatioBenchmark, BoxError> {
-    let ours = RequestPair::start(fixture, TransportMode::Tls).await?;
+    let ours = RequestBenchNodes::start(fixture, TransportMode::Tls).await?;
     let mut frames = Some(FramedConnection::start(fixture).await?);
     let count = args.amount(COUNT / 4);
     let round = async || {
@@ -91,7 +91,7 @@ async fn compare_with_grpc(
     len: usize,
     concurrency: usize,
 ) -> Result<RatioBenchmark, BoxError> {
-    let ours = RequestPair::start(fixture, TransportMode::Tls).await?;
+    let ours = RequestBenchNodes::start(fixture, TransportMode::Tls).await?;
     let grpc = EchoClient::connect(fixture).await?;
     let round = async || {
         if concurrency == 1 {
@@ -131,12 +131,12 @@ where
 }
 
 /// Two nodes. The second one returns the bytes of each request.
-pub(crate) struct RequestPair {
+pub(crate) struct RequestBenchNodes {
     pub(crate) nodes: Vec<Node>,
     _echo: HandlerGuard,
 }
 
-impl RequestPair {
+impl RequestBenchNodes {
     pub(crate) async fn start(
         fixture: &BenchFixture,
         mode: TransportMode,
@@ -227,7 +227,7 @@ async fn grpc_request_loop(mut grpc: EchoClient, count: usize, len: usize) -> Re
 /// Frames on a bare TLS connection. Each begins with a length of four bytes. A task at the other
 /// end returns them.
 struct FramedConnection {
-    stream: BufReader<Box<dyn Duplex>>,
+    stream: BufReader<Box<dyn AsyncDuplex>>,
     frame: BytesMut,
     reply: Vec<u8>,
 }
@@ -247,7 +247,7 @@ impl FramedConnection {
         Ok(Self::on(dialer))
     }
 
-    fn on(stream: Box<dyn Duplex>) -> Self {
+    fn on(stream: Box<dyn AsyncDuplex>) -> Self {
         Self {
             stream: BufReader::new(stream),
             frame: BytesMut::new(),

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::requests::RequestPair;
+use crate::requests::RequestBenchNodes;
 
 const STREAMS: usize = 32;
 /// The number of requests in a round.
@@ -38,10 +38,10 @@ pub(crate) async fn measure(
         if !args.wants(&name) {
             continue;
         }
-        let idle = RequestPair::start(fixture, mode).await?;
-        let loaded = RequestPair::start(fixture, mode).await?;
+        let idle = RequestBenchNodes::start(fixture, mode).await?;
+        let loaded = RequestBenchNodes::start(fixture, mode).await?;
         let mut streams = start_streams(&loaded, args.amount(WARM_UP_LEN)).await?;
-        let median = async |pair: &RequestPair| {
+        let median = async |pair: &RequestBenchNodes| {
             let times = pair.sequential_latencies(args.amount(COUNT), LEN).await?;
             Ok::<_, BoxError>(percentile(times.into_iter(), 50))
         };
@@ -62,7 +62,10 @@ pub(crate) async fn measure(
 
 /// Opens the streams, whose writers are always ahead of their readers. They end when the set is
 /// dropped.
-async fn start_streams(pair: &RequestPair, warm_up_len: usize) -> Result<JoinSet<()>, BoxError> {
+async fn start_streams(
+    pair: &RequestBenchNodes,
+    warm_up_len: usize,
+) -> Result<JoinSet<()>, BoxError> {
     let (sender, mut accepted) = mpsc::unbounded_channel();
     let accept = move |stream: IncomingStream| {
         let _ = sender.send(stream.accept());

@@ -10,7 +10,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::linearizability::{ClientCall, Operation, Time};
+use crate::linearizability::{CallTime, ClientCall, KvOperation};
 
 /// This is longer than a node's own timeout for a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -81,13 +81,13 @@ impl KvClient {
 
 /// The calls of all clients.
 #[derive(Default)]
-pub(crate) struct CallLog {
+pub(crate) struct CallHistory {
     calls: Mutex<Vec<ClientCall>>,
     completed: AtomicUsize,
     pub(crate) is_done: AtomicBool,
 }
 
-impl CallLog {
+impl CallHistory {
     pub(crate) fn add(&self, call: ClientCall) {
         if call.ended.is_some() {
             self.completed.fetch_add(1, Ordering::Relaxed);
@@ -113,7 +113,7 @@ pub(crate) async fn run_client(
     seed: u64,
     ports: Vec<u16>,
     start: Instant,
-    log: Arc<CallLog>,
+    log: Arc<CallHistory>,
 ) {
     let mut rng = Pcg64::new(seed.into(), id.into());
     let mut client = KvClient::new(ports);
@@ -126,14 +126,14 @@ pub(crate) async fn run_client(
             shared => format!("shared-{shared}"),
         };
         let operation = if rng.random_bool(0.5) || key.starts_with("own") {
-            Operation::Write(format!("{id}-{count}"))
+            KvOperation::Write(format!("{id}-{count}"))
         } else {
-            Operation::Read(None)
+            KvOperation::Read(None)
         };
         let begun = elapsed_nanos(start);
         let response = match &operation {
-            Operation::Write(value) => client.request(&format!("put {key} {value}")).await,
-            Operation::Read(_) => client.request(&format!("get {key}")).await,
+            KvOperation::Write(value) => client.request(&format!("put {key} {value}")).await,
+            KvOperation::Read(_) => client.request(&format!("get {key}")).await,
         };
         let ended = elapsed_nanos(start);
         let (operation, ended) = match response
@@ -141,8 +141,8 @@ pub(crate) async fn run_client(
             .map(|line| line.split_once(' ').unwrap_or((line, "")))
         {
             Ok(("ok", "")) => (operation, Some(ended)),
-            Ok(("none", "")) => (Operation::Read(None), Some(ended)),
-            Ok(("value", value)) => (Operation::Read(Some(value.to_owned())), Some(ended)),
+            Ok(("none", "")) => (KvOperation::Read(None), Some(ended)),
+            Ok(("value", value)) => (KvOperation::Read(Some(value.to_owned())), Some(ended)),
             Ok(("unknown", _)) | Err(RequestError::MaybeSent) => (operation, None),
             Ok(("refused", _)) | Err(RequestError::NotSent) => {
                 client.connection = None;
@@ -160,7 +160,7 @@ pub(crate) async fn run_client(
     }
 }
 
-pub(crate) fn elapsed_nanos(start: Instant) -> Time {
+pub(crate) fn elapsed_nanos(start: Instant) -> CallTime {
     start
         .elapsed()
         .as_nanos()

@@ -9,22 +9,22 @@
 use std::collections::{BTreeMap, HashSet};
 
 /// A moment, in any unit.
-pub(crate) type Time = u64;
+pub(crate) type CallTime = u64;
 
 /// One call by one client.
 #[derive(Clone, Debug)]
 pub(crate) struct ClientCall {
     pub(crate) key: String,
-    pub(crate) operation: Operation,
-    pub(crate) begun: Time,
+    pub(crate) operation: KvOperation,
+    pub(crate) begun: CallTime,
     /// The end, or `None` if the result is unknown. Then the call may have happened at any moment
     /// after its beginning, or never.
-    pub(crate) ended: Option<Time>,
+    pub(crate) ended: Option<CallTime>,
 }
 
 /// The effect of a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Operation {
+pub(crate) enum KvOperation {
     Write(String),
     Read(Option<String>),
 }
@@ -49,10 +49,10 @@ pub(crate) fn check_linearizable(history: &[ClientCall]) -> Result<(usize, usize
 /// Returns whether the search needs a call. Of the calls without a response, it needs only writes
 /// whose value was read.
 fn is_relevant(call: &ClientCall, history: &[ClientCall]) -> bool {
-    let Operation::Write(value) = &call.operation else {
+    let KvOperation::Write(value) = &call.operation else {
         return call.ended.is_some();
     };
-    let read = Operation::Read(Some(value.clone()));
+    let read = KvOperation::Read(Some(value.clone()));
     call.ended.is_some()
         || history
             .iter()
@@ -110,7 +110,7 @@ impl<'a> LinearizationSearch<'a> {
     /// each call that has not happened yet. If it is a read, its result is the present value. The
     /// state after it was not tried before.
     fn next(&mut self, from: usize) -> Option<usize> {
-        let mut first_end = Time::MAX;
+        let mut first_end = CallTime::MAX;
         let mut ends_first = None;
         for (index, call) in self.calls.iter().enumerate() {
             if self.is_linearized(index) {
@@ -135,8 +135,8 @@ impl<'a> LinearizationSearch<'a> {
 
     fn fits(&self, call: &ClientCall) -> bool {
         match &call.operation {
-            Operation::Read(value) => value.as_deref() == self.value,
-            Operation::Write(_) => true,
+            KvOperation::Read(value) => value.as_deref() == self.value,
+            KvOperation::Write(_) => true,
         }
     }
 
@@ -148,8 +148,8 @@ impl<'a> LinearizationSearch<'a> {
 
     fn value_after(&self, index: usize) -> Option<&'a str> {
         match &self.calls[index].operation {
-            Operation::Read(value) => value.as_deref(),
-            Operation::Write(value) => Some(value),
+            KvOperation::Read(value) => value.as_deref(),
+            KvOperation::Write(value) => Some(value),
         }
     }
 
@@ -181,7 +181,11 @@ mod tests {
 
     use super::*;
 
-    fn call(operation: Operation, begun: Time, ended: impl Into<Option<Time>>) -> ClientCall {
+    fn call(
+        operation: KvOperation,
+        begun: CallTime,
+        ended: impl Into<Option<CallTime>>,
+    ) -> ClientCall {
         ClientCall {
             key: "x".to_owned(),
             operation,
@@ -190,12 +194,12 @@ mod tests {
         }
     }
 
-    fn write(value: u64) -> Operation {
-        Operation::Write(value.to_string())
+    fn write(value: u64) -> KvOperation {
+        KvOperation::Write(value.to_string())
     }
 
-    fn read(value: u64) -> Operation {
-        Operation::Read(Some(value.to_string()))
+    fn read(value: u64) -> KvOperation {
+        KvOperation::Read(Some(value.to_string()))
     }
 
     #[test]
@@ -215,7 +219,7 @@ mod tests {
             call(read(1), 4, 5),
         ];
         check_linearizable(&stale).unwrap_err();
-        let lost = [call(write(1), 0, 1), call(Operation::Read(None), 2, 3)];
+        let lost = [call(write(1), 0, 1), call(KvOperation::Read(None), 2, 3)];
         check_linearizable(&lost).unwrap_err();
         let non_monotonic = [
             call(write(1), 0, 1),
@@ -264,7 +268,7 @@ mod tests {
                     history.push(call(write(step), begun, is_known.then_some(ended)));
                 } else {
                     let value = value.map(|value| value.to_string());
-                    history.push(call(Operation::Read(value), begun, ended));
+                    history.push(call(KvOperation::Read(value), begun, ended));
                 }
             }
             check_linearizable(&history).unwrap();

@@ -16,9 +16,9 @@ use std::sync::atomic::Ordering;
 
 use tokio::time::Instant;
 
-use client::{CallLog, KvClient, elapsed_nanos, run_client};
+use client::{CallHistory, KvClient, elapsed_nanos, run_client};
 use cluster::{KvCluster, until};
-use linearizability::{ClientCall, Operation, check_linearizable};
+use linearizability::{ClientCall, KvOperation, check_linearizable};
 
 /// The number of leaders that are killed.
 const KILLS: usize = 4;
@@ -42,7 +42,7 @@ async fn kill_leaders(transport: &'static str) {
 
     println!("seed {SEED}");
     let start = Instant::now();
-    let log = Arc::new(CallLog::default());
+    let log = Arc::new(CallHistory::default());
     let three = cluster.client_ports()[..3].to_vec();
     let clients: Vec<_> = (0..CLIENTS)
         .map(|id| tokio::spawn(run_client(id, SEED, three.clone(), start, Arc::clone(&log))))
@@ -101,12 +101,12 @@ async fn kill_leaders(transport: &'static str) {
         .expect_err("the checker finds a stale read in this history");
 }
 
-async fn read_everything(ports: Vec<u16>, start: Instant, log: &CallLog) {
+async fn read_everything(ports: Vec<u16>, start: Instant, log: &CallHistory) {
     let mut client = KvClient::new(ports);
     let keys: BTreeSet<_> = log.calls().into_iter().map(|call| call.key).collect();
     for key in keys {
         let begun = elapsed_nanos(start);
-        let operation = Operation::Read(client.read(&key).await);
+        let operation = KvOperation::Read(client.read(&key).await);
         let ended = Some(elapsed_nanos(start));
         log.add(ClientCall {
             key,
@@ -128,10 +128,10 @@ fn lost_writes(history: &[ClientCall]) -> Vec<&ClientCall> {
         .iter()
         .filter(|call| call.key.starts_with("own") && call.ended.is_some())
         .filter(|call| match &call.operation {
-            Operation::Write(value) => {
-                at_the_end[&call.key] != &Operation::Read(Some(value.clone()))
+            KvOperation::Write(value) => {
+                at_the_end[&call.key] != &KvOperation::Read(Some(value.clone()))
             }
-            Operation::Read(_) => false,
+            KvOperation::Read(_) => false,
         })
         .collect()
 }
@@ -143,10 +143,10 @@ fn with_stale_read(mut history: Vec<ClientCall>) -> Vec<ClientCall> {
         .find(|call| {
             call.key == "shared-0"
                 && call.ended.is_some()
-                && matches!(call.operation, Operation::Write(_))
+                && matches!(call.operation, KvOperation::Write(_))
         })
         .expect("it was written");
-    let Operation::Write(value) = &oldest.operation else {
+    let KvOperation::Write(value) = &oldest.operation else {
         unreachable!("just looked for");
     };
     let end = history
@@ -155,7 +155,7 @@ fn with_stale_read(mut history: Vec<ClientCall>) -> Vec<ClientCall> {
         .max()
         .expect("there are answers");
     let stale = ClientCall {
-        operation: Operation::Read(Some(value.clone())),
+        operation: KvOperation::Read(Some(value.clone())),
         begun: end + 1,
         ended: Some(end + 2),
         ..oldest.clone()

@@ -8,7 +8,7 @@ use crate::cli::term::output::print;
 use phalanx_node::wall_clock;
 use phalanx_time::{Timestamp, UtcDateTime};
 use phalanx_trust::Passphrase;
-use phalanx_trust::issue::{Ca, CaRequest, KeyKind, NewFiles};
+use phalanx_trust::issue::{Ca, CaRequest, FileBatch, KeyKind};
 
 /// Arguments of `phalanx certs ca`.
 #[derive(Debug, clap::Args)]
@@ -64,7 +64,7 @@ fn create_ca(args: &CaArgs, now: Timestamp) -> Result<String, CertsError> {
     let ca = Ca::create(&request, now)?;
     let certificate = args.directory.join("ca.pem");
     let key = args.directory.join("ca.key");
-    let mut files = NewFiles::default();
+    let mut files = FileBatch::default();
     files.add_secret(key.clone(), ca.key_pem(secret.as_ref())?);
     files.add(certificate.clone(), ca.certificates_pem());
     files.write()?;

@@ -11,7 +11,7 @@ use phalanx_trust::{DEV_ORGANIZATION, DevCertificates, DevNodeFiles, write_share
 
 /// Arguments of `phalanx certs dev`.
 #[derive(Debug, clap::Args)]
-pub(super) struct DevArgs {
+pub(super) struct DevCertsArgs {
     /// The directory for the files. It is made if it does not exist. No file is overwritten.
     #[arg(value_name = "OUT")]
     directory: PathBuf,
@@ -25,7 +25,7 @@ pub(super) struct DevArgs {
 }
 
 /// Runs `phalanx certs dev`.
-pub(super) fn run(args: &DevArgs) -> ExitStatus {
+pub(super) fn run(args: &DevCertsArgs) -> ExitStatus {
     let nodes = match create_certificates(args) {
         Ok(nodes) => nodes,
         Err(error) => return report_failure(error),
@@ -44,7 +44,7 @@ pub(super) fn run(args: &DevArgs) -> ExitStatus {
     ))
 }
 
-fn create_certificates(args: &DevArgs) -> Result<Vec<DevNodeFiles>, IssueError> {
+fn create_certificates(args: &DevCertsArgs) -> Result<Vec<DevNodeFiles>, IssueError> {
     let directory = &args.directory;
     let validity = DAY * args.days;
     let now = wall_clock();

@@ -61,7 +61,7 @@ pub(super) struct InspectArgs {
 
 /// Whether a node accepts the certificate.
 #[derive(Serialize)]
-struct InspectVerdict {
+struct CertVerdict {
     ok: bool,
     /// The code with which nodes refuse it, and the cause as in their logs.
     code: Option<RefusalCode>,
@@ -97,15 +97,15 @@ pub(super) fn run(args: &InspectArgs) -> ExitStatus {
 }
 
 impl InspectArgs {
-    fn verify(&self, now: Timestamp) -> Result<(CertFileInspection, InspectVerdict), CertsError> {
+    fn verify(&self, now: Timestamp) -> Result<(CertFileInspection, CertVerdict), CertsError> {
         let password = self.password_file.clone().map(Passphrase::File);
         let verifier = self.verifier_config(password.as_ref())?;
         let key = self.key.as_deref().filter(|_| verifier.is_none());
         let inspection = CertFileInspection::read(&self.file, key, password.as_ref(), now)?;
         let Some(mut options) = verifier else {
             let verdict = match &inspection.error {
-                Some(error) => InspectVerdict::refused(error),
-                None => InspectVerdict::valid(&inspection, key.is_some()),
+                Some(error) => CertVerdict::refused(error),
+                None => CertVerdict::valid(&inspection, key.is_some()),
             };
             return Ok((inspection, verdict));
         };
@@ -117,7 +117,7 @@ impl InspectArgs {
             let (trust, _) = TlsContext::load(options, now)?;
             Ok(trust.verify_claims(&inspection.presented, PeerRole::Server, &claim, now))
         };
-        let mut verdict = InspectVerdict::new(verify(&options)?);
+        let mut verdict = CertVerdict::new(verify(&options)?);
         let has_hosts = self.config.is_some() || !self.host.is_empty();
         if !verdict.ok && !has_hosts {
             // For a certificate of a public CA, the host must be a contact point. Those are unknown
@@ -125,7 +125,7 @@ impl InspectArgs {
             let hosts = &inspection.infos[0].hosts;
             options.contact_hosts = hosts.iter().map(|host| host.replace('*', "node")).collect();
             if let Ok(peer) = verify(&options)? {
-                verdict = InspectVerdict::new(Ok(peer));
+                verdict = CertVerdict::new(Ok(peer));
                 verdict.detail += &format!(
                     ", if {} is a contact point of the verifying node. \
                      To check this, use --host or --config",
@@ -174,7 +174,7 @@ impl InspectArgs {
     }
 }
 
-impl InspectVerdict {
+impl CertVerdict {
     fn new(result: Result<VerifiedPeer, VerifyError>) -> Self {
         let peer = match result {
             Ok(peer) => peer,
@@ -274,7 +274,7 @@ fn describe(info: &CertificateInfo, now: Timestamp) -> Vec<CertificateField> {
 }
 
 /// Formats the fields of each certificate, and the verdict.
-fn human(certificates: &[Vec<CertificateField>], verdict: &InspectVerdict) -> String {
+fn human(certificates: &[Vec<CertificateField>], verdict: &CertVerdict) -> String {
     let mut text = String::new();
     let show = |value: &Value| match value {
         Value::String(text) => text.clone(),

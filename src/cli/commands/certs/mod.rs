@@ -32,7 +32,7 @@ enum CertsCommand {
     /// Make a certificate authority (CA) for a cluster.
     Ca(ca::CaArgs),
     /// Make certificates for a development cluster.
-    Dev(dev::DevArgs),
+    Dev(dev::DevCertsArgs),
     /// Show the certificates of a file, and whether nodes accept them. Exit with 1 if they do not.
     #[command(visible_alias = "verify")]
     Inspect(Box<inspect::InspectArgs>),

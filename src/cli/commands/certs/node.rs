@@ -13,7 +13,7 @@ use phalanx_config::{ContactPoint, schema};
 use phalanx_gossip::member::MemberId;
 use phalanx_node::wall_clock;
 use phalanx_time::{Timestamp, UtcDateTime};
-use phalanx_trust::issue::{Ca, KeyKind, NewFiles, NodeCertRequest, NodeKey, SigningRequest};
+use phalanx_trust::issue::{Ca, FileBatch, KeyKind, NodeCertRequest, NodeKey, SigningRequest};
 use phalanx_trust::{CertLoadError, Passphrase};
 
 /// Arguments of `phalanx certs node`.
@@ -112,7 +112,7 @@ impl NodeCertArgs {
         let ca_key = self.ca_key.as_ref().unwrap_or(&default_key);
         let passphrase = self.ca_key_password_file.clone().map(Passphrase::File);
         let ca = Ca::load(&self.ca, ca_key, passphrase.as_ref())?;
-        let mut files = NewFiles::default();
+        let mut files = FileBatch::default();
         let mut text = format!("signed by {}\n", ca.subject());
         for id in &self.id {
             text += &self.issue_one(id, &ca, &mut files, now)?;
@@ -139,7 +139,7 @@ impl NodeCertArgs {
         &self,
         id: &MemberId,
         ca: &Ca,
-        files: &mut NewFiles,
+        files: &mut FileBatch,
         now: Timestamp,
     ) -> Result<String, CertsError> {
         let stem = file_stem(id)?;

@@ -7,7 +7,7 @@ use super::{CertsError, report_failure};
 use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::print;
 use phalanx_gossip::member::MemberId;
-use phalanx_trust::issue::{NewFiles, NewSigningRequest};
+use phalanx_trust::issue::{FileBatch, NewSigningRequest};
 
 /// Arguments of `phalanx certs request`.
 #[derive(Debug, clap::Args)]
@@ -35,7 +35,7 @@ fn create_request(args: &CsrArgs) -> Result<String, CertsError> {
     let stem = file_stem(id)?;
     let file = |extension| args.directory.join(format!("{stem}.{extension}"));
     let new = NewSigningRequest::create(&subject.request(id), subject.key()?)?;
-    let mut files = NewFiles::default();
+    let mut files = FileBatch::default();
     if let Some(pem) = new.key_pem {
         files.add_secret(file("key"), pem);
     }

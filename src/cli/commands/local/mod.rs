@@ -25,8 +25,8 @@ use crate::cli::daemon::signals::SignalListener;
 use crate::cli::term::exit::CommandError;
 use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::{OutputFormat, columns, stdout_closed};
-use plan::ClusterPlan;
-use view_matrix::ViewMatrix;
+use plan::LocalClusterPlan;
+use view_matrix::MemberStateMatrix;
 
 /// The timeout of `--check` for the views of all nodes to converge.
 const FORM_TIMEOUT: Duration = Duration::from_secs(15);
@@ -43,7 +43,7 @@ const CLEAR: &str = "\x1b[H\x1b[J";
 
 /// Arguments of `phalanx local`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct LocalArgs {
+pub(crate) struct LocalClusterArgs {
     /// The number of nodes.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=100))]
     nodes: u16,
@@ -65,7 +65,7 @@ pub(crate) struct LocalArgs {
 }
 
 /// Runs `phalanx local`.
-pub(crate) fn run(args: &LocalArgs) -> ExitStatus {
+pub(crate) fn run(args: &LocalClusterArgs) -> ExitStatus {
     let out = NonBlockingWriter::new(io::stdout());
     let err = NonBlockingWriter::new(io::stderr());
     let outcome = runtime().and_then(|runtime| runtime.block_on(run_cluster(args, &out, &err)));
@@ -79,12 +79,12 @@ pub(crate) fn run(args: &LocalArgs) -> ExitStatus {
 }
 
 async fn run_cluster(
-    args: &LocalArgs,
+    args: &LocalClusterArgs,
     out: &NonBlockingWriter,
     err: &NonBlockingWriter,
 ) -> Result<ExitStatus, CommandError> {
     let signals = SignalListener::new()?;
-    let plan = ClusterPlan::new(args.nodes, args.base_port, args.tls)?;
+    let plan = LocalClusterPlan::new(args.nodes, args.base_port, args.tls)?;
     let nodes = plan.nodes.iter();
     let mut cluster = LocalCluster {
         children: nodes.map(|node| node.start()).collect::<Result<_, _>>()?,
@@ -111,7 +111,7 @@ async fn run_cluster(
 
 /// The running nodes. They are killed when this is dropped. A blocked output does not delay them.
 struct LocalCluster<'a> {
-    plan: ClusterPlan,
+    plan: LocalClusterPlan,
     /// The processes, in the order of the plan.
     children: Vec<Child>,
     last_start: Instant,
@@ -125,7 +125,7 @@ impl LocalCluster<'_> {
     /// Waits until all nodes see each other, and then until all have left. Prints the times.
     async fn check(&mut self) -> Result<ExitStatus, CommandError> {
         let formed = loop {
-            let views = ViewMatrix::fetch(&self.plan).await;
+            let views = MemberStateMatrix::fetch(&self.plan).await;
             let took = self.last_start.elapsed();
             let Some(unconverged) = views.first_unconverged() else {
                 self.print(&views.to_table(), views.to_json());
@@ -162,7 +162,7 @@ impl LocalCluster<'_> {
         let is_live = self.format == OutputFormat::Human && io::stdout().is_terminal();
         let mut drawn = String::new();
         loop {
-            let views = ViewMatrix::fetch(&self.plan).await;
+            let views = MemberStateMatrix::fetch(&self.plan).await;
             let table = views.to_table();
             if table != drawn {
                 let nodes = self.describe();

@@ -1,4 +1,4 @@
-//! [`ClusterPlan`]: the files and settings of all nodes, which are made before the first one
+//! [`LocalClusterPlan`]: the files and settings of all nodes, which are made before the first one
 //! starts.
 
 use std::fs::File;
@@ -21,8 +21,8 @@ use phalanx_trust::DevCertificates;
 const TAIL_LINES_MAX: usize = 20;
 
 /// The settings of all nodes, and the directory of their files.
-pub(super) struct ClusterPlan {
-    pub(super) nodes: Vec<NodePlan>,
+pub(super) struct LocalClusterPlan {
+    pub(super) nodes: Vec<LocalNodePlan>,
     directory: PathBuf,
     /// Keeps the ports reserved while the cluster runs. Otherwise, a running node could use the
     /// port of one that has not started yet.
@@ -30,7 +30,7 @@ pub(super) struct ClusterPlan {
 }
 
 /// The settings of one node.
-pub(super) struct NodePlan {
+pub(super) struct LocalNodePlan {
     pub(super) id: u16,
     pub(super) log: PathBuf,
     pub(super) addr: SocketAddr,
@@ -40,7 +40,7 @@ pub(super) struct NodePlan {
     variables: Vec<(&'static str, String)>,
 }
 
-impl ClusterPlan {
+impl LocalClusterPlan {
     /// Chooses ports, and makes the directory and, with TLS, the certificates.
     pub(super) fn new(size: u16, base_port: Option<u16>, tls: bool) -> Result<Self, CommandError> {
         let mut reserved = Vec::new();
@@ -79,7 +79,7 @@ impl ClusterPlan {
                 ("MANAGEMENT_SERVER_PORT", admin_port.to_string()),
             ];
             variables.extend(files.next().into_iter().flatten());
-            NodePlan {
+            LocalNodePlan {
                 id,
                 log: directory.join(format!("node{id}.log")),
                 addr: loopback(port),
@@ -101,7 +101,7 @@ impl ClusterPlan {
     }
 }
 
-impl Drop for ClusterPlan {
+impl Drop for LocalClusterPlan {
     /// Removes the certificates and keys, because they are not needed any more.
     fn drop(&mut self) {
         // Without TLS, there is nothing to remove.
@@ -109,7 +109,7 @@ impl Drop for ClusterPlan {
     }
 }
 
-impl NodePlan {
+impl LocalNodePlan {
     /// Starts the node as a process that reads only its environment. It leaves when its standard
     /// input is closed, and is killed when the value is dropped.
     pub(super) fn start(&self) -> Result<Child, CommandError> {

@@ -1,11 +1,11 @@
-//! [`ViewMatrix`]: how the nodes see each other at one moment.
+//! [`MemberStateMatrix`]: how the nodes see each other at one moment.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use super::plan::ClusterPlan;
+use super::plan::LocalClusterPlan;
 use crate::cli::client::{self, parse_admin_url};
 use crate::cli::term::output::columns;
 use phalanx_admin::MemberView;
@@ -13,11 +13,11 @@ use phalanx_gossip::member::MemberState;
 
 /// The states of the members, by observer and member id. `None` marks an observer that does not
 /// respond.
-pub(super) struct ViewMatrix(Vec<Option<BTreeMap<String, MemberState>>>);
+pub(super) struct MemberStateMatrix(Vec<Option<BTreeMap<String, MemberState>>>);
 
-impl ViewMatrix {
+impl MemberStateMatrix {
     /// Queries all nodes concurrently.
-    pub(super) async fn fetch(plan: &ClusterPlan) -> Self {
+    pub(super) async fn fetch(plan: &LocalClusterPlan) -> Self {
         let mut requests = JoinSet::new();
         for (index, node) in plan.nodes.iter().enumerate() {
             let base = parse_admin_url(&node.admin.to_string()).expect("it is host and port");
@@ -90,12 +90,12 @@ mod tests {
                 ("1".to_owned(), one),
             ]))
         };
-        let converged = ViewMatrix(vec![row(Alive, Alive), row(Alive, Alive)]);
+        let converged = MemberStateMatrix(vec![row(Alive, Alive), row(Alive, Alive)]);
         assert_eq!(converged.first_unconverged(), None);
-        let suspecting = ViewMatrix(vec![row(Alive, Alive), row(Suspect, Alive)]);
+        let suspecting = MemberStateMatrix(vec![row(Alive, Alive), row(Suspect, Alive)]);
         assert_eq!(suspecting.first_unconverged(), Some(1));
         assert!(suspecting.to_table().contains("suspect"));
-        let unresponsive = ViewMatrix(vec![row(Alive, Alive), None]);
+        let unresponsive = MemberStateMatrix(vec![row(Alive, Alive), None]);
         assert_eq!(unresponsive.first_unconverged(), Some(1));
         assert!(unresponsive.to_table().contains("no answer"));
     }

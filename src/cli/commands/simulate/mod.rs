@@ -19,7 +19,7 @@ use serde_json::json;
 use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::{OutputFormat, print, print_json};
 use phalanx_simulation::scenario;
-use report::SweepReporter;
+use report::SeedSweepReporter;
 
 /// Arguments of `phalanx simulate`.
 #[derive(Debug, clap::Args)]
@@ -111,7 +111,7 @@ pub(crate) fn run(args: &SimulateArgs) -> ExitStatus {
         return report_usage_errors(&[format!("--report {}: {error}", dir.display())]);
     }
     let jobs = seed_sweep::plan_jobs(&scenarios, args);
-    let mut reporter = SweepReporter::new(args);
+    let mut reporter = SeedSweepReporter::new(args);
     seed_sweep::run_all(&jobs, args, |job, result| reporter.record(job, &result));
     reporter.finish(&jobs)
 }
@@ -131,7 +131,7 @@ mod tests {
 
     use clap::Parser;
 
-    use super::seed_sweep::SweepJobResult;
+    use super::seed_sweep::SeedRunResult;
     use super::*;
     use crate::cli::{Cli, CliCommand};
     use phalanx_simulation::scenario::LoadedScenario;
@@ -148,12 +148,12 @@ mod tests {
         };
         for (injected, expected) in [(None, 0), (Some(7), 3)] {
             let jobs = seed_sweep::plan_jobs(&[Arc::new(loaded.clone())], &args);
-            let mut reporter = SweepReporter::new(&args);
+            let mut reporter = SeedSweepReporter::new(&args);
             seed_sweep::run_all(&jobs, &args, |job, result| {
                 let other_hash = result.other_hash.or(injected);
                 reporter.record(
                     job,
-                    &SweepJobResult {
+                    &SeedRunResult {
                         other_hash,
                         ..result
                     },

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::SimulateArgs;
-use super::seed_sweep::{SweepJob, SweepJobResult, replay_command, run_in_simulator};
+use super::seed_sweep::{SeedRun, SeedRunResult, replay_command, run_in_simulator};
 use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::{OutputFormat, print};
 use phalanx_node::wall_clock;
@@ -21,7 +21,7 @@ const SHRINK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Prints results as they come, and the totals at the end.
 #[derive(Debug)]
-pub(super) struct SweepReporter<'a> {
+pub(super) struct SeedSweepReporter<'a> {
     args: &'a SimulateArgs,
     failures: usize,
     not_repeatable: usize,
@@ -46,7 +46,7 @@ struct JsonRunRecord<'a> {
     what: Option<String>,
 }
 
-impl<'a> SweepReporter<'a> {
+impl<'a> SeedSweepReporter<'a> {
     pub(super) const fn new(args: &'a SimulateArgs) -> Self {
         Self {
             args,
@@ -57,7 +57,7 @@ impl<'a> SweepReporter<'a> {
         }
     }
 
-    pub(super) fn record(&mut self, job: &SweepJob, result: &SweepJobResult) {
+    pub(super) fn record(&mut self, job: &SeedRun, result: &SeedRunResult) {
         let name = &job.loaded.scenario.name;
         let seed = job.seed;
         let failure = &result.outcome.failure;
@@ -116,7 +116,7 @@ impl<'a> SweepReporter<'a> {
     }
 
     /// Prints the totals.
-    pub(super) fn finish(self, jobs: &[SweepJob]) -> ExitStatus {
+    pub(super) fn finish(self, jobs: &[SeedRun]) -> ExitStatus {
         let scenarios = jobs.iter().filter(|job| job.is_last);
         let count = scenarios.clone().count();
         let large = scenarios.filter(|job| job.loaded.scenario.cost == ScenarioCost::Large);

@@ -12,7 +12,7 @@ use std::thread;
 
 use super::SimulateArgs;
 use phalanx_simulation::TranscriptDetail;
-use phalanx_simulation::report::{ReportMeta, page};
+use phalanx_simulation::report::{HtmlReportMeta, page};
 use phalanx_simulation::scenario::{
     LoadedScenario, RunOutcome, ScenarioCase, ScenarioCost, SimRunner, run,
 };
@@ -22,7 +22,7 @@ const NODES_WITH_MESSAGES_MAX: usize = 64;
 
 /// One scenario and one seed.
 #[derive(Debug)]
-pub(super) struct SweepJob {
+pub(super) struct SeedRun {
     pub(super) loaded: Arc<LoadedScenario>,
     pub(super) seed: u64,
     /// True for the last seed of a scenario.
@@ -32,7 +32,7 @@ pub(super) struct SweepJob {
 
 /// The result of a job.
 #[derive(Debug)]
-pub(super) struct SweepJobResult {
+pub(super) struct SeedRunResult {
     pub(super) outcome: RunOutcome,
     /// The trace hash of a second run, if it differs.
     pub(super) other_hash: Option<u64>,
@@ -41,7 +41,7 @@ pub(super) struct SweepJobResult {
 }
 
 /// Returns all jobs, in the order of the report.
-pub(super) fn plan_jobs(scenarios: &[Arc<LoadedScenario>], args: &SimulateArgs) -> Vec<SweepJob> {
+pub(super) fn plan_jobs(scenarios: &[Arc<LoadedScenario>], args: &SimulateArgs) -> Vec<SeedRun> {
     let mut jobs = Vec::new();
     for loaded in scenarios {
         let is_quick = loaded.scenario.cost == ScenarioCost::Quick;
@@ -50,7 +50,7 @@ pub(super) fn plan_jobs(scenarios: &[Arc<LoadedScenario>], args: &SimulateArgs) 
         } else {
             args.seeds.first
         };
-        jobs.extend((args.seeds.first..=last).map(|seed| SweepJob {
+        jobs.extend((args.seeds.first..=last).map(|seed| SeedRun {
             loaded: Arc::clone(loaded),
             seed,
             is_last: seed == last,
@@ -62,9 +62,9 @@ pub(super) fn plan_jobs(scenarios: &[Arc<LoadedScenario>], args: &SimulateArgs) 
 
 /// Runs all jobs, and passes on each result in order.
 pub(super) fn run_all(
-    jobs: &[SweepJob],
+    jobs: &[SeedRun],
     args: &SimulateArgs,
-    mut on_result: impl FnMut(&SweepJob, SweepJobResult),
+    mut on_result: impl FnMut(&SeedRun, SeedRunResult),
 ) {
     let processors = || thread::available_parallelism().map_or(1, NonZero::get);
     let threads = args.jobs.map_or_else(processors, usize::from);
@@ -98,7 +98,7 @@ pub(super) fn run_all(
     });
 }
 
-fn run_job(job: &SweepJob, pages: Option<&Path>) -> SweepJobResult {
+fn run_job(job: &SeedRun, pages: Option<&Path>) -> SeedRunResult {
     let case = job.loaded.case(job.seed);
     let detail = match case.nodes_len() {
         _ if pages.is_none() => TranscriptDetail::default(),
@@ -109,7 +109,7 @@ fn run_job(job: &SweepJob, pages: Option<&Path>) -> SweepJobResult {
     let outcome = run(&case, &mut runner);
     let page = pages.map(|dir| write_page(dir, &case, &runner, &outcome));
     let again = job.is_run_twice.then(|| run_in_simulator(&case).trace_hash);
-    SweepJobResult {
+    SeedRunResult {
         other_hash: again.filter(|hash| *hash != outcome.trace_hash),
         outcome,
         page,
@@ -128,7 +128,7 @@ fn write_page(
     runner: &SimRunner,
     outcome: &RunOutcome,
 ) -> Result<PathBuf, String> {
-    let meta = ReportMeta {
+    let meta = HtmlReportMeta {
         title: &case.scenario.name,
         description: &case.scenario.about,
         replay_command: &replay_command(&case.file, case.seed),

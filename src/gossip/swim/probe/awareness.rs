@@ -1,4 +1,4 @@
-//! [`Awareness`] keeps the local health score, which estimates how well this node itself works
+//! [`LocalHealth`] keeps the local health score, which estimates how well this node itself works
 //! (Lifeguard, arXiv:1707.00788, section IV-A).
 //!
 //! | event | score |
@@ -24,12 +24,12 @@ use std::time::Duration;
 
 /// The local health score: 0 is healthy.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Awareness {
+pub(crate) struct LocalHealth {
     score: u32,
     score_max: u32,
 }
 
-impl Awareness {
+impl LocalHealth {
     pub(crate) const fn new(score_max: u32) -> Self {
         Self {
             score: 0,
@@ -63,7 +63,7 @@ mod tests {
 
     #[test]
     fn local_health_score_is_clamped_and_scales_timeouts() {
-        let mut awareness = Awareness::new(8);
+        let mut awareness = LocalHealth::new(8);
         // Each row has the change, the score afterwards, and the result of `scale` for 100 ms, in
         // ms.
         let table: [(i32, u32, u64); 8] = [
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn zero_local_health_maximum_disables_timeout_scaling() {
-        let mut awareness = Awareness::new(0);
+        let mut awareness = LocalHealth::new(0);
         awareness.worsen(5);
         assert_eq!(
             awareness.scale(Duration::from_secs(1)),

@@ -42,11 +42,11 @@ pub(crate) struct ProbeBurst {
     failed_at: Option<Timestamp>,
     /// The earliest start of the next burst. It moves when a member that seemed silent acks.
     pub(crate) not_before: Timestamp,
-    running: Option<ActiveBurst>,
+    running: Option<ActiveProbeBurst>,
 }
 
 #[derive(Debug)]
-struct ActiveBurst {
+struct ActiveProbeBurst {
     /// The sequence number of its pings.
     seq: u64,
     /// The intended number of members.
@@ -124,7 +124,7 @@ impl ProbeHandler<'_> {
         let mut unacked = self.order.sample(&mut self.sender.context.rng, size);
         unacked.retain(|index| self.is_alive(*index) && !self.prober.probes.is_probing(*index));
         let seq = self.prober.next_seq();
-        self.prober.burst.running = Some(ActiveBurst {
+        self.prober.burst.running = Some(ActiveProbeBurst {
             seq,
             size,
             start: self.now,

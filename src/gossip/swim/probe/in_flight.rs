@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use crate::member::{MemberId, MemberVersion};
 use crate::swim::state::index::MemberIndex;
-use crate::swim::{FallbackOutcome, PortState};
+use crate::swim::{FallbackProbeOutcome, PortState};
 use phalanx_time::Timestamp;
 
 /// One probe of one member.
@@ -39,7 +39,7 @@ pub(crate) struct Probe {
     started: Timestamp,
     /// True if its sends are blocked. See [`crate::swim::context::BlockedTimers`].
     is_paused: bool,
-    fallback: FallbackState,
+    fallback: FallbackProbeState,
     /// The check of the target's port, until it shows that a process listens there. While this is
     /// set, the probe does not wait for the fallback past `ends_at`.
     port_check: Option<u64>,
@@ -55,7 +55,7 @@ pub(crate) struct Probe {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum FallbackState {
+enum FallbackProbeState {
     NotStarted,
     Pending,
     Acked,
@@ -117,7 +117,7 @@ impl Probe {
             has_relayed_ack: false,
             started: now,
             is_paused: false,
-            fallback: FallbackState::NotStarted,
+            fallback: FallbackProbeState::NotStarted,
             port_check: None,
             follows_burst: false,
             indirect_at: now + timeout,
@@ -131,10 +131,10 @@ impl Probe {
     pub(crate) fn outcome(&self) -> ProbeOutcome {
         if self.has_indirect_ack() {
             return ProbeOutcome::Indirect {
-                udp_unreachable: self.fallback == FallbackState::Acked,
+                udp_unreachable: self.fallback == FallbackProbeState::Acked,
             };
         }
-        if self.fallback == FallbackState::Refused {
+        if self.fallback == FallbackProbeState::Refused {
             return ProbeOutcome::Refused;
         }
         let missing = self.relays.len().saturating_sub(self.nacks.len());
@@ -150,7 +150,7 @@ impl Probe {
 
     /// Returns whether the direct ping timed out, so that the indirect phase has started.
     pub(crate) fn has_started_indirect(&self) -> bool {
-        self.fallback != FallbackState::NotStarted
+        self.fallback != FallbackProbeState::NotStarted
     }
 
     /// Returns when the ping was sent.
@@ -164,13 +164,15 @@ impl Probe {
     }
 
     fn has_indirect_ack(&self) -> bool {
-        self.has_relayed_ack || self.fallback == FallbackState::Acked
+        self.has_relayed_ack || self.fallback == FallbackProbeState::Acked
     }
 
     fn deadline(&self) -> Timestamp {
         match self.fallback {
-            FallbackState::NotStarted => self.indirect_at,
-            FallbackState::Pending if !self.has_indirect_ack() && self.port_check.is_none() => {
+            FallbackProbeState::NotStarted => self.indirect_at,
+            FallbackProbeState::Pending
+                if !self.has_indirect_ack() && self.port_check.is_none() =>
+            {
                 self.ends_at + self.interval
             }
             _ => self.ends_at,
@@ -218,17 +220,17 @@ impl InFlightProbes {
     pub(crate) fn handle_fallback(
         &mut self,
         seq: u64,
-        outcome: FallbackOutcome,
+        outcome: FallbackProbeOutcome,
     ) -> Option<MemberIndex> {
         let index = self.position(seq)?;
         let probe = &mut self.in_flight[index];
-        if probe.fallback != FallbackState::Pending {
+        if probe.fallback != FallbackProbeState::Pending {
             return None;
         }
         probe.fallback = match outcome {
-            FallbackOutcome::Acked { .. } => FallbackState::Acked,
-            FallbackOutcome::Failed => FallbackState::Failed,
-            FallbackOutcome::Refused => FallbackState::Refused,
+            FallbackProbeOutcome::Acked { .. } => FallbackProbeState::Acked,
+            FallbackProbeOutcome::Failed => FallbackProbeState::Failed,
+            FallbackProbeOutcome::Refused => FallbackProbeState::Refused,
         };
         Some(probe.target)
     }
@@ -267,7 +269,7 @@ impl InFlightProbes {
     ) {
         if let Some(index) = self.position(seq) {
             let probe = &mut self.in_flight[index];
-            probe.fallback = FallbackState::Pending;
+            probe.fallback = FallbackProbeState::Pending;
             probe.relays = relays;
             probe.relay_nonce = Some(relay_nonce);
             let ends_at = probe.indirect_timeout.map(|indirect| now + indirect);
@@ -298,7 +300,7 @@ impl InFlightProbes {
             .iter()
             .position(|probe| !probe.is_paused && probe.deadline() <= now)?;
         let probe = &self.in_flight[index];
-        if probe.fallback == FallbackState::NotStarted {
+        if probe.fallback == FallbackProbeState::NotStarted {
             return Some(ProbeStep::StartIndirect {
                 seq: probe.seq,
                 target: probe.target,
@@ -431,7 +433,7 @@ mod tests {
         let mut probes = indirect_probe();
         probes.handle_ack(70, MemberIndex(9));
         probes.handle_ack(7, RELAYS[1]);
-        probes.handle_fallback(7, FallbackOutcome::Failed);
+        probes.handle_fallback(7, FallbackProbeOutcome::Failed);
         assert_eq!(probes.relayed_target(7), None);
         assert!(probes.relayed_target(70).is_some());
         probes.handle_ack(70, RELAYS[0]);
@@ -452,7 +454,7 @@ mod tests {
             (&RELAYS, 0),
         ] {
             let mut probes = indirect_probe();
-            probes.handle_fallback(7, FallbackOutcome::Failed);
+            probes.handle_fallback(7, FallbackProbeOutcome::Failed);
             nacks
                 .iter()
                 .for_each(|relay| probes.handle_nack(70, *relay));
@@ -475,18 +477,18 @@ mod tests {
         let mut probes = indirect_probe();
         assert!(poll_outcome(&mut probes, millis(1_500)).is_none());
         assert_eq!(
-            probes.handle_fallback(7, FallbackOutcome::Failed),
+            probes.handle_fallback(7, FallbackProbeOutcome::Failed),
             Some(TARGET)
         );
         assert_eq!(poll_outcome(&mut probes, millis(1_500)), Some(failed));
 
         let mut probes = indirect_probe();
         assert_eq!(
-            probes.handle_fallback(7, FallbackOutcome::Acked { view: 0 }),
+            probes.handle_fallback(7, FallbackProbeOutcome::Acked { view: 0 }),
             Some(TARGET)
         );
         assert_eq!(
-            probes.handle_fallback(7, FallbackOutcome::Failed),
+            probes.handle_fallback(7, FallbackProbeOutcome::Failed),
             None,
             "only one outcome counts"
         );
@@ -500,7 +502,7 @@ mod tests {
     fn late_ping_req_extends_probe_deadline() {
         let mut probes = indirect_probe();
         probes.set_relays(millis(5_000), 7, 70, RELAYS.to_vec());
-        probes.handle_fallback(7, FallbackOutcome::Failed);
+        probes.handle_fallback(7, FallbackProbeOutcome::Failed);
         assert_eq!(probes.next_timeout(), Some(millis(5_900)));
     }
 }

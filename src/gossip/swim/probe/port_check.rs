@@ -38,7 +38,7 @@ use std::time::Duration;
 use super::prober::{ProbeHandler, ProbeResult};
 use crate::member::Generation;
 use crate::swim::state::index::MemberIndex;
-use crate::swim::{LinkEnd, PortState, Swim, SwimAction};
+use crate::swim::{DisconnectKind, PortState, Swim, SwimAction};
 use phalanx_time::Timestamp;
 
 /// The most port checks that run at the same time. At most a quarter of them are for members of one
@@ -52,12 +52,12 @@ const WITNESSES: usize = 3;
 pub(crate) struct PortChecks {
     /// The checked members, by the numbers of the checks.
     running: BTreeMap<u64, MemberIndex>,
-    evidence: BTreeMap<MemberIndex, ExitEvidence>,
+    evidence: BTreeMap<MemberIndex, ProcessExitEvidence>,
 }
 
 /// Evidence that decides whether a refused port proves the exit of a process.
 #[derive(Clone, Copy, Debug)]
-struct ExitEvidence {
+struct ProcessExitEvidence {
     generation: Generation,
     /// True if a refused port proves that the process has ended.
     is_proof: bool,
@@ -65,12 +65,12 @@ struct ExitEvidence {
     /// The latest sequence number at the time of the evidence. Only an ack with a higher one shows
     /// that the member still runs.
     seq: u64,
-    witness: Witness,
+    witness: WitnessAckState,
 }
 
 /// Whether a member has shown that the connections of this node work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Witness {
+enum WitnessAckState {
     NotNeeded,
     Awaited,
     /// Its ack has arrived. Port checks with a higher sequence number than this one count.
@@ -102,7 +102,7 @@ impl Swim {
         now: Timestamp,
         member: &str,
         generation: Generation,
-        end: Option<LinkEnd>,
+        end: Option<DisconnectKind>,
     ) {
         if let Some(index) = self.view.members.find(member) {
             self.order.prioritize(index);
@@ -116,14 +116,19 @@ impl Swim {
 }
 
 impl ProbeHandler<'_> {
-    fn record_link_end(&mut self, member: MemberIndex, generation: Generation, end: LinkEnd) {
+    fn record_link_end(
+        &mut self,
+        member: MemberIndex,
+        generation: Generation,
+        end: DisconnectKind,
+    ) {
         let is_current = self.sender.view.members.version(member).generation == generation;
         let has_proof = self
             .evidence(member)
             .is_some_and(|evidence| evidence.is_proof);
-        if is_current && (end == LinkEnd::Closed || !has_proof) {
+        if is_current && (end == DisconnectKind::Closed || !has_proof) {
             let ttl = self.sender.context.config.failure_timeout;
-            self.record_evidence(member, end == LinkEnd::Closed, ttl);
+            self.record_evidence(member, end == DisconnectKind::Closed, ttl);
         }
     }
 
@@ -181,11 +186,11 @@ impl ProbeHandler<'_> {
             return true;
         }
         match self.prober.ports.evidence.get_mut(&member) {
-            Some(ExitEvidence {
-                witness: Witness::Acked(seq),
+            Some(ProcessExitEvidence {
+                witness: WitnessAckState::Acked(seq),
                 ..
             }) => return check > *seq,
-            Some(evidence) => evidence.witness = Witness::Awaited,
+            Some(evidence) => evidence.witness = WitnessAckState::Awaited,
             None => return false,
         }
         let probe = self.prober.next_seq();
@@ -213,11 +218,11 @@ impl ProbeHandler<'_> {
         }
         let evidence = self.prober.ports.evidence.iter();
         let witnessed: Vec<_> = evidence
-            .filter(|(_, it)| it.witness == Witness::Awaited && it.seq < probe)
+            .filter(|(_, it)| it.witness == WitnessAckState::Awaited && it.seq < probe)
             .map(|(member, _)| *member)
             .collect();
         for member in witnessed {
-            let witness = Witness::Acked(self.prober.next_seq());
+            let witness = WitnessAckState::Acked(self.prober.next_seq());
             let evidence = self.prober.ports.evidence.entry(member);
             evidence.and_modify(|evidence| evidence.witness = witness);
             self.recheck_port(member);
@@ -235,18 +240,18 @@ impl ProbeHandler<'_> {
     }
 
     fn record_evidence(&mut self, member: MemberIndex, is_proof: bool, ttl: Duration) {
-        let evidence = ExitEvidence {
+        let evidence = ProcessExitEvidence {
             generation: self.sender.view.members.version(member).generation,
             is_proof,
             until: self.now + ttl,
             seq: self.prober.next_seq(),
-            witness: Witness::NotNeeded,
+            witness: WitnessAckState::NotNeeded,
         };
         self.prober.ports.evidence.insert(member, evidence);
     }
 
     /// Returns the evidence about the current generation of a member, if it is still valid.
-    fn evidence(&self, member: MemberIndex) -> Option<&ExitEvidence> {
+    fn evidence(&self, member: MemberIndex) -> Option<&ProcessExitEvidence> {
         let generation = self.sender.view.members.version(member).generation;
         let evidence = self.prober.ports.evidence.get(&member)?;
         (evidence.generation == generation && evidence.until > self.now).then_some(evidence)

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use super::awareness::Awareness;
+use super::awareness::LocalHealth;
 use super::burst::{FAILURE_WINDOW_INTERVALS, ProbeBurst};
 use super::in_flight::{InFlightProbes, Probe, ProbeOutcome, ProbeStep};
 use super::order::{KeyGroup, ProbeOrder};
@@ -34,7 +34,7 @@ use super::rtt::{PeerProbeStats, ProbeStats};
 use super::unvalidated::UnvalidatedMembers;
 use crate::member::{Generation, MemberId, MemberState};
 use crate::swim::context::SwimContext;
-use crate::swim::spread::dissemination::MessageSender;
+use crate::swim::spread::dissemination::GossipSender;
 use crate::swim::state::index::MemberIndex;
 use crate::swim::{SwimAction, SwimConfig, SwimTimer};
 use crate::wire::hash::sha256;
@@ -53,7 +53,7 @@ const VOTER_NONCES_MAX: usize = 8;
 pub struct Prober {
     pub(crate) probes: InFlightProbes,
     pub(crate) relays: RelayedProbes,
-    pub(crate) awareness: Awareness,
+    pub(crate) awareness: LocalHealth,
     pub(crate) peer_stats: ProbeStats,
     pub(crate) ports: PortChecks,
     pub(crate) unvalidated: UnvalidatedMembers,
@@ -87,7 +87,7 @@ impl Prober {
         Self {
             probes: InFlightProbes::default(),
             relays: RelayedProbes::default(),
-            awareness: Awareness::new(config.awareness_max),
+            awareness: LocalHealth::new(config.awareness_max),
             peer_stats: ProbeStats::default(),
             ports: PortChecks::default(),
             unvalidated: UnvalidatedMembers::default(),
@@ -296,7 +296,7 @@ pub(crate) struct ProbeHandler<'a> {
     pub(crate) now: Timestamp,
     pub(crate) prober: &'a mut Prober,
     pub(crate) order: &'a mut ProbeOrder,
-    pub(crate) sender: MessageSender<'a>,
+    pub(crate) sender: GossipSender<'a>,
 }
 
 impl ProbeHandler<'_> {

@@ -72,7 +72,7 @@ struct AddressChallenge {
 
 /// The next step of an address validation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ValidationStep {
+pub(crate) enum AddressValidationStep {
     /// Ping it.
     Ping,
     /// Probe it like any other member.
@@ -152,7 +152,7 @@ impl UnvalidatedMembers {
         &mut self,
         now: Timestamp,
         config: &SwimConfig,
-    ) -> Option<(MemberIndex, ValidationStep)> {
+    ) -> Option<(MemberIndex, AddressValidationStep)> {
         let &(at, index) = self.due.first().filter(|(at, _)| *at <= now)?;
         let interval = config.effective_probe_interval();
         let entry = self.waiting.get_mut(&index)?;
@@ -168,10 +168,10 @@ impl UnvalidatedMembers {
         self.due.remove(&(at, index));
         self.due.insert((entry.next_at, index));
         if entry.steps > PINGS {
-            return Some((index, ValidationStep::Probe));
+            return Some((index, AddressValidationStep::Probe));
         }
         entry.pinged_at = Some(now);
-        Some((index, ValidationStep::Ping))
+        Some((index, AddressValidationStep::Ping))
     }
 
     /// Returns the members in the order of their rows.
@@ -233,8 +233,8 @@ impl ProbeHandler<'_> {
             && let Some((index, step)) = self.prober.unvalidated.step(now, config)
         {
             match step {
-                ValidationStep::Ping => self.send_validation_ping(index),
-                ValidationStep::Probe => self.probe_out_of_turn(index, false),
+                AddressValidationStep::Ping => self.send_validation_ping(index),
+                AddressValidationStep::Probe => self.probe_out_of_turn(index, false),
             }
         }
     }
@@ -300,9 +300,9 @@ mod tests {
             let (_, step) = unvalidated.step(now, &config).unwrap();
             steps.push((now.as_millis(), step));
         }
-        let pings = [0, 100, 1_100, 3_100].map(|at| (at, ValidationStep::Ping));
+        let pings = [0, 100, 1_100, 3_100].map(|at| (at, AddressValidationStep::Ping));
         assert_eq!(steps[..4], pings);
-        let probes = [7_100, 15_100, 31_100, 63_100].map(|at| (at, ValidationStep::Probe));
+        let probes = [7_100, 15_100, 31_100, 63_100].map(|at| (at, AddressValidationStep::Probe));
         assert_eq!(steps[4..], probes);
         unvalidated.remove(MEMBER);
         assert_eq!(unvalidated.next_timeout(), None);
@@ -350,7 +350,7 @@ mod tests {
             .filter(|at| at.as_millis() <= 8_000)
         {
             let (_, step) = unvalidated.step(at, &config).unwrap();
-            probes += u32::from(step == ValidationStep::Probe);
+            probes += u32::from(step == AddressValidationStep::Probe);
         }
         assert_eq!(probes, PROBES_MAX);
     }

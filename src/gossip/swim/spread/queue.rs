@@ -45,7 +45,7 @@ pub fn transmissions_max(n: usize) -> u32 {
 pub struct UpdateQueue {
     lists: Vec<VecDeque<QueuedUpdate>>,
     /// The newest update about each member. The function [`slot_of`] returns the index.
-    newest: Vec<LatestUpdate>,
+    newest: Vec<PendingUpdateInfo>,
     /// The number of waiting updates, without replaced ones.
     len: usize,
     pushed: u64,
@@ -62,7 +62,7 @@ struct QueuedUpdate {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct LatestUpdate {
+struct PendingUpdateInfo {
     /// The number of the update, or 0 if none waits.
     seq: u64,
     /// The number of times that this node has received the update while it waits.
@@ -77,9 +77,9 @@ impl UpdateQueue {
         let seq = self.pushed;
         let slot = slot_of(about);
         if self.newest.len() <= slot {
-            self.newest.resize(slot + 1, LatestUpdate::default());
+            self.newest.resize(slot + 1, PendingUpdateInfo::default());
         }
-        self.newest[slot] = LatestUpdate {
+        self.newest[slot] = PendingUpdateInfo {
             seq,
             times_received: 0,
         };
@@ -252,7 +252,7 @@ impl UpdateQueue {
 
 impl QueuedUpdate {
     /// Returns whether the update is valid, because no newer one has replaced it.
-    fn is_newest(&self, newest: &[LatestUpdate]) -> bool {
+    fn is_newest(&self, newest: &[PendingUpdateInfo]) -> bool {
         newest[slot_of(self.about)].seq == self.seq
     }
 }

@@ -22,7 +22,7 @@ use crate::swim::state::suspicion::ln;
 use crate::swim::state::view::{MembershipView, page_entry};
 use crate::swim::{Swim, SwimAction};
 use crate::wire::codec::DecodeError;
-use crate::wire::frame::PageEntry;
+use crate::wire::frame::SyncPageEntry;
 use crate::wire::update::{AccusationKind, AccusationRef, UpdateRef};
 use phalanx_time::Timestamp;
 
@@ -197,8 +197,8 @@ impl Swim {
         &mut self,
         now: Timestamp,
         from: &MemberId,
-        entry: &PageEntry,
-    ) -> Result<Option<PageEntry>, DecodeError> {
+        entry: &SyncPageEntry,
+    ) -> Result<Option<SyncPageEntry>, DecodeError> {
         let record = entry.record()?;
         let kind = entry.accusation.map(AccusationKind::from);
         let id = record.id;

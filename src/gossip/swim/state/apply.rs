@@ -45,7 +45,7 @@ use super::view::page_entry;
 use crate::member::{Lifecycle, MemberId, MemberRecord, MemberState, MemberVersion};
 use crate::swim::context::SwimContext;
 use crate::swim::{Event, ForgetError, SwimAction};
-use crate::wire::frame::PageEntry;
+use crate::wire::frame::SyncPageEntry;
 use crate::wire::update::{AccusationKind, AccusationRef, RecordRef, UpdateRef, encode_accusation};
 use phalanx_time::Timestamp;
 
@@ -106,7 +106,7 @@ pub(crate) enum MemberChange {
 
 /// The effect of a change on the queued update about the member.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum QueueEffect {
+pub(crate) enum UpdateQueueEffect {
     /// This update replaces it.
     Replace(Arc<[u8]>),
     /// It stays.
@@ -125,34 +125,38 @@ impl MemberChange {
     }
 
     /// Returns the update to forward.
-    pub(crate) fn queue_effect(&self, index: MemberIndex, members: &MemberTable) -> QueueEffect {
+    pub(crate) fn queue_effect(
+        &self,
+        index: MemberIndex,
+        members: &MemberTable,
+    ) -> UpdateQueueEffect {
         let (kind, by) = match self {
             Self::Distrusted
             | Self::Died {
                 is_public: false, ..
-            } => return QueueEffect::Drop,
+            } => return UpdateQueueEffect::Drop,
             Self::Accused { .. }
             | Self::Confirmed {
                 is_public: false, ..
             }
             | Self::Suspected {
                 is_public: false, ..
-            } => return QueueEffect::Keep,
+            } => return UpdateQueueEffect::Keep,
             Self::Confirmed { by, .. } | Self::Suspected { by, .. } => {
                 (AccusationKind::Suspect, by)
             }
             Self::AccusedDead { by, .. } | Self::Died { by, .. } => (AccusationKind::Dead, by),
-            Self::Forgotten { request } => return QueueEffect::Replace(Arc::clone(request)),
+            Self::Forgotten { request } => return UpdateQueueEffect::Replace(Arc::clone(request)),
             Self::Joined
             | Self::Left
             | Self::Refuted
             | Self::Replaced { .. }
             | Self::StillGone
             | Self::Updated => {
-                return QueueEffect::Replace(Arc::clone(members.member(index).encoded()));
+                return UpdateQueueEffect::Replace(Arc::clone(members.member(index).encoded()));
             }
         };
-        QueueEffect::Replace(members.accusation(index, kind, by.as_str()))
+        UpdateQueueEffect::Replace(members.accusation(index, kind, by.as_str()))
     }
 
     /// Returns the event to report, given the newest record.
@@ -228,7 +232,7 @@ impl UpdateHandler<'_> {
         &mut self,
         record: &RecordRef<'_>,
         remote: MemberVersion,
-    ) -> ControlFlow<Option<PageEntry>> {
+    ) -> ControlFlow<Option<SyncPageEntry>> {
         if remote.state == MemberState::Dead {
             self.untrusted.remove_if_superseded(record.id, &remote);
         }

@@ -62,10 +62,10 @@ impl StoredRecord {
 /// Stores the records and accusations of all nodes of one process, each only once. Clones refer to
 /// the same store.
 #[derive(Clone, Debug, Default)]
-pub struct RecordStore(Arc<Mutex<Interner>>);
+pub struct RecordStore(Arc<Mutex<RecordInterner>>);
 
 #[derive(Debug, Default)]
-struct Interner {
+struct RecordInterner {
     /// The records by their bytes. It is iterated only to remove unused ones, so its order has no
     /// effect on outputs.
     records: HashTable<Arc<StoredRecord>>,
@@ -75,7 +75,7 @@ struct Interner {
     sweep_at: usize,
 }
 
-/// The smallest value of [`Interner::sweep_at`] after the first removal.
+/// The smallest value of [`RecordInterner::sweep_at`] after the first removal.
 const SWEEP_MIN: usize = 1_024;
 
 impl RecordStore {
@@ -110,12 +110,12 @@ impl RecordStore {
         entry
     }
 
-    fn lock(&self) -> MutexGuard<'_, Interner> {
+    fn lock(&self) -> MutexGuard<'_, RecordInterner> {
         self.0.lock()
     }
 }
 
-impl Interner {
+impl RecordInterner {
     /// Removes the records and accusations that no node uses, if there are enough in total.
     fn sweep(&mut self) {
         if self.len() < self.sweep_at {

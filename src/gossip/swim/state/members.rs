@@ -56,7 +56,7 @@ impl Serialize for Member {
     /// record, and `state`, `since` (RFC 3339), `flapping` and `udp_unreachable`.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         #[derive(Serialize)]
-        struct Fields<'a> {
+        struct SerializedMember<'a> {
             #[serde(flatten)]
             record: &'a MemberRecord,
             state: MemberState,
@@ -64,7 +64,7 @@ impl Serialize for Member {
             flapping: bool,
             udp_unreachable: bool,
         }
-        let fields = Fields {
+        let fields = SerializedMember {
             record: self.record(),
             state: self.state,
             since: UtcDateTime(self.since).to_string(),

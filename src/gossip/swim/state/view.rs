@@ -26,7 +26,7 @@ use super::stale::StaleMembers;
 use super::suspicion::Suspicions;
 use super::untrusted::UntrustedMembers;
 use crate::member::{Generation, Incarnation, MemberRecord, MemberState, MemberVersion};
-use crate::wire::frame::{DigestEntry, PageEntry, WANTED_MEMBERS_MAX, WireAccusationKind};
+use crate::wire::frame::{DigestEntry, SyncPageEntry, WANTED_MEMBERS_MAX, WireAccusationKind};
 use crate::wire::message::UpdateIter;
 use crate::wire::update::{AccusationKind, AccusationRef, UpdateRef};
 use phalanx_time::Timestamp;
@@ -38,7 +38,7 @@ pub struct ViewDiff {
     pub want: Vec<u64>,
     /// The entries that are missing or older in the other view, including tombstones that supersede
     /// its records.
-    pub give: Vec<PageEntry>,
+    pub give: Vec<SyncPageEntry>,
 }
 
 /// This node's view of all members, including itself. See the documentation of this module.
@@ -141,7 +141,7 @@ impl MembershipView {
     /// Returns the entries of the live members with these id hashes, in the same order. Each member
     /// has one entry, even if its hash is repeated.
     #[must_use]
-    pub fn pages_for(&self, ids: &[u64]) -> Vec<PageEntry> {
+    pub fn pages_for(&self, ids: &[u64]) -> Vec<SyncPageEntry> {
         let by_hash = self.members.by_hash();
         let mut seen = HashSet::default();
         ids.iter()
@@ -160,7 +160,7 @@ impl MembershipView {
 
     /// Returns only this node's entry, for a join through a member that has sent its own view.
     #[must_use]
-    pub fn own_page(&self) -> Vec<PageEntry> {
+    pub fn own_page(&self) -> Vec<SyncPageEntry> {
         self.local_unless_left()
             .map(page_entry)
             .into_iter()
@@ -169,7 +169,7 @@ impl MembershipView {
 
     /// Returns the entries of all live members for a join, beginning with this node.
     #[must_use]
-    pub fn all_entries(&self) -> Vec<PageEntry> {
+    pub fn all_entries(&self) -> Vec<SyncPageEntry> {
         let others = self.fresh().map(|(_, member)| member);
         let all = self.local_unless_left().into_iter().chain(others);
         all.map(page_entry).collect()
@@ -307,8 +307,8 @@ const fn digest_version(entry: &DigestEntry) -> MemberVersion {
 
 /// Returns the page entry of a member. It has the record, and whether this node sees the member as
 /// suspect or dead.
-pub(crate) fn page_entry(member: &Member) -> PageEntry {
-    PageEntry {
+pub(crate) fn page_entry(member: &Member) -> SyncPageEntry {
+    SyncPageEntry {
         record: member.encoded().to_vec(),
         accusation: match member.state() {
             MemberState::Suspect => Some(WireAccusationKind::Suspect),

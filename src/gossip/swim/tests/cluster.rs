@@ -147,7 +147,7 @@ impl SwimCluster {
             let now = self.now;
             let name = name(node);
             self.with(other, |swim| {
-                swim.handle_link_lost(now, &name, Generation::new(1), Some(LinkEnd::Closed));
+                swim.handle_link_lost(now, &name, Generation::new(1), Some(DisconnectKind::Closed));
             });
         }
     }
@@ -282,18 +282,18 @@ impl SwimCluster {
             } => self.with(to, |swim| {
                 let body = GossipBody::decode(&body).unwrap();
                 let result = swim.handle_body(now, &name(from), generation, &body);
-                assert!(!matches!(result, Err(BodyError::Malformed(_))));
+                assert!(!matches!(result, Err(GossipBodyError::Malformed(_))));
             }),
             NetworkEvent::FallbackProbe { from, to, probe } => {
                 let generation = self.nodes[from].swim.local().record().generation;
                 self.with(to, |swim| swim.handle_contact(now, &name(from), generation));
                 let view = self.nodes[to].swim.view().hash();
                 self.with(from, |swim| {
-                    swim.handle_fallback(now, probe, FallbackOutcome::Acked { view });
+                    swim.handle_fallback(now, probe, FallbackProbeOutcome::Acked { view });
                 });
             }
             NetworkEvent::FallbackFailed { from, probe } => self.with(from, |swim| {
-                swim.handle_fallback(now, probe, FallbackOutcome::Failed);
+                swim.handle_fallback(now, probe, FallbackProbeOutcome::Failed);
             }),
             NetworkEvent::Port { from, check, state } => {
                 self.with(from, |swim| swim.handle_port(now, check, state));

@@ -65,7 +65,11 @@ fn probe_goes_indirect_at_timeout_and_fails_at_interval() {
         let (requested, _) = requested_relays(&mut swim, start + config.probe_timeout);
         assert_eq!(requested.len(), relays);
         assert!(!requested.contains(&target));
-        swim.handle_fallback(start + config.probe_timeout, probe, FallbackOutcome::Failed);
+        swim.handle_fallback(
+            start + config.probe_timeout,
+            probe,
+            FallbackProbeOutcome::Failed,
+        );
         swim.handle_timeout(start + config.probe_interval - Duration::from_micros(1));
         assert_eq!(state(&swim, &target), Some(MemberState::Alive));
         swim.handle_timeout(start + config.probe_interval);
@@ -105,7 +109,7 @@ fn ack_needs_matching_sender_seq_and_generation() {
         swim.handle_fallback(
             start + Duration::from_millis(200),
             probe,
-            FallbackOutcome::Failed,
+            FallbackProbeOutcome::Failed,
         );
         let bystander = ["a", "b", "c", "d"]
             .into_iter()
@@ -147,7 +151,7 @@ fn failed_probe_without_nack_worsens_local_health() {
         swim.handle_fallback(
             start + Duration::from_millis(200),
             probe,
-            FallbackOutcome::Failed,
+            FallbackProbeOutcome::Failed,
         );
         swim.handle_timeout(start + SECOND);
         let score = if nacks == 0 { 1 + 2 } else { 0 };
@@ -170,7 +174,7 @@ fn unhealthy_node_does_not_gossip_suspicions() {
         let (mut swim, start, target, probe) = start_probe(SwimConfig::lan());
         let (relays, nonce) = requested_relays(&mut swim, start + Duration::from_millis(100));
         let late = start + Duration::from_millis(200);
-        swim.handle_fallback(late, probe, FallbackOutcome::Failed);
+        swim.handle_fallback(late, probe, FallbackProbeOutcome::Failed);
         if has_response {
             receive(&mut swim, late, &relays[0], &ack(999), &[]);
         }
@@ -314,8 +318,8 @@ fn late_acks_from_several_members_worsen_local_health() {
 #[test]
 fn refused_fallback_probe_causes_no_suspicion() {
     for (outcome, expected, awareness) in [
-        (FallbackOutcome::Refused, MemberState::Alive, 0),
-        (FallbackOutcome::Failed, MemberState::Suspect, 1),
+        (FallbackProbeOutcome::Refused, MemberState::Alive, 0),
+        (FallbackProbeOutcome::Failed, MemberState::Suspect, 1),
     ] {
         let (mut swim, start, target, probe) = start_probe(SwimConfig::lan());
         swim.handle_timeout(start + swim.context.config.probe_timeout);
@@ -333,7 +337,12 @@ fn member_with_lost_connection_is_probed_next() {
         let (mut swim, start, target, probe) = start_probe(SwimConfig::lan());
         receive(&mut swim, start, &target, &ack(probe), &[]);
         for member in [name, "nobody"] {
-            swim.handle_link_lost(start, member, Generation::new(1), Some(LinkEnd::Lost));
+            swim.handle_link_lost(
+                start,
+                member,
+                Generation::new(1),
+                Some(DisconnectKind::Lost),
+            );
         }
         swim.handle_timeout(start + SECOND);
         let actions = drain(&mut swim);
@@ -374,7 +383,7 @@ fn suspected_member_is_notified_before_other_members() {
         swim.handle_fallback(
             start + Duration::from_millis(200),
             probe,
-            FallbackOutcome::Failed,
+            FallbackProbeOutcome::Failed,
         );
         drain(&mut swim);
         swim.handle_timeout(start + SECOND);
@@ -406,7 +415,7 @@ fn unknown_sender_or_generation_is_ignored() {
     let body = GossipBody::decode(&bytes).unwrap();
     let mismatch = |got| {
         let known = Generation::new(5);
-        Err(BodyError::GenerationMismatch {
+        Err(GossipBodyError::GenerationMismatch {
             got,
             expected: known,
         })
@@ -416,7 +425,7 @@ fn unknown_sender_or_generation_is_ignored() {
         let expected = if from == "a" {
             mismatch(got)
         } else {
-            Err(BodyError::UnknownSender)
+            Err(GossipBodyError::UnknownSender)
         };
         assert_eq!(swim.handle_body(START, from, got, &body), expected);
     }
@@ -475,7 +484,7 @@ fn ping_is_acked_despite_malformed_update() {
         Generation::new(1),
         &GossipBody::decode(&bytes).unwrap(),
     );
-    assert!(matches!(outcome, Err(BodyError::Malformed(_))));
+    assert!(matches!(outcome, Err(GossipBodyError::Malformed(_))));
     assert_eq!(state(&swim, "b"), Some(MemberState::Alive));
     assert_eq!(sends(&drain(&mut swim)).len(), 1);
     assert_eq!(swim.stats().bodies_malformed, 1);

@@ -1,7 +1,7 @@
 //! Tests of the port checks that detect the exit of a process.
 
 use super::*;
-use LinkEnd::{Closed, Lost};
+use DisconnectKind::{Closed, Lost};
 use PortState::{NoResponse, Open, Refused};
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(100);
@@ -16,7 +16,7 @@ fn swim_with_four_peers() -> Swim {
 }
 
 /// Ends a connection with `a`.
-fn lose_link(swim: &mut Swim, now: Timestamp, end: LinkEnd) {
+fn lose_link(swim: &mut Swim, now: Timestamp, end: DisconnectKind) {
     swim.handle_link_lost(now, "a", Generation::new(1), Some(end));
 }
 
@@ -237,7 +237,7 @@ fn proof_without_udp_needs_later_witness() {
         SwimAction::FallbackProbe { to, probe } if to.as_str() == "b" => Some(*probe),
         _ => None,
     });
-    let acked = FallbackOutcome::Acked { view: 0 };
+    let acked = FallbackProbeOutcome::Acked { view: 0 };
     swim.handle_fallback(START, earlier, acked);
     assert_eq!(port_check(&drain(&mut swim), "a"), None);
     swim.handle_fallback(START, probe.expect("b is probed"), acked);

@@ -35,7 +35,12 @@ fn three_node_cluster_uses_minimum_suspicion_timeout() {
         let now = cluster.now;
         for other in 0..2 {
             cluster.with(other, |swim| {
-                swim.handle_link_lost(now, &name(2), Generation::new(1), Some(LinkEnd::Lost));
+                swim.handle_link_lost(
+                    now,
+                    &name(2),
+                    Generation::new(1),
+                    Some(DisconnectKind::Lost),
+                );
             });
         }
         let took = cluster.run_until(6 * SECOND, |cluster| cluster.all_see(2, MemberState::Dead));

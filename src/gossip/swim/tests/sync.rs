@@ -1,11 +1,11 @@
 //! Syncs of two views.
 
 use super::*;
-use crate::wire::frame::{PageEntry, WireAccusationKind};
+use crate::wire::frame::{SyncPageEntry, WireAccusationKind};
 use crate::wire::hash::id_hash;
 
-fn entry(record: &MemberRecord, kind: Option<WireAccusationKind>) -> PageEntry {
-    PageEntry {
+fn entry(record: &MemberRecord, kind: Option<WireAccusationKind>) -> SyncPageEntry {
+    SyncPageEntry {
         record: encode_record(record, &[]),
         accusation: kind,
     }
@@ -255,7 +255,7 @@ fn sync_refutes_stale_entry_about_local_node() {
 #[test]
 fn malformed_sync_entry_fails_without_effect() {
     let mut a = named("a", &[record("b", 1, 0)]);
-    let broken = PageEntry {
+    let broken = SyncPageEntry {
         record: vec![1, 2, 3],
         accusation: None,
     };

@@ -24,13 +24,13 @@ use std::net::SocketAddr;
 
 use bincode::{BorrowDecode, Encode};
 
-pub use payloads::{DigestEntry, PageEntry, WireAccusationKind, WireKey, WireKeyring};
+pub use payloads::{DigestEntry, SyncPageEntry, WireAccusationKind, WireKey, WireKeyring};
 pub use peer_check::{DETAIL_LEN_MAX, PeerCheck, PeerCheckFailure};
 
 pub use super::codec::FRAME_LEN_MAX;
 use super::codec::{self, DecodeError};
 use super::hello::{CHAIN_LEN_MAX, JoinId, SignedIdentity};
-use super::metadata::{DeltaRequest, MetadataDelta, SaltedMetadata};
+use super::metadata::{MetadataDelta, MetadataDeltaRequest, SaltedMetadata};
 use super::refusal::RefusalCode;
 use crate::member::{ClusterOrigin, IdentityDigest, MEMBER_ID_LEN_MAX, MemberId, MetadataDigest};
 
@@ -209,7 +209,7 @@ pub enum Frame {
     /// Members that the receiver asked for with `Want`, or that its view lacks.
     Page {
         /// The members.
-        entries: Vec<PageEntry>,
+        entries: Vec<SyncPageEntry>,
         /// True if this is the last page from this side.
         last: bool,
     },
@@ -279,7 +279,7 @@ pub enum Frame {
     /// Asks for metadata of up to [`WANTED_METADATA_MAX`] members, by the hashes in their records.
     WantMetadata(Vec<MetadataDigest>),
     /// Asks for newer metadata of up to [`WANTED_METADATA_MAX`] members.
-    WantMetadataDelta(Vec<DeltaRequest>),
+    WantMetadataDelta(Vec<MetadataDeltaRequest>),
     /// The response to `WantMetadataDelta`. It has only the members of which the sender has newer
     /// metadata.
     MetadataDelta {
@@ -486,7 +486,8 @@ impl Frame {
             Self::WantIdentities(digests) => digests.len() <= WANTED_IDENTITIES_MAX,
             Self::WantMetadata(digests) => digests.len() <= WANTED_METADATA_MAX,
             Self::WantMetadataDelta(requests) => {
-                let has_valid_id = |request: &DeltaRequest| request.id.len() <= MEMBER_ID_LEN_MAX;
+                let has_valid_id =
+                    |request: &MetadataDeltaRequest| request.id.len() <= MEMBER_ID_LEN_MAX;
                 requests.len() <= WANTED_METADATA_MAX && requests.iter().all(has_valid_id)
             }
             Self::MetadataDelta { deltas, .. } => {

@@ -19,14 +19,14 @@ pub struct DigestEntry {
 
 /// One member in a page.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
-pub struct PageEntry {
+pub struct SyncPageEntry {
     /// The record, in the bytes of its owner.
     pub record: Vec<u8>,
     /// The accusation by the sender, if it sees this version of the member as suspect or dead.
     pub accusation: Option<WireAccusationKind>,
 }
 
-impl PageEntry {
+impl SyncPageEntry {
     /// Decodes the record.
     ///
     /// # Errors

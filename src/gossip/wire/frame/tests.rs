@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::member::Metadata;
-use crate::wire::metadata::{DELTA_CHANGES_MAX, KeyChange};
+use crate::wire::metadata::{DELTA_CHANGES_MAX, MetadataKeyChange};
 
 fn read(bytes: &[u8]) -> Result<Frame, DecodeError> {
     let (header, payload) = bytes.split_first_chunk().unwrap();
@@ -94,7 +94,7 @@ pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
         },
         Frame::Keys(ring),
         Frame::Page {
-            entries: vec![PageEntry {
+            entries: vec![SyncPageEntry {
                 record: vec![7],
                 accusation: Some(WireAccusationKind::Dead),
             }],
@@ -139,8 +139,8 @@ pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
     ]
 }
 
-fn delta_request(id: &str) -> DeltaRequest {
-    DeltaRequest {
+fn delta_request(id: &str) -> MetadataDeltaRequest {
+    MetadataDeltaRequest {
         id: id.to_owned(),
         generation: 1_700_000_000_000,
         incarnation_min: crate::member::Incarnation::new(3),
@@ -149,7 +149,7 @@ fn delta_request(id: &str) -> DeltaRequest {
 }
 
 fn delta_frame(deltas: usize, changes: usize, key: &str) -> Frame {
-    let change = |n| KeyChange {
+    let change = |n| MetadataKeyChange {
         key: key.to_owned(),
         version: 3,
         value: (n == 0).then(|| vec![8]),
@@ -260,7 +260,7 @@ fn frame_encoding_fails_above_length_limit() {
 #[test]
 fn largest_sync_frames_fit_decoder_size_limit() {
     let entries = vec![
-        PageEntry {
+        SyncPageEntry {
             record: vec![7; 30],
             accusation: None
         };

@@ -54,7 +54,7 @@ impl BudgetResource {
 /// The memory of all connections with one key.
 #[derive(Debug, Default)]
 pub struct MemoryBudget {
-    pools: [Mutex<ResourcePool>; 4],
+    pools: [Mutex<BudgetPool>; 4],
     /// The windows and send buffers of streams, as far as they exceed the minimum.
     pub(crate) stream_buffers: ByteGauge,
     connections: ByteGauge,
@@ -73,33 +73,33 @@ impl MemoryBudget {
         self.pools.iter().all(|pool| pool.lock().used == 0)
     }
 
-    fn pool(&self, resource: BudgetResource) -> MutexGuard<'_, ResourcePool> {
+    fn pool(&self, resource: BudgetResource) -> MutexGuard<'_, BudgetPool> {
         self.pools[resource as usize].lock()
     }
 }
 
 #[derive(Debug, Default)]
-struct ResourcePool {
+struct BudgetPool {
     used: usize,
     next_ticket_id: u64,
-    queue: BTreeMap<u64, GrantWaiter>,
+    queue: BTreeMap<u64, BudgetWaiter>,
 }
 
 #[derive(Debug)]
-struct GrantWaiter {
+struct BudgetWaiter {
     id: u64,
     amount: usize,
-    inbox: Arc<Mutex<GrantInbox>>,
+    inbox: Arc<Mutex<BudgetGrantQueue>>,
 }
 
 /// The grants that a session has not handled yet, with the ids of their calls or streams.
 #[derive(Debug, Default)]
-struct GrantInbox {
+struct BudgetGrantQueue {
     granted: Vec<(BudgetResource, u64)>,
     waker: Option<Waker>,
 }
 
-impl ResourcePool {
+impl BudgetPool {
     /// An amount above the limit fits into an empty pool. Otherwise it would wait for ever.
     const fn fits(&self, resource: BudgetResource, amount: usize) -> bool {
         self.used == 0 || self.used + amount <= resource.limit()
@@ -122,14 +122,14 @@ impl ResourcePool {
 
 /// An amount of a resource, or a position in its queue. It ends when it is dropped.
 #[derive(Debug)]
-struct Reservation {
+struct BudgetReservation {
     budget: Arc<MemoryBudget>,
     resource: BudgetResource,
     ticket_id: u64,
     amount: usize,
 }
 
-impl Reservation {
+impl BudgetReservation {
     /// Changes the amount of a granted reservation, even beyond the limit.
     fn resize(&mut self, amount: usize) {
         if amount != self.amount {
@@ -141,7 +141,7 @@ impl Reservation {
     }
 }
 
-impl Drop for Reservation {
+impl Drop for BudgetReservation {
     fn drop(&mut self) {
         let mut pool = self.budget.pool(self.resource);
         if pool.queue.remove(&self.ticket_id).is_none() {
@@ -155,14 +155,14 @@ impl Drop for Reservation {
 #[derive(Debug, Default)]
 pub(crate) struct BudgetPermit {
     eager: Option<GaugeGuard>,
-    _reservation: Option<Reservation>,
-    pending: Option<PendingGrant>,
+    _reservation: Option<BudgetReservation>,
+    pending: Option<PendingBudgetGrant>,
     /// True while the peer waits for `Continue`.
     is_announced: bool,
 }
 
 #[derive(Debug)]
-struct PendingGrant {
+struct PendingBudgetGrant {
     /// One, if the peer has sent data without waiting for the grant.
     premature: GaugeGuard,
 }
@@ -197,18 +197,18 @@ impl BudgetPermit {
 
 /// The bytes that one end has sent eagerly. Both ends count them. The receiver frees them first.
 #[derive(Debug)]
-pub(crate) struct EagerWindow {
+pub(crate) struct EagerSendWindow {
     used: ByteGauge,
     limit: u32,
 }
 
-impl Default for EagerWindow {
+impl Default for EagerSendWindow {
     fn default() -> Self {
         Self::new(u32::MAX)
     }
 }
 
-impl EagerWindow {
+impl EagerSendWindow {
     pub(crate) fn new(limit: u32) -> Self {
         Self {
             used: ByteGauge::default(),
@@ -241,11 +241,11 @@ impl EagerWindow {
 pub(crate) struct BudgetAccount {
     budget: Arc<MemoryBudget>,
     _connection: GaugeGuard,
-    inbox: Arc<Mutex<GrantInbox>>,
-    eager_requests: EagerWindow,
-    eager_replies: EagerWindow,
+    inbox: Arc<Mutex<BudgetGrantQueue>>,
+    eager_requests: EagerSendWindow,
+    eager_replies: EagerSendWindow,
     premature: ByteGauge,
-    backlog: Reservation,
+    backlog: BudgetReservation,
     /// The permission to dispatch the next call.
     next_call: Option<BudgetPermit>,
     /// The permission of the last call, until its handler has had the chance to reply.
@@ -263,10 +263,10 @@ impl BudgetAccount {
         Self {
             _connection: connection,
             inbox: Arc::default(),
-            eager_requests: EagerWindow::new(eager_len),
-            eager_replies: EagerWindow::new(eager_len),
+            eager_requests: EagerSendWindow::new(eager_len),
+            eager_replies: EagerSendWindow::new(eager_len),
             premature: ByteGauge::default(),
-            backlog: Reservation {
+            backlog: BudgetReservation {
                 budget: Arc::clone(&budget),
                 resource: BudgetResource::Backlog,
                 // It is never in the queue.
@@ -322,13 +322,13 @@ impl BudgetAccount {
         } else {
             let inbox = Arc::clone(&self.inbox);
             pool.queue
-                .insert(ticket_id, GrantWaiter { id, amount, inbox });
-            Some(PendingGrant {
+                .insert(ticket_id, BudgetWaiter { id, amount, inbox });
+            Some(PendingBudgetGrant {
                 premature: self.premature.charge(0),
             })
         };
         drop(pool);
-        let reservation = Reservation {
+        let reservation = BudgetReservation {
             budget: Arc::clone(&self.budget),
             resource,
             ticket_id,

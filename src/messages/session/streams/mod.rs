@@ -23,13 +23,13 @@ use super::event::{SessionEvent, StreamId};
 use super::flow_control::byte_gauge::ByteGauge;
 use super::flow_control::memory_budget::BudgetResource;
 use super::options::SessionOptions;
-use super::pending_work::{PendingWork, SendSlot, SessionTimer};
+use super::pending_work::{SegmentSource, SessionTimer, SessionWorkQueue};
 use super::send_buffer::SendBuffer;
 use crate::error::{DeliveryStatus, MessageError, ProtocolViolationError, StreamError};
 use crate::wire::{RemoteFailure, SessionFrame, SessionSettings, WINDOW_LEN_MAX};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
-use state::{ReadOutcome, RecvEnd, SendHalf, StreamOpenState, StreamState, WriteOutcome};
+use state::{ReadOutcome, SendHalf, StreamEndReason, StreamOpenState, StreamState, WriteOutcome};
 
 #[derive(Debug)]
 pub(crate) struct StreamTable {
@@ -85,7 +85,7 @@ impl StreamTable {
         &mut self,
         subject: Bytes,
         deadline: Timestamp,
-        work: &mut PendingWork,
+        work: &mut SessionWorkQueue,
     ) -> StreamId {
         let id = self.next_id;
         self.next_id += 2;
@@ -98,7 +98,7 @@ impl StreamTable {
     }
 
     /// Opens the waiting streams for which the peer has slots.
-    pub(crate) fn start_waiting(&mut self, work: &mut PendingWork) {
+    pub(crate) fn start_waiting(&mut self, work: &mut SessionWorkQueue) {
         while self.slots > 0
             && let Some(id) = self.waiting.pop_first()
         {
@@ -125,7 +125,7 @@ impl StreamTable {
         &mut self,
         id: u64,
         subject: &Bytes,
-        work: &mut PendingWork,
+        work: &mut SessionWorkQueue,
     ) -> Result<(), ProtocolViolationError> {
         if id <= self.last_peer_id {
             return Err(ProtocolViolationError::Unexpected("Open"));
@@ -154,7 +154,7 @@ impl StreamTable {
     }
 
     /// Offers a stream of the peer, because the budget has granted it.
-    pub(crate) fn handle_granted(&mut self, id: u64, work: &mut PendingWork) {
+    pub(crate) fn handle_granted(&mut self, id: u64, work: &mut SessionWorkQueue) {
         if let Some(stream) = self.streams.get_mut(&id)
             && let Some(subject) = stream.pending_subject.take()
         {
@@ -168,7 +168,7 @@ impl StreamTable {
     pub(crate) fn handle_opened(
         &mut self,
         id: u64,
-        work: &mut PendingWork,
+        work: &mut SessionWorkQueue,
     ) -> Result<(), ProtocolViolationError> {
         self.handle_open_result(id, "Opened", Ok(()), work)
     }
@@ -177,7 +177,7 @@ impl StreamTable {
         &mut self,
         id: u64,
         failure: RemoteFailure,
-        work: &mut PendingWork,
+        work: &mut SessionWorkQueue,
     ) -> Result<(), ProtocolViolationError> {
         let delivery = DeliveryStatus::Unknown;
         let error = MessageError::from_failure(failure);
@@ -192,7 +192,7 @@ impl StreamTable {
         id: u64,
         frame: &'static str,
         result: Result<(), MessageError>,
-        work: &mut PendingWork,
+        work: &mut SessionWorkQueue,
     ) -> Result<(), ProtocolViolationError> {
         let stream = self
             .streams
@@ -221,7 +221,7 @@ impl StreamTable {
         Ok(())
     }
 
-    pub(crate) fn accept(&mut self, id: u64, work: &mut PendingWork) -> bool {
+    pub(crate) fn accept(&mut self, id: u64, work: &mut SessionWorkQueue) -> bool {
         let Some(stream) = self.streams.get_mut(&id) else {
             return false;
         };
@@ -234,7 +234,7 @@ impl StreamTable {
         true
     }
 
-    pub(crate) fn reject(&mut self, id: u64, failure: RemoteFailure, work: &mut PendingWork) {
+    pub(crate) fn reject(&mut self, id: u64, failure: RemoteFailure, work: &mut SessionWorkQueue) {
         let is_incoming =
             |stream: &StreamState| matches!(stream.opening, StreamOpenState::Incoming);
         if self.streams.get(&id).is_some_and(is_incoming) {
@@ -245,7 +245,7 @@ impl StreamTable {
     }
 
     /// Drops a stream that was not accepted in time.
-    pub(crate) fn time_out(&mut self, id: u64, work: &mut PendingWork) {
+    pub(crate) fn time_out(&mut self, id: u64, work: &mut SessionWorkQueue) {
         let Some(stream) = self.streams.get(&id) else {
             return;
         };
@@ -267,7 +267,7 @@ impl StreamTable {
         &mut self,
         id: u64,
         bytes: Bytes,
-        work: &mut PendingWork,
+        work: &mut SessionWorkQueue,
     ) -> Result<WriteOutcome, StreamError> {
         self.write_with(id, work, |outbound| outbound.write(bytes))
     }
@@ -276,7 +276,7 @@ impl StreamTable {
         &mut self,
         id: u64,
         bytes: &[u8],
-        work: &mut PendingWork,
+        work: &mut SessionWorkQueue,
     ) -> Result<usize, StreamError> {
         self.write_with(id, work, |outbound| outbound.write_slice(bytes))
     }
@@ -284,7 +284,7 @@ impl StreamTable {
     fn write_with<T>(
         &mut self,
         id: u64,
-        work: &mut PendingWork,
+        work: &mut SessionWorkQueue,
         write: impl FnOnce(&mut SendHalf) -> Result<T, StreamError>,
     ) -> Result<T, StreamError> {
         let closed = self.closed_error();
@@ -294,7 +294,11 @@ impl StreamTable {
         Ok(outcome)
     }
 
-    pub(crate) fn finish(&mut self, id: u64, work: &mut PendingWork) -> Result<(), StreamError> {
+    pub(crate) fn finish(
+        &mut self,
+        id: u64,
+        work: &mut SessionWorkQueue,
+    ) -> Result<(), StreamError> {
         let closed = self.closed_error();
         let stream = self.streams.get_mut(&id).ok_or(closed)?;
         stream.outbound.finish()?;
@@ -303,7 +307,7 @@ impl StreamTable {
         Ok(())
     }
 
-    pub(crate) fn reset(&mut self, id: u64, code: u32, work: &mut PendingWork) {
+    pub(crate) fn reset(&mut self, id: u64, code: u32, work: &mut SessionWorkQueue) {
         if let Some(stream) = self.streams.get_mut(&id)
             && stream.outbound.abort(StreamError::Finished)
         {
@@ -317,7 +321,7 @@ impl StreamTable {
     pub(crate) fn read(
         &mut self,
         id: u64,
-        work: &mut PendingWork,
+        work: &mut SessionWorkQueue,
     ) -> Result<ReadOutcome, StreamError> {
         let ended = self.close_code;
         let Some(stream) = self.streams.get_mut(&id) else {
@@ -332,7 +336,7 @@ impl StreamTable {
         Ok(read)
     }
 
-    pub(crate) fn stop(&mut self, id: u64, code: u32, work: &mut PendingWork) {
+    pub(crate) fn stop(&mut self, id: u64, code: u32, work: &mut SessionWorkQueue) {
         if let Some(stream) = self.streams.get_mut(&id)
             && stream.inbound.stop()
         {
@@ -344,7 +348,7 @@ impl StreamTable {
     }
 
     /// Drops a stream, because the application has dropped both halves.
-    pub(crate) fn drop_handle(&mut self, id: u64, work: &mut PendingWork) {
+    pub(crate) fn drop_handle(&mut self, id: u64, work: &mut SessionWorkQueue) {
         let Some(stream) = self.streams.get_mut(&id) else {
             return;
         };
@@ -379,7 +383,7 @@ impl StreamTable {
         &mut self,
         id: u64,
         frame: SessionFrame,
-        work: &mut PendingWork,
+        work: &mut SessionWorkQueue,
     ) -> Result<(), ProtocolViolationError> {
         let Some(stream) = self.streams.get_mut(&id) else {
             let is_past =
@@ -399,8 +403,10 @@ impl StreamTable {
                     work.events.push_back(SessionEvent::Readable(StreamId(id)));
                 }
             }
-            SessionFrame::Fin => stream.end_inbound(id, RecvEnd::Finished, work)?,
-            SessionFrame::Reset(code) => stream.end_inbound(id, RecvEnd::Reset(code), work)?,
+            SessionFrame::Fin => stream.end_inbound(id, StreamEndReason::Finished, work)?,
+            SessionFrame::Reset(code) => {
+                stream.end_inbound(id, StreamEndReason::Reset(code), work)?
+            }
             SessionFrame::Stop(code) => {
                 if stream.outbound.abort(StreamError::Stopped(code)) {
                     work.send_on_stream(id, SessionFrame::Reset(0));
@@ -421,7 +427,7 @@ impl StreamTable {
     }
 
     /// Records that the transport has flushed bytes of a native stream.
-    pub(crate) fn handle_flushed(&mut self, id: u64, len: u32, work: &mut PendingWork) {
+    pub(crate) fn handle_flushed(&mut self, id: u64, len: u32, work: &mut SessionWorkQueue) {
         if let Some(stream) = self.streams.get_mut(&id) {
             stream.outbound.handle_flushed(len);
             Self::queue(id, stream, work);
@@ -435,7 +441,7 @@ impl StreamTable {
         id: u64,
         out: &mut SendBuffer,
         len_max: usize,
-        work: &mut PendingWork,
+        work: &mut SessionWorkQueue,
     ) {
         let Some(stream) = self.streams.get_mut(&id) else {
             return;
@@ -479,7 +485,7 @@ impl StreamTable {
         None
     }
 
-    pub(crate) fn refuse_waiting(&mut self, code: RefusalCode, work: &mut PendingWork) {
+    pub(crate) fn refuse_waiting(&mut self, code: RefusalCode, work: &mut SessionWorkQueue) {
         for id in std::mem::take(&mut self.waiting) {
             let is_waiting =
                 |stream: &StreamState| matches!(stream.opening, StreamOpenState::Waiting { .. });
@@ -496,7 +502,7 @@ impl StreamTable {
 
     /// Ends all streams, because the connection has ended. Bytes that have arrived can still be
     /// read.
-    pub(crate) fn close(&mut self, code: RefusalCode, work: &mut PendingWork) {
+    pub(crate) fn close(&mut self, code: RefusalCode, work: &mut SessionWorkQueue) {
         self.close_code = Some(code);
         self.waiting.clear();
         self.windows.clear();
@@ -568,7 +574,7 @@ impl StreamTable {
 
     /// Lets a stream send its waiting bytes. They are sent in its next send slot, or at once on a
     /// native stream.
-    fn queue(id: u64, stream: &mut StreamState, work: &mut PendingWork) {
+    fn queue(id: u64, stream: &mut StreamState, work: &mut SessionWorkQueue) {
         if let Some(native) = &mut work.native_frames {
             while let Some(bytes) = stream.outbound.next_native_segment() {
                 native.push_back((id, SessionFrame::Data(bytes)));
@@ -581,12 +587,12 @@ impl StreamTable {
             }
         } else if !stream.is_queued && stream.outbound.has_output() {
             stream.is_queued = true;
-            work.send_slots.push_back(SendSlot::Stream(id));
+            work.send_slots.push_back(SegmentSource::Stream(id));
         }
     }
 
     /// Removes a stream that has ended in both directions and was dropped by the application.
-    fn remove_if_closed(&mut self, id: u64, work: &mut PendingWork) {
+    fn remove_if_closed(&mut self, id: u64, work: &mut SessionWorkQueue) {
         let is_closed = |stream: &StreamState| {
             let is_open = matches!(stream.opening, StreamOpenState::Open);
             is_open

@@ -7,7 +7,7 @@ use crate::error::{ProtocolViolationError, StreamError};
 use crate::session::event::{SessionEvent, StreamId};
 use crate::session::flow_control::byte_gauge::{ByteGauge, GaugeGuard};
 use crate::session::flow_control::memory_budget::BudgetPermit;
-use crate::session::pending_work::PendingWork;
+use crate::session::pending_work::SessionWorkQueue;
 use crate::wire::{SEGMENT_LEN_MAX, SessionFrame};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
@@ -135,14 +135,14 @@ pub(crate) struct RecvHalf {
     /// The most bytes that wait to be read.
     window: u32,
     share: BudgetShare,
-    end: Option<RecvEnd>,
+    end: Option<StreamEndReason>,
     is_stopped: bool,
     /// True while a reader waits for bytes.
     is_awaited: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RecvEnd {
+pub(crate) enum StreamEndReason {
     Finished,
     Reset(u32),
 }
@@ -176,7 +176,7 @@ impl StreamState {
 
     /// Gives a stream that was just accepted its first windows, as far as the budget allows. New
     /// streams get only half of the budget, because they may stay idle.
-    pub(crate) fn init_windows(&mut self, id: u64, wanted: u32, work: &mut PendingWork) {
+    pub(crate) fn init_windows(&mut self, id: u64, wanted: u32, work: &mut SessionWorkQueue) {
         let inbound = &mut self.inbound;
         let window = inbound.share.window(wanted, BUDGET_LEN / 2);
         let more = window.saturating_sub(inbound.window);
@@ -205,13 +205,13 @@ impl StreamState {
     pub(crate) fn end_inbound(
         &mut self,
         id: u64,
-        end: RecvEnd,
-        work: &mut PendingWork,
+        end: StreamEndReason,
+        work: &mut SessionWorkQueue,
     ) -> Result<(), ProtocolViolationError> {
         if self.inbound.end.replace(end).is_some() {
             return Err(ProtocolViolationError::Unexpected("second end of a stream"));
         }
-        if let RecvEnd::Reset(_) = end {
+        if let StreamEndReason::Reset(_) = end {
             self.inbound.received.clear();
         }
         if self.has_handle {
@@ -378,8 +378,8 @@ impl RecvHalf {
             return Ok(ReadOutcome::Bytes(bytes));
         }
         match (self.end, ended) {
-            (Some(RecvEnd::Finished), _) => Ok(ReadOutcome::End),
-            (Some(RecvEnd::Reset(code)), _) => Err(StreamError::Reset(code)),
+            (Some(StreamEndReason::Finished), _) => Ok(ReadOutcome::End),
+            (Some(StreamEndReason::Reset(code)), _) => Err(StreamError::Reset(code)),
             (None, Some(code)) => Err(StreamError::Closed(code)),
             (None, None) => {
                 self.is_awaited = true;

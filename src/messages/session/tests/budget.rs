@@ -5,8 +5,8 @@ use crate::wire::WINDOW_LEN_MAX;
 
 /// Returns a listener whose peer has announced the largest window for streams.
 fn listener(options: SessionOptions, budget: Option<Arc<MemoryBudget>>) -> TestEndpoint {
-    let mut end = TestEndpoint::new(Side::Listener, options);
-    end.session = MessageSession::with_budget(START, Side::Listener, options, budget);
+    let mut end = TestEndpoint::new(ConnectionSide::Listener, options);
+    end.session = MessageSession::with_budget(START, ConnectionSide::Listener, options, budget);
     let settings = SessionSettings {
         stream_window: WINDOW_LEN_MAX,
         ..options.settings()

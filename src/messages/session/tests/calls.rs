@@ -411,7 +411,7 @@ fn protocol_violation_closes_connection() {
         ),
     ];
     for (case, frames) in rows {
-        let mut end = TestEndpoint::new(Side::Listener, SessionOptions::default());
+        let mut end = TestEndpoint::new(ConnectionSide::Listener, SessionOptions::default());
         end.receive_frame(0, &SessionFrame::Settings(settings));
         assert_eq!(end.session.close_reason(), None);
         for (id, frame) in frames {
@@ -424,7 +424,7 @@ fn protocol_violation_closes_connection() {
             "{case}: GoAway is sent"
         );
     }
-    let mut end = TestEndpoint::new(Side::Listener, SessionOptions::default());
+    let mut end = TestEndpoint::new(ConnectionSide::Listener, SessionOptions::default());
     end.receive_frame(0, &SessionFrame::Ping(1));
     assert!(end.violation().is_some(), "settings come first");
 }

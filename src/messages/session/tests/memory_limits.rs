@@ -23,7 +23,7 @@ const MEMORY_LEN_MAX: usize = 2 * (2 * 128 * 1024 + 8 * 32 * 1024) + 64 * 1024;
 
 /// Returns a listener whose peer does not read a byte.
 fn stalled_listener() -> TestEndpoint {
-    let mut end = TestEndpoint::new(Side::Listener, OPTIONS);
+    let mut end = TestEndpoint::new(ConnectionSide::Listener, OPTIONS);
     end.receive_frame(0, &SessionFrame::Settings(OPTIONS.settings()));
     end
 }
@@ -96,7 +96,7 @@ fn unread_replies_block_further_calls() {
         message_len_max: 4 << 20,
         ..SessionOptions::default()
     };
-    let mut end = TestEndpoint::new(Side::Listener, options);
+    let mut end = TestEndpoint::new(ConnectionSide::Listener, options);
     end.receive_frame(0, &SessionFrame::Settings(options.settings()));
     let mut handled = 0;
     for id in 1..=1_000 {
@@ -179,7 +179,7 @@ const OVERFLOW_COUNT: u64 = 1_024;
 
 /// Returns a listener whose peer offers the largest windows, and does not read a byte.
 fn with_largest_windows() -> TestEndpoint {
-    let mut end = TestEndpoint::new(Side::Listener, SessionOptions::default());
+    let mut end = TestEndpoint::new(ConnectionSide::Listener, SessionOptions::default());
     let settings = SessionSettings {
         requests_window: WINDOW_LEN_MAX,
         replies_window: WINDOW_LEN_MAX,

@@ -27,7 +27,7 @@ struct TestEndpoint {
 }
 
 impl TestEndpoint {
-    fn new(side: Side, options: SessionOptions) -> Self {
+    fn new(side: ConnectionSide, options: SessionOptions) -> Self {
         Self {
             session: MessageSession::new(START, side, options),
             out: SendBuffer::default(),
@@ -87,8 +87,8 @@ impl SessionPair {
     fn new(options: SessionOptions) -> Self {
         let mut pair = Self {
             now: START,
-            dialer: TestEndpoint::new(Side::Dialer, options),
-            listener: TestEndpoint::new(Side::Listener, options),
+            dialer: TestEndpoint::new(ConnectionSide::Dialer, options),
+            listener: TestEndpoint::new(ConnectionSide::Listener, options),
         };
         pair.deliver();
         assert_eq!(pair.dialer.events(), [SessionEvent::SettingsReceived]);

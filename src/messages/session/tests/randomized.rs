@@ -95,13 +95,13 @@ struct StreamModel {
 
 /// One end of a transport with native streams. Its frames are independent of the session's bytes.
 #[derive(Default)]
-struct NativeTransport {
+struct FakeQuicTransport {
     /// The streams of this end, and whether each still receives.
     is_receiving: BTreeMap<StreamId, bool>,
     in_flight: VecDeque<(StreamId, SessionFrame)>,
 }
 
-impl NativeTransport {
+impl FakeQuicTransport {
     /// Takes the frames of the session. Returns their number.
     fn transmit(&mut self, now: Timestamp, session: &mut MessageSession) -> usize {
         let mut count = 0;
@@ -144,7 +144,7 @@ struct RandomSessionRun {
     now: Timestamp,
     ends: [TestEndpoint; 2],
     models: [EndpointModel; 2],
-    transports: [NativeTransport; 2],
+    transports: [FakeQuicTransport; 2],
     calls: u64,
     /// All bytes that were delivered.
     transcript: Vec<u8>,
@@ -162,7 +162,7 @@ impl RandomSessionRun {
 
     fn with_streams(seed: u64, native_streams: bool) -> Self {
         let mut rng = TestRng::new(seed);
-        let mut ends = [Side::Dialer, Side::Listener].map(|side| {
+        let mut ends = [ConnectionSide::Dialer, ConnectionSide::Listener].map(|side| {
             let options = SessionOptions {
                 native_streams,
                 ..options(&mut rng)
@@ -613,7 +613,8 @@ fn corrupted_session_bytes_never_panic() {
             run.handle_events(0);
             run.handle_events(1);
         }
-        let mut victim = TestEndpoint::new(Side::Listener, *run.ends[1].session.options());
+        let mut victim =
+            TestEndpoint::new(ConnectionSide::Listener, *run.ends[1].session.options());
         for _ in 0..1 + run.rng.below(10) {
             let at = run.rng.below(transcript.len() as u64);
             transcript[usize::try_from(at).unwrap()] = run.rng.below(256) as u8;

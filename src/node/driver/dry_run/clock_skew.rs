@@ -28,7 +28,7 @@ pub struct ClockSkew {
 
 /// Evidence about the clock of a contact point.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum SkewEvidence<'a> {
+pub(crate) enum ClockSkewEvidence<'a> {
     /// The contact point's time.
     PeerClock(Timestamp),
     /// The contact point's certificate is not valid by the clock here.
@@ -41,7 +41,7 @@ pub(crate) enum SkewEvidence<'a> {
 pub(crate) fn diagnose(
     now: Timestamp,
     ours: Option<&OwnCertificate>,
-    evidence: SkewEvidence<'_>,
+    evidence: ClockSkewEvidence<'_>,
 ) -> Option<ClockSkew> {
     let skew = |ours_is_ahead, amount| {
         Some(ClockSkew {
@@ -51,7 +51,7 @@ pub(crate) fn diagnose(
         })
     };
     match (evidence, ours) {
-        (SkewEvidence::PeerClock(theirs), _) => {
+        (ClockSkewEvidence::PeerClock(theirs), _) => {
             let amount = now
                 .saturating_since(theirs)
                 .max(theirs.saturating_since(now));
@@ -61,19 +61,19 @@ pub(crate) fn diagnose(
                 is_exact: true,
             })
         }
-        (SkewEvidence::PeerCertificate(VerifyError::NotYetValid { not_before, .. }), _) => {
+        (ClockSkewEvidence::PeerCertificate(VerifyError::NotYetValid { not_before, .. }), _) => {
             skew(false, not_before.saturating_since(now))
         }
-        (SkewEvidence::PeerCertificate(VerifyError::Expired { not_after, .. }), _) => {
+        (ClockSkewEvidence::PeerCertificate(VerifyError::Expired { not_after, .. }), _) => {
             skew(true, now.saturating_since(*not_after))
         }
-        (SkewEvidence::Refusal(RefusalCode::CertificateNotYetValid), Some(ours)) => {
+        (ClockSkewEvidence::Refusal(RefusalCode::CertificateNotYetValid), Some(ours)) => {
             skew(true, now.saturating_since(ours.not_before))
         }
-        (SkewEvidence::Refusal(RefusalCode::CertificateExpired), Some(ours)) => {
+        (ClockSkewEvidence::Refusal(RefusalCode::CertificateExpired), Some(ours)) => {
             skew(false, ours.not_after.saturating_since(now))
         }
-        (SkewEvidence::Refusal(RefusalCode::GenerationTooFar), _) => skew(true, DAY),
+        (ClockSkewEvidence::Refusal(RefusalCode::GenerationTooFar), _) => skew(true, DAY),
         _ => None,
     }
 }
@@ -113,28 +113,37 @@ mod tests {
             issuer: "CN=authority".to_owned(),
         };
         let rows = [
-            (SkewEvidence::PeerClock(NOW - HOUR), Some((true, HOUR))),
-            (SkewEvidence::PeerClock(NOW + HOUR), Some((false, HOUR))),
-            (SkewEvidence::PeerClock(NOW + Duration::from_secs(4)), None),
+            (ClockSkewEvidence::PeerClock(NOW - HOUR), Some((true, HOUR))),
             (
-                SkewEvidence::PeerCertificate(&not_yet_valid),
+                ClockSkewEvidence::PeerClock(NOW + HOUR),
                 Some((false, HOUR)),
             ),
-            (SkewEvidence::PeerCertificate(&expired), Some((true, HOUR))),
-            (SkewEvidence::PeerCertificate(&other), None),
             (
-                SkewEvidence::Refusal(RefusalCode::CertificateNotYetValid),
+                ClockSkewEvidence::PeerClock(NOW + Duration::from_secs(4)),
+                None,
+            ),
+            (
+                ClockSkewEvidence::PeerCertificate(&not_yet_valid),
+                Some((false, HOUR)),
+            ),
+            (
+                ClockSkewEvidence::PeerCertificate(&expired),
+                Some((true, HOUR)),
+            ),
+            (ClockSkewEvidence::PeerCertificate(&other), None),
+            (
+                ClockSkewEvidence::Refusal(RefusalCode::CertificateNotYetValid),
                 Some((true, HOUR)),
             ),
             (
-                SkewEvidence::Refusal(RefusalCode::CertificateExpired),
+                ClockSkewEvidence::Refusal(RefusalCode::CertificateExpired),
                 Some((false, 2 * HOUR)),
             ),
             (
-                SkewEvidence::Refusal(RefusalCode::GenerationTooFar),
+                ClockSkewEvidence::Refusal(RefusalCode::GenerationTooFar),
                 Some((true, DAY)),
             ),
-            (SkewEvidence::Refusal(RefusalCode::UnknownIssuer), None),
+            (ClockSkewEvidence::Refusal(RefusalCode::UnknownIssuer), None),
         ];
         for (evidence, expected) in rows {
             let found =

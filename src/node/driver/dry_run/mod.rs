@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 
 use tokio::sync::mpsc;
 
-use self::clock_skew::{ClockSkew, SkewEvidence, diagnose};
+use self::clock_skew::{ClockSkew, ClockSkewEvidence, diagnose};
 use self::own_certificate::OwnCertificate;
 use self::report::{DryRunAttempt, DryRunFailure};
 use super::Driver;
@@ -79,7 +79,7 @@ impl DryRunTracker {
                 let source = error.source.as_ref();
                 failure.detail = source.map(|source| ErrorChain(source).to_string());
                 attempt.skew = error.certificate_error().and_then(|cert_error| {
-                    self.diagnose(now, SkewEvidence::PeerCertificate(cert_error))
+                    self.diagnose(now, ClockSkewEvidence::PeerCertificate(cert_error))
                 });
             }
         }
@@ -109,7 +109,7 @@ impl DryRunTracker {
                 dialed_back,
             } => {
                 let refused = refused.map(|(code, cause)| (code, cause, dialed_back));
-                (refused, Some(SkewEvidence::PeerClock(clock)))
+                (refused, Some(ClockSkewEvidence::PeerClock(clock)))
             }
             JoinOutcome::Refused {
                 code,
@@ -137,7 +137,7 @@ impl DryRunTracker {
                 failure.step = "dial back";
             }
             if !failure.by_us {
-                evidence = evidence.or(Some(SkewEvidence::Refusal(code)));
+                evidence = evidence.or(Some(ClockSkewEvidence::Refusal(code)));
             }
             attempt.failure = Some(DryRunFailure {
                 code,
@@ -152,7 +152,7 @@ impl DryRunTracker {
         let _ = self.results.send(attempt);
     }
 
-    fn diagnose(&self, now: Timestamp, evidence: SkewEvidence<'_>) -> Option<ClockSkew> {
+    fn diagnose(&self, now: Timestamp, evidence: ClockSkewEvidence<'_>) -> Option<ClockSkew> {
         diagnose(now, self.certificate.as_ref(), evidence)
     }
 }

@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use crate::config::NodeConfig;
 use crate::driver::dry_run::report::DryRunAttempt;
 use crate::error::StartError;
-use crate::startup::start::{BoundResources, prepare};
+use crate::startup::start::{BoundSockets, prepare};
 use crate::transport::Transport;
 use crate::transport::advertise::is_local_ip;
 use crate::transport::tcp::BindError;
@@ -18,7 +18,7 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 /// error too.
 pub(super) async fn prepare_with_fallback_port(
     config: &NodeConfig,
-) -> Result<(BoundResources, Option<BindError>), StartError> {
+) -> Result<(BoundSockets, Option<BindError>), StartError> {
     match prepare(config.clone()).await {
         Err(StartError::Bind(in_use)) if in_use.source.kind() == io::ErrorKind::AddrInUse => {
             let fallback = NodeConfig {

@@ -1,4 +1,4 @@
-//! [`KeyBudgets`]: the [`MemoryBudget`] of each foreign key.
+//! [`PeerMemoryBudgets`]: the [`MemoryBudget`] of each foreign key.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -7,9 +7,9 @@ use phalanx_messages::MemoryBudget;
 
 /// The budgets of a node, by foreign key.
 #[derive(Debug, Default)]
-pub struct KeyBudgets(BTreeMap<[u8; 32], Weak<MemoryBudget>>);
+pub struct PeerMemoryBudgets(BTreeMap<[u8; 32], Weak<MemoryBudget>>);
 
-impl KeyBudgets {
+impl PeerMemoryBudgets {
     /// Returns the budget of a key. It exists as long as a connection uses it.
     pub fn for_key(&mut self, key: [u8; 32]) -> Arc<MemoryBudget> {
         if let Some(budget) = self.0.get(&key).and_then(Weak::upgrade) {

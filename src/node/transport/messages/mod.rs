@@ -18,7 +18,7 @@
 //!
 //! A command takes the lock once for a short time, and wakes the task once. A reply needs one
 //! oneshot channel. There is no task per message. No foreign code runs under the lock, neither an
-//! [`Inbox`] nor a waker of the application.
+//! [`IncomingHandler`] nor a waker of the application.
 
 mod budget;
 mod channel;
@@ -34,7 +34,7 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 
-pub use budget::KeyBudgets;
+pub use budget::PeerMemoryBudgets;
 pub use channel::MessageChannel;
 pub use incoming_call::{IncomingCall, Responder};
 pub use stream::{ByteStream, OfferedStream, StreamReader, StreamWriter};
@@ -42,7 +42,7 @@ pub use stream::{ByteStream, OfferedStream, StreamReader, StreamWriter};
 use super::handshake::BoxedStream;
 use super::quic;
 use crate::runtime::traits::NodeRuntime;
-use phalanx_gossip::wire::hello::Side;
+use phalanx_gossip::wire::hello::ConnectionSide;
 pub use phalanx_messages::wire::RemoteFailure;
 use phalanx_messages::wire::SessionFrame;
 use phalanx_messages::{CloseCause, CloseReason, StreamId};
@@ -65,7 +65,7 @@ pub struct MessageIo {
     /// Bytes that are written before anything else.
     pub preamble: Vec<u8>,
     /// The side of this end.
-    pub side: Side,
+    pub side: ConnectionSide,
     /// The QUIC connection, which carries each byte stream separately.
     pub quic: Option<quic::QuicConnection>,
     /// The budget of the peer's key, if that key is foreign.
@@ -73,14 +73,14 @@ pub struct MessageIo {
 }
 
 /// The frames of a session for streams that QUIC carries.
-pub type CarriedFrames = mpsc::UnboundedReceiver<(StreamId, SessionFrame)>;
+pub type QuicFrameReceiver = mpsc::UnboundedReceiver<(StreamId, SessionFrame)>;
 /// Passes the peer's frames on such streams to the session.
 pub type FrameSink = Arc<dyn Fn(StreamId, SessionFrame) + Send + Sync>;
 
 /// Receives the requests and streams that the peer begins. It runs on the task of the connection,
 /// so it must not block. It may keep them. They use the slots and windows of the peer until they
 /// have ended.
-pub trait Inbox: Send + Sync {
+pub trait IncomingHandler: Send + Sync {
     /// Handles a request or message of the peer.
     fn call(&self, call: IncomingCall);
 
@@ -125,7 +125,7 @@ pub struct ChannelUsage {
 pub fn open(
     mut opened: MessageIo,
     options: SessionOptions,
-    inbox: Arc<dyn Inbox>,
+    inbox: Arc<dyn IncomingHandler>,
     runtime: Arc<dyn NodeRuntime>,
 ) -> (
     MessageChannel,

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::compression;
 use super::{IncomingCall, MessageError, OfferedStream, RemoteFailure, SessionOptions};
 use crate::runtime::traits::NodeRuntime;
-use phalanx_gossip::wire::hello::Side;
+use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_messages::wire::SessionFrame;
 use phalanx_messages::{
     COMPRESSED_LEN_MIN, CallId, Compression, DecompressError, EncodedPayload, InboundCallId,
@@ -73,7 +73,7 @@ pub(super) enum DeferredAction {
 
 impl SharedSession {
     pub(super) fn new(
-        side: Side,
+        side: ConnectionSide,
         mut options: SessionOptions,
         runtime: Arc<dyn NodeRuntime>,
         carrier: Option<mpsc::UnboundedSender<(StreamId, SessionFrame)>>,
@@ -202,7 +202,11 @@ impl SharedSession {
     }
 
     /// Handles the action for an event. The lock is not held.
-    pub(super) fn perform(&self, action: DeferredAction, inbox: Option<&dyn super::Inbox>) {
+    pub(super) fn perform(
+        &self,
+        action: DeferredAction,
+        inbox: Option<&dyn super::IncomingHandler>,
+    ) {
         match (action, inbox) {
             (DeferredAction::Reply(caller, result), _) => drop(caller.send(result)),
             (DeferredAction::Open(opener, result), _) => drop(opener.send(result)),

@@ -23,7 +23,7 @@ use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Sleep, sleep_until, timeout};
 
 use super::shared::{DeferredAction, SharedSession};
-use super::{ChannelClosed, FULL_WINDOWS_MAX, Inbox, MessageIo};
+use super::{ChannelClosed, FULL_WINDOWS_MAX, IncomingHandler, MessageIo};
 use crate::transport::handshake::BoxedStream;
 use crate::transport::{LINGER, drain, quic};
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -51,7 +51,7 @@ const PIECES_MAX: usize = 32;
 pub(super) struct SessionTask {
     io: BoxedStream,
     shared: Arc<SharedSession>,
-    inbox: Arc<dyn Inbox>,
+    inbox: Arc<dyn IncomingHandler>,
     buffer: BytesMut,
     read_len: usize,
     read_len_max: usize,
@@ -80,7 +80,7 @@ impl SessionTask {
     pub(super) fn new(
         opened: MessageIo,
         shared: Arc<SharedSession>,
-        inbox: Arc<dyn Inbox>,
+        inbox: Arc<dyn IncomingHandler>,
         small_quic: Option<quic::QuicConnection>,
     ) -> Self {
         let mut out = SendBuffer::default();

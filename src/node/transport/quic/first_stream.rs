@@ -1,4 +1,4 @@
-//! [`FirstStream`]: the sending half of the QUIC stream that carries calls, credit and pings.
+//! [`QuicControlStream`]: the sending half of the QUIC stream that carries calls, credit and pings.
 
 use std::io;
 use std::pin::Pin;
@@ -14,12 +14,12 @@ use super::QuicConnection;
 /// quinn applies priorities only to bytes that it has buffered, and all streams share its send
 /// window. On a slow network, byte streams keep that window full. Therefore a part of the window
 /// is reserved for this stream.
-pub(super) struct FirstStream {
+pub(super) struct QuicControlStream {
     send: SendStream,
     connection: QuicConnection,
 }
 
-impl FirstStream {
+impl QuicControlStream {
     pub(super) fn new(send: SendStream, connection: QuicConnection) -> Self {
         // Byte streams have the priority 0.
         let _ = send.set_priority(1);
@@ -27,7 +27,7 @@ impl FirstStream {
     }
 }
 
-impl AsyncWrite for FirstStream {
+impl AsyncWrite for QuicControlStream {
     fn poll_write(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,

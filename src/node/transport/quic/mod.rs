@@ -45,10 +45,10 @@ use super::tcp::{self, BindError, PENDING_HANDSHAKES_MAX, SocketOptions};
 use super::tls::session::TlsSession;
 use super::tls::{EXPORTER_LABEL, alert_code, certificate_code};
 use super::{LinkError, canonical};
-use first_stream::FirstStream;
+use first_stream::QuicControlStream;
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::hash::sha256;
-use phalanx_gossip::wire::hello::{LinkSecurity, Side};
+use phalanx_gossip::wire::hello::{ConnectionSide, LinkSecurity};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_trust::{ALPN_QUIC, PeerVerdict, TlsContext, VerifiedPeer, VerifyError, fill_random};
 
@@ -223,7 +223,7 @@ impl QuicEndpoint {
             .map_err(setup_error)?;
         let secured = with_handshake_timeout(
             handshake_timeout,
-            secure(connecting, Side::Dialer, trust, &verdict),
+            secure(connecting, ConnectionSide::Dialer, trust, &verdict),
         );
         attach_correlation(secured.await, Some(correlation))
     }
@@ -270,7 +270,7 @@ impl IncomingQuic {
             .map_err(handshake_error)?;
         let secured = with_handshake_timeout(
             handshake_timeout,
-            secure(connecting, Side::Listener, trust, &verdict),
+            secure(connecting, ConnectionSide::Listener, trust, &verdict),
         );
         attach_correlation(secured.await, correlation)
     }
@@ -316,7 +316,7 @@ impl QuicConnection {
 }
 
 /// Returns the part of a send window that byte streams may fill. The rest is reserved for the
-/// [`FirstStream`]. It also keeps byte streams from exhausting a receive window of the same size,
+/// [`QuicControlStream`]. It also keeps byte streams from exhausting a receive window of the same size,
 /// which quinn renews in steps of an eighth.
 const fn without_reserve(window: u32) -> u64 {
     window as u64 / 4 * 3
@@ -325,19 +325,19 @@ const fn without_reserve(window: u32) -> u64 {
 /// Waits for a handshake, verifies the peer, and begins to use the first stream.
 async fn secure(
     connecting: Connecting,
-    side: Side,
+    side: ConnectionSide,
     trust: &TlsContext,
     verdict: &PeerVerdict,
 ) -> Result<SecuredStream, LinkError> {
     let connection = connecting.await.map_err(handshake_error)?;
     let (security, peer) = verify_peer(&connection, side, trust, verdict)?;
     let stream = match side {
-        Side::Dialer => connection.open_bi().await,
-        Side::Listener => connection.accept_bi().await,
+        ConnectionSide::Dialer => connection.open_bi().await,
+        ConnectionSide::Listener => connection.accept_bi().await,
     };
     let (send, recv) = stream.map_err(handshake_error)?;
     let connection = QuicConnection::new(connection);
-    let send = FirstStream::new(send, connection.clone());
+    let send = QuicControlStream::new(send, connection.clone());
     Ok(SecuredStream {
         stream: Box::new(tokio::io::join(recv, send)),
         security,
@@ -351,15 +351,17 @@ async fn secure(
 /// Verifies the peer after the handshake. If this fails, nothing is read or written.
 fn verify_peer(
     connection: &quinn::Connection,
-    side: Side,
+    side: ConnectionSide,
     trust: &TlsContext,
     verdict: &PeerVerdict,
 ) -> Result<(LinkSecurity, Option<VerifiedPeer>), LinkError> {
     let peer = match (verdict.get(), side) {
         (Some(Ok(peer)), _) => Some(peer),
-        (None, Side::Listener) => None,
+        (None, ConnectionSide::Listener) => None,
         (Some(Err(error)), _) => return Err(refuse(connection, error)),
-        (None, Side::Dialer) => return Err(refuse(connection, VerifyError::NoCertificate)),
+        (None, ConnectionSide::Dialer) => {
+            return Err(refuse(connection, VerifyError::NoCertificate));
+        }
     };
     let negotiated: Option<Box<HandshakeData>> = downcast(connection.handshake_data());
     let protocol = negotiated.and_then(|negotiated| negotiated.protocol);

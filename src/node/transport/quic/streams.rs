@@ -25,8 +25,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::QuicConnection;
-use crate::transport::messages::{CarriedFrames, FrameSink};
-use phalanx_gossip::wire::hello::Side;
+use crate::transport::messages::{FrameSink, QuicFrameReceiver};
+use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_messages::StreamId;
 use phalanx_messages::wire::SessionFrame;
 
@@ -38,8 +38,8 @@ impl QuicConnection {
     /// Carries the streams of a session until the future is dropped.
     pub async fn carry(
         &self,
-        side: Side,
-        mut frames: CarriedFrames,
+        side: ConnectionSide,
+        mut frames: QuicFrameReceiver,
         sink: FrameSink,
     ) -> Infallible {
         let connection = &self.inner;
@@ -68,12 +68,12 @@ impl QuicConnection {
                 Some(Ok(id)) = tasks.join_next() => drop(streams.remove(&id)),
                 Ok((send, recv)) = connection.open_bi(), if !opening.is_empty() => {
                     let (id, frames) = opening.pop_front().expect("one is opening");
-                    let stream = CarriedStream::new(id, connection, send, recv, &sink);
+                    let stream = QuicByteStream::new(id, connection, send, recv, &sink);
                     tasks.spawn(stream.run(frames, true));
                 }
                 Ok((send, recv)) = connection.accept_bi(), if !arriving.is_empty() => {
                     let (id, frames) = arriving.pop_front().expect("one is arriving");
-                    let stream = CarriedStream::new(id, connection, send, recv, &sink);
+                    let stream = QuicByteStream::new(id, connection, send, recv, &sink);
                     tasks.spawn(stream.run(frames, false));
                 }
                 else => std::future::pending().await,
@@ -83,12 +83,12 @@ impl QuicConnection {
 }
 
 /// Returns whether this side has opened a stream. The dialer's streams have even numbers.
-const fn is_opener(side: Side, id: u64) -> bool {
-    matches!(side, Side::Dialer) == id.is_multiple_of(2)
+const fn is_opener(side: ConnectionSide, id: u64) -> bool {
+    matches!(side, ConnectionSide::Dialer) == id.is_multiple_of(2)
 }
 
 /// A byte stream and the QUIC stream that carries it.
-struct CarriedStream {
+struct QuicByteStream {
     id: StreamId,
     connection: Connection,
     send: SendStream,
@@ -102,7 +102,7 @@ struct CarriedStream {
     has_sent: bool,
 }
 
-impl Drop for CarriedStream {
+impl Drop for QuicByteStream {
     /// quinn finishes a stream that is dropped, so the peer would take a truncated stream for a
     /// complete one. An open stream is dropped only when its session or the runtime ends. Closing
     /// the connection first gives the peer the same error as over TCP.
@@ -113,7 +113,7 @@ impl Drop for CarriedStream {
     }
 }
 
-impl CarriedStream {
+impl QuicByteStream {
     fn new(
         id: StreamId,
         connection: &Connection,

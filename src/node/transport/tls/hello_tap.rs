@@ -1,4 +1,4 @@
-//! [`HelloTap`]: a stream that derives the correlation id from the ClientHello that it sends.
+//! [`ClientHelloTap`]: a stream that derives the correlation id from the ClientHello that it sends.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -14,9 +14,9 @@ const HELLO_PREFIX_LEN: usize = 64;
 
 /// The correlation id of a connection, as soon as it is known. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct CorrelationSlot(Arc<OnceLock<CorrelationId>>);
+pub(crate) struct SharedCorrelationId(Arc<OnceLock<CorrelationId>>);
 
-impl CorrelationSlot {
+impl SharedCorrelationId {
     pub(crate) fn get(&self) -> Option<CorrelationId> {
         self.0.get().copied()
     }
@@ -27,16 +27,16 @@ impl CorrelationSlot {
     }
 }
 
-/// A dialed stream. If its first written bytes are a ClientHello, it fills its [`CorrelationSlot`].
+/// A dialed stream. If its first written bytes are a ClientHello, it fills its [`SharedCorrelationId`].
 #[derive(Debug)]
-pub(crate) struct HelloTap<S> {
+pub(crate) struct ClientHelloTap<S> {
     stream: S,
-    slot: CorrelationSlot,
+    slot: SharedCorrelationId,
     written: Vec<u8>,
 }
 
-impl<S> HelloTap<S> {
-    pub(crate) const fn new(stream: S, slot: CorrelationSlot) -> Self {
+impl<S> ClientHelloTap<S> {
+    pub(crate) const fn new(stream: S, slot: SharedCorrelationId) -> Self {
         Self {
             stream,
             slot,
@@ -56,7 +56,7 @@ impl<S> HelloTap<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for HelloTap<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for ClientHelloTap<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -66,7 +66,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for HelloTap<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for HelloTap<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for ClientHelloTap<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

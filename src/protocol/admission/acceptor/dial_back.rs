@@ -3,13 +3,13 @@
 use std::net::SocketAddr;
 
 use super::{
-    Acceptor, DIAL_BACKS_MAX, JoinRefusal, PendingJoin, PendingJoinStage, dial_back_target,
+    DIAL_BACKS_MAX, JoinAcceptor, JoinRefusal, PendingJoin, PendingJoinStage, dial_back_target,
     dry_run_result, is_same_host,
 };
 use crate::admission::action::{AdmissionAction, PeerInfo};
 use crate::admission::context::AdmissionContext;
 use crate::admission::handshake::LinkHandshake;
-use crate::admission::link::{LinkClosure, LinkId, LinkTask};
+use crate::admission::link::{LinkClosure, LinkId, LinkOwner};
 use crate::admission::link_table::LinkTable;
 use crate::admission::local_identity::LocalIdentity;
 use crate::admission::options::DialBackPolicy;
@@ -17,7 +17,7 @@ use phalanx_gossip::wire::hello::JoinId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
-impl Acceptor {
+impl JoinAcceptor {
     /// Checks the advertised address of a joiner, and queues the node for a dial-back there.
     ///
     /// With [`DialBackPolicy::SameHost`], only the host from which the connection comes may be
@@ -80,7 +80,7 @@ impl Acceptor {
     pub(super) fn dial_back(&mut self, context: &mut AdmissionContext<'_>, links: &mut LinkTable) {
         while let Some(join) = self.next_to_dial_back() {
             let addr = self.pending[&join].dialed;
-            let link = links.dial(context, addr, LinkTask::DialBack(join));
+            let link = links.dial(context, addr, LinkOwner::DialBack(join));
             self.set_stage(join, PendingJoinStage::DialingBack(link));
         }
     }

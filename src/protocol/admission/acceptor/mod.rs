@@ -1,4 +1,4 @@
-//! [`Acceptor`] handles the nodes that join through this one.
+//! [`JoinAcceptor`] handles the nodes that join through this one.
 //!
 //! A joiner must authenticate before it may send a request. The request stays pending until a
 //! dial-back has validated the advertised address. The joiner gets no part of the view before that.
@@ -16,7 +16,7 @@ use super::context::AdmissionContext;
 use super::deadlines::DeadlineQueue;
 use super::handshake::LinkHandshake;
 use super::identities::IdentityCache;
-use super::link::{AuthenticatedLink, LinkClosure, LinkId, LinkTask};
+use super::link::{AuthenticatedLink, LinkClosure, LinkId, LinkOwner};
 use super::link_table::LinkTable;
 use phalanx_gossip::member::{ClusterOrigin, Generation, MemberRecord};
 use phalanx_gossip::wire::frame::{Frame, WireKeyring};
@@ -49,7 +49,7 @@ const RETRY_DELAY_STEP: Duration = Duration::from_millis(2);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
-pub(super) struct Acceptor {
+pub(super) struct JoinAcceptor {
     pending: BTreeMap<JoinId, PendingJoin>,
     deadlines: DeadlineQueue<JoinId>,
     /// The joiners that wait for a dial-back, in order.
@@ -137,7 +137,7 @@ impl JoinRefusal {
 }
 
 // Commands.
-impl Acceptor {
+impl JoinAcceptor {
     /// Continues a join after the decision of the parent about the id.
     pub(super) fn handle_verdict(
         &mut self,
@@ -165,7 +165,7 @@ impl Acceptor {
                 self.postpone(context, links, join, RefusalCode::Busy, RETRY_DELAY_MAX);
             }
             JoinVerdict::CheckOldAddress(old) => {
-                let work = LinkTask::OldAddress(join, old.timeout);
+                let work = LinkOwner::OldAddress(join, old.timeout);
                 let link = links.dial(context, old.addr, work);
                 self.set_stage(join, PendingJoinStage::CheckingOldAddress(link, old));
             }
@@ -241,7 +241,7 @@ impl Acceptor {
 }
 
 // The request.
-impl Acceptor {
+impl JoinAcceptor {
     /// Handles a frame from an authenticated node that asks to join. Returns it if the parent must
     /// handle it. An error refuses the node.
     pub(super) fn handle_frame(
@@ -301,9 +301,9 @@ impl Acceptor {
         }
         let identity = peer.identity.map(|hash| hash.digest());
         let work = if pending.is_dry_run {
-            LinkTask::DryRun { join, identity }
+            LinkOwner::DryRun { join, identity }
         } else {
-            LinkTask::JoinRequest(join)
+            LinkOwner::JoinRequest(join)
         };
         links.set_task(link.id(), work);
         self.deadlines.set(join, context.now + PENDING_JOIN_TIMEOUT);
@@ -340,7 +340,7 @@ impl Acceptor {
 }
 
 // The address of a previous generation.
-impl Acceptor {
+impl JoinAcceptor {
     /// Handles an authenticated node at the address of a previous generation. The parent has
     /// accepted this node. If it has the same id as the joiner and another generation, the id is in
     /// use.
@@ -405,7 +405,7 @@ impl Acceptor {
 }
 
 // The end of joins.
-impl Acceptor {
+impl JoinAcceptor {
     /// Makes the joiner a member, because it has merged this node's view.
     fn commit(
         &mut self,
@@ -580,7 +580,7 @@ impl Acceptor {
 }
 
 // Views.
-impl Acceptor {
+impl JoinAcceptor {
     /// Returns the connection on which a node has asked to join.
     pub(super) fn link(&self, join: JoinId) -> Option<LinkId> {
         Some(self.pending.get(&join)?.link.id())

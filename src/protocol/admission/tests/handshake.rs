@@ -8,8 +8,10 @@ use super::harness::{AdmissionNetwork, another_trust, ip, options, sign};
 use crate::admission::*;
 use crate::crypto::GossipKeyPair;
 use phalanx_gossip::member::{ClusterOrigin, Generation};
-use phalanx_gossip::wire::frame::{PageEntry, WireKey, WireKeyring};
-use phalanx_gossip::wire::hello::{Hello, IdentityClaims, IdentityHash, Side, SignedIdentity};
+use phalanx_gossip::wire::frame::{SyncPageEntry, WireKey, WireKeyring};
+use phalanx_gossip::wire::hello::{
+    ConnectionSide, Hello, IdentityClaims, IdentityHash, SignedIdentity,
+};
 
 /// Checks that `by` has refused `of` with this code, and that both ends report it.
 pub(super) fn assert_refused(world: &AdmissionNetwork, by: usize, of: usize, code: RefusalCode) {
@@ -58,7 +60,7 @@ fn handshake_reports_peer_identity() {
             .trust
             .as_ref()
             .map(|trust| *trust.leaf_sha256().as_bytes());
-        assert_eq!(*side, Side::Listener);
+        assert_eq!(*side, ConnectionSide::Listener);
         assert_eq!(
             (&peer.id, peer.generation),
             (&world.id(1), Generation::new(1))
@@ -158,8 +160,8 @@ fn untrusted_identity_is_reported_at_both_ends() {
 
 #[test]
 fn signed_identity_contradicting_hello_frame_is_refused() {
-    type Mutation = fn(&mut IdentityClaims);
-    let cases: [(&str, Mutation, RefusalCode); 5] = [
+    type TamperFn = fn(&mut IdentityClaims);
+    let cases: [(&str, TamperFn, RefusalCode); 5] = [
         (
             "id",
             |fields| fields.id = MemberId::new("x").unwrap(),
@@ -307,8 +309,8 @@ fn joiner_without_cluster_id_is_accepted() {
 /// The cases are in the order in which a node checks a hello.
 #[test]
 fn invalid_hello_gets_specific_refusal_code() {
-    type Mutation = fn(&mut Hello);
-    let cases: [(&str, Mutation, RefusalCode); 5] = [
+    type TamperFn = fn(&mut Hello);
+    let cases: [(&str, TamperFn, RefusalCode); 5] = [
         (
             "the other mode",
             |it| it.tls = !it.tls,
@@ -592,7 +594,7 @@ fn example_frames() -> Vec<Frame> {
             }],
         }),
         Frame::Page {
-            entries: Vec::<PageEntry>::new(),
+            entries: Vec::<SyncPageEntry>::new(),
             last: true,
         },
         Frame::Probe { probe: 1, view: 2 },

@@ -9,13 +9,15 @@ use std::time::Duration;
 use rustls::pki_types::CertificateDer;
 
 use crate::admission::*;
-use crate::crypto::Seed;
+use crate::crypto::RngSeed;
 use phalanx_gossip::member::{
     ClusterOrigin, Generation, Incarnation, Lifecycle, MemberRecord, MetadataVersion,
     ProtocolRange, Role as MemberRole,
 };
-use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, FrameHeader, PageEntry, WireKey, WireKeyring};
-use phalanx_gossip::wire::hello::{IdentityClaims, IdentityHash, Side, SignedIdentity};
+use phalanx_gossip::wire::frame::{
+    FRAME_HEADER_LEN, FrameHeader, SyncPageEntry, WireKey, WireKeyring,
+};
+use phalanx_gossip::wire::hello::{ConnectionSide, IdentityClaims, IdentityHash, SignedIdentity};
 use phalanx_gossip::wire::update::{encode_record, record_body, record_statement};
 use phalanx_trust::{IdentitySignature, PeerClaims, TlsContext, TlsPem};
 
@@ -41,7 +43,7 @@ pub(super) struct AdmissionNetwork {
     /// Every connection that a node has closed.
     pub(super) closed: Vec<(usize, LinkId)>,
     pub(super) interceptor: Option<FrameInterceptor>,
-    queue: VecDeque<(usize, LinkId, QueuedEvent)>,
+    queue: VecDeque<(usize, LinkId, QueuedLinkEvent)>,
     endpoints: BTreeMap<(usize, LinkId), LinkEndpoint>,
     connections: u8,
 }
@@ -72,7 +74,7 @@ pub(super) struct AdmissionNode {
     joins: BTreeMap<LinkId, JoinId>,
 }
 
-enum QueuedEvent {
+enum QueuedLinkEvent {
     Closed(RefusalCode),
     Failed(RefusalCode),
     Frame(Frame),
@@ -265,19 +267,19 @@ impl AdmissionNetwork {
             return true;
         }
         match input {
-            QueuedEvent::Closed(code) => {
+            QueuedLinkEvent::Closed(code) => {
                 node.admission
                     .handle_link(now, link, LinkChange::Closed(code))
             }
-            QueuedEvent::Failed(code) => {
+            QueuedLinkEvent::Failed(code) => {
                 node.admission
                     .handle_link(now, link, LinkChange::Failed(code))
             }
-            QueuedEvent::Opened(opened) => {
+            QueuedLinkEvent::Opened(opened) => {
                 node.admission
                     .handle_link(now, link, LinkChange::Opened(opened))
             }
-            QueuedEvent::Frame(frame) => match node.admission.handle_frame(now, link, frame) {
+            QueuedLinkEvent::Frame(frame) => match node.admission.handle_frame(now, link, frame) {
                 Ok(Some(frame)) => self.deliver_to_parent(n, link, frame),
                 Ok(None) => {}
                 Err(error) => node.errors.push(error),
@@ -337,20 +339,21 @@ impl AdmissionNetwork {
             None => LinkSecurity::Plain,
         };
         let opened = OpenedLink {
-            side: Side::Listener,
+            side: ConnectionSide::Listener,
             peer,
             channel,
             correlation: None,
         };
         self.queue
-            .push_back((to, link, QueuedEvent::Opened(opened)));
+            .push_back((to, link, QueuedLinkEvent::Opened(opened)));
         self.run();
         link
     }
 
     /// Lets a node receive a frame that no node has sent.
     pub(super) fn inject(&mut self, to: usize, link: LinkId, frame: Frame) {
-        self.queue.push_back((to, link, QueuedEvent::Frame(frame)));
+        self.queue
+            .push_back((to, link, QueuedLinkEvent::Frame(frame)));
         self.run();
     }
 
@@ -433,7 +436,7 @@ impl AdmissionNetwork {
                 last: false,
             },
             Frame::Page {
-                entries: vec![PageEntry {
+                entries: vec![SyncPageEntry {
                     record: self.record(n),
                     accusation: None,
                 }],
@@ -478,15 +481,17 @@ impl AdmissionNetwork {
             .copied()
             .or_else(|| self.nodes.iter().position(|node| node.addr == addr));
         let Some(to) = target.filter(|to| !self.nodes[*to].is_down) else {
-            return self
-                .queue
-                .push_back((n, link, QueuedEvent::Failed(RefusalCode::Unreachable)));
+            return self.queue.push_back((
+                n,
+                link,
+                QueuedLinkEvent::Failed(RefusalCode::Unreachable),
+            ));
         };
         if self.nodes[n].trust.is_some() != self.nodes[to].trust.is_some() {
             return self.queue.push_back((
                 n,
                 link,
-                QueuedEvent::Failed(RefusalCode::SecurityMismatch),
+                QueuedLinkEvent::Failed(RefusalCode::SecurityMismatch),
             ));
         }
         let remote = self.next_accepted_link(to);
@@ -515,13 +520,15 @@ impl AdmissionNetwork {
         let channel = |side| match leaf {
             None => LinkSecurity::Plain,
             Some(leaf) => LinkSecurity::Tls {
-                exporter: [self.connections + u8::from(self.has_tls_proxy && side == Side::Dialer);
+                exporter: [self.connections
+                    + u8::from(self.has_tls_proxy && side == ConnectionSide::Dialer);
                     32],
-                peer_leaf: (side == Side::Dialer).then_some(self.leaf_override.unwrap_or(leaf)),
-                our_leaf: (side == Side::Listener).then_some(leaf),
+                peer_leaf: (side == ConnectionSide::Dialer)
+                    .then_some(self.leaf_override.unwrap_or(leaf)),
+                our_leaf: (side == ConnectionSide::Listener).then_some(leaf),
             },
         };
-        let side = Side::Dialer;
+        let side = ConnectionSide::Dialer;
         let peer = addr;
         let dialed = OpenedLink {
             side,
@@ -529,7 +536,7 @@ impl AdmissionNetwork {
             channel: channel(side),
             correlation: None,
         };
-        let side = Side::Listener;
+        let side = ConnectionSide::Listener;
         let peer = source;
         let accepted = OpenedLink {
             side,
@@ -538,8 +545,9 @@ impl AdmissionNetwork {
             correlation: None,
         };
         self.queue
-            .push_back((to, remote, QueuedEvent::Opened(accepted)));
-        self.queue.push_back((n, link, QueuedEvent::Opened(dialed)));
+            .push_back((to, remote, QueuedLinkEvent::Opened(accepted)));
+        self.queue
+            .push_back((n, link, QueuedLinkEvent::Opened(dialed)));
     }
 
     fn send(&mut self, n: usize, link: LinkId, mut frame: Frame) {
@@ -573,7 +581,7 @@ impl AdmissionNetwork {
         if !is_stalled {
             let frame = round_trip(&frame);
             self.queue
-                .push_back((remote.0, remote.1, QueuedEvent::Frame(frame)));
+                .push_back((remote.0, remote.1, QueuedLinkEvent::Frame(frame)));
         }
     }
 
@@ -619,7 +627,7 @@ impl AdmissionNetwork {
             self.endpoints.remove(&endpoint.remote);
         }
         self.queue
-            .push_back((n, link, QueuedEvent::Closed(RefusalCode::Unreachable)));
+            .push_back((n, link, QueuedLinkEvent::Closed(RefusalCode::Unreachable)));
     }
 
     fn next_accepted_link(&mut self, to: usize) -> LinkId {
@@ -777,11 +785,11 @@ pub(super) fn options(n: usize, tls: bool) -> AdmissionOptions {
     }
 }
 
-pub(super) fn seed(n: usize) -> Seed {
+pub(super) fn seed(n: usize) -> RngSeed {
     let [high, low] = u16::try_from(n).unwrap().to_be_bytes();
     let mut bytes = [low; 32];
     bytes[0] = high;
-    Seed::new(bytes)
+    RngSeed::new(bytes)
 }
 
 pub(super) fn ip(last: u8) -> IpAddr {

@@ -2,7 +2,7 @@
 
 use super::ByzantineNode;
 use crate::crypto::GossipKey;
-use crate::membership::KeyManager;
+use crate::membership::GossipKeyManager;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::frame::{Frame, WireKey, WireKeyring};
 
@@ -23,6 +23,7 @@ impl ByzantineNode<'_> {
 
     /// Uses only this gossip key, and gives it to all nodes that join through this one.
     pub fn use_key(&mut self, key: &WireKey) {
-        self.0.parts.keys = KeyManager::new(self.0.now, &self.0.options, GossipKey::from(key));
+        self.0.parts.keys =
+            GossipKeyManager::new(self.0.now, &self.0.options, GossipKey::from(key));
     }
 }

@@ -10,13 +10,13 @@ use phalanx_time::Timestamp;
 
 pub use sybil::SybilMember;
 
-use super::connections::PeerJob;
+use super::connections::PendingPeerRequest;
 use super::identities::IdAvailability;
-use super::{KeyManager, LinkId, MemberCertificates, Membership, VerifiedIdentity};
+use super::{GossipKeyManager, LinkId, MemberCertificates, Membership, VerifiedIdentity};
 use crate::admission::PeerInfo;
 use phalanx_gossip::member::{IdentityDigest, MemberId};
 use phalanx_gossip::wire::datagram::KeyId;
-use phalanx_gossip::wire::frame::{PageEntry, WireKeyring};
+use phalanx_gossip::wire::frame::{SyncPageEntry, WireKeyring};
 use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity};
 use phalanx_trust::TlsContext;
 
@@ -71,7 +71,7 @@ impl<'a> MemberCertificates<'a> {
     }
 }
 
-impl KeyManager {
+impl GossipKeyManager {
     /// Returns the key for the tags of this node's datagrams.
     #[must_use]
     pub const fn active(&self) -> KeyId {
@@ -116,7 +116,11 @@ impl<'a> ByzantineNode<'a> {
     }
 
     /// Handles an entry as if it had arrived in a page from `from`.
-    pub fn receive_entry(&mut self, from: MemberId, entry: PageEntry) -> Option<Option<PageEntry>> {
+    pub fn receive_entry(
+        &mut self,
+        from: MemberId,
+        entry: SyncPageEntry,
+    ) -> Option<Option<SyncPageEntry>> {
         let (mut context, parts) = self.0.split();
         let identities = &mut parts.identities;
         let result = identities.receive_entry(&mut context, &parts.local, from, None, entry);
@@ -132,13 +136,13 @@ impl<'a> ByzantineNode<'a> {
 
     /// Starts a sync with a member.
     pub fn sync(&mut self, with: &MemberId) {
-        self.0.with_connection(with, PeerJob::Sync);
+        self.0.with_connection(with, PendingPeerRequest::Sync);
         self.0.run_to_quiescence();
     }
 
     /// Sends a gossip body to a member over a connection.
     pub fn gossip(&mut self, to: &MemberId, body: Vec<u8>) {
-        self.0.with_connection(to, PeerJob::Body(body));
+        self.0.with_connection(to, PendingPeerRequest::Body(body));
         self.0.run_to_quiescence();
     }
 

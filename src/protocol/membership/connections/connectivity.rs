@@ -27,7 +27,9 @@ use super::{ConnectionWork, PeerConnections};
 use crate::admission::{LinkId, VerifiedIdentity};
 use crate::membership::context::MembershipContext;
 use crate::membership::identities::ChainVerdict;
-use crate::membership::output::{ChainId, ChainToVerify, Output, PeerCheckReport};
+use crate::membership::output::{
+    ChainToVerify, ChainVerificationId, MembershipOutput, PeerCheckReport,
+};
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::frame::{Frame, PEER_CHECKS_MAX, PeerCheck, PeerCheckFailure};
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -73,7 +75,7 @@ pub enum ConnectivityCheckError {
 phalanx_time::debug_as_text! { ConnectivityCheckError; }
 
 /// The results of a member for all others, or the reason why it has none.
-type CheckReply = Result<Vec<PeerCheck>, PeerCheckFailure>;
+type ConnectivityCheckReply = Result<Vec<PeerCheck>, PeerCheckFailure>;
 
 /// The connectivity check that this node has asked for, and those that it does for others. See the
 /// [module documentation](self).
@@ -81,23 +83,23 @@ type CheckReply = Result<Vec<PeerCheck>, PeerCheckFailure>;
 pub(in crate::membership) struct ConnectivityCheck {
     /// The last id that was assigned to a request, a dial or a chain.
     last_id: u64,
-    outbound: Option<OutboundCheck>,
+    outbound: Option<OutboundConnectivityCheck>,
     /// The poll of members about the next certificate of this node.
-    chain_poll: Option<OutboundCheck>,
-    inbound: BTreeMap<MemberId, InboundCheck>,
+    chain_poll: Option<OutboundConnectivityCheck>,
+    inbound: BTreeMap<MemberId, InboundConnectivityCheck>,
     /// The certificates that the driver verifies. Each has the connection for the reply, and the
     /// request id.
-    chains: BTreeMap<ChainId, (LinkId, u64)>,
+    chains: BTreeMap<ChainVerificationId, (LinkId, u64)>,
 }
 
 /// The connectivity check that this node has asked for.
 #[derive(Debug)]
-struct OutboundCheck {
+struct OutboundConnectivityCheck {
     request: u64,
     /// The certificates to check, or `None` to test the connections.
     chain: Option<Vec<Vec<u8>>>,
     members: BTreeSet<MemberId>,
-    replies: BTreeMap<MemberId, CheckReply>,
+    replies: BTreeMap<MemberId, ConnectivityCheckReply>,
     /// The reasons why members did not answer.
     no_reply: BTreeMap<MemberId, RefusalCode>,
     deadline: Timestamp,
@@ -105,7 +107,7 @@ struct OutboundCheck {
 
 /// The part of a connectivity check that this node does for a member or for itself.
 #[derive(Debug)]
-struct InboundCheck {
+struct InboundConnectivityCheck {
     /// The connection for the reply, and the request id. `None` if this node has asked.
     reply_to: Option<(LinkId, u64)>,
     todo: VecDeque<(MemberId, SocketAddr)>,
@@ -139,7 +141,7 @@ impl ConnectivityCheck {
         }
         let others: Vec<_> = others.into_iter().map(|(id, _)| id).collect();
         let own = chain.is_none().then(|| own.clone());
-        self.outbound = Some(OutboundCheck {
+        self.outbound = Some(OutboundConnectivityCheck {
             request,
             chain,
             members: others.iter().cloned().chain(own).collect(),
@@ -158,7 +160,7 @@ impl ConnectivityCheck {
         members: &[MemberId],
     ) -> u64 {
         let request = self.next_id();
-        self.chain_poll = Some(OutboundCheck {
+        self.chain_poll = Some(OutboundConnectivityCheck {
             request,
             chain: Some(chain),
             members: members.iter().cloned().collect(),
@@ -175,8 +177,9 @@ impl ConnectivityCheck {
         &mut self,
         now: Timestamp,
     ) -> Option<BTreeMap<MemberId, ChainVerdict>> {
-        let is_finished =
-            |outbound: &mut OutboundCheck| outbound.is_complete() || outbound.deadline <= now;
+        let is_finished = |outbound: &mut OutboundConnectivityCheck| {
+            outbound.is_complete() || outbound.deadline <= now
+        };
         let outbound = self.chain_poll.take_if(is_finished)?;
         let verdict = |id: &MemberId| match (outbound.no_reply.get(id), outbound.replies.get(id)) {
             (Some(code), _) => ChainVerdict::NoReply(*code),
@@ -196,7 +199,7 @@ impl ConnectivityCheck {
         )
     }
 
-    fn find_outbound(&mut self, request: u64) -> Option<&mut OutboundCheck> {
+    fn find_outbound(&mut self, request: u64) -> Option<&mut OutboundConnectivityCheck> {
         let outbound = self.outbound.iter_mut().chain(&mut self.chain_poll);
         outbound
             .into_iter()
@@ -228,7 +231,7 @@ impl ConnectivityCheck {
         &mut self,
         from: &MemberId,
         request: u64,
-        reply: CheckReply,
+        reply: ConnectivityCheckReply,
     ) {
         if let Some(outbound) = self.find_outbound(request)
             && outbound.members.contains(from)
@@ -254,13 +257,13 @@ impl ConnectivityCheck {
 
     /// Reports the result if all members have replied or the check has timed out.
     fn finish(&mut self, context: &mut MembershipContext<'_>) {
-        let is_finished = |outbound: &mut OutboundCheck| {
+        let is_finished = |outbound: &mut OutboundConnectivityCheck| {
             outbound.is_complete() || outbound.deadline <= context.now
         };
         let Some(mut outbound) = self.outbound.take_if(is_finished) else {
             return;
         };
-        let replies: BTreeMap<MemberId, CheckReply> = outbound
+        let replies: BTreeMap<MemberId, ConnectivityCheckReply> = outbound
             .members
             .into_iter()
             .map(|id| {
@@ -275,7 +278,7 @@ impl ConnectivityCheck {
             Some(_) => verdicts(&context.options.local.id, replies),
             None => matrix(&replies),
         };
-        context.emit(Output::ConnectivityChecked(reports));
+        context.emit(MembershipOutput::ConnectivityChecked(reports));
     }
 }
 
@@ -314,7 +317,7 @@ impl ConnectivityCheck {
         let own = &context.options.local.id;
         let behind = todo.partition_point(|(id, _)| id < own);
         todo.rotate_left(behind);
-        let inbound = InboundCheck {
+        let inbound = InboundConnectivityCheck {
             reply_to,
             todo: todo.into(),
             in_flight: BTreeMap::new(),
@@ -362,9 +365,9 @@ impl ConnectivityCheck {
             return send_reply(context, connections, link, request, Err(fault));
         };
         let to_verify = ChainToVerify::new(verified, chain);
-        let id = ChainId(self.next_id());
+        let id = ChainVerificationId(self.next_id());
         self.chains.insert(id, (link, request));
-        context.emit(Output::VerifyChain {
+        context.emit(MembershipOutput::VerifyChain {
             id,
             chain: to_verify,
         });
@@ -375,7 +378,7 @@ impl ConnectivityCheck {
         &mut self,
         context: &mut MembershipContext<'_>,
         connections: &PeerConnections,
-        id: ChainId,
+        id: ChainVerificationId,
         fault: Option<PeerCheckFailure>,
     ) {
         if let Some((link, request)) = self.chains.remove(&id) {
@@ -468,13 +471,13 @@ impl ConnectivityCheck {
     }
 }
 
-impl OutboundCheck {
+impl OutboundConnectivityCheck {
     fn is_complete(&self) -> bool {
         self.replies.len() == self.members.len()
     }
 }
 
-impl InboundCheck {
+impl InboundConnectivityCheck {
     /// Returns the results, with a failure for each member that was not checked in time.
     fn finish(self) -> Vec<PeerCheck> {
         let late = |id: MemberId, code| PeerCheck {
@@ -508,7 +511,7 @@ fn send_reply(
     connections: &PeerConnections,
     link: LinkId,
     request: u64,
-    reply: CheckReply,
+    reply: ConnectivityCheckReply,
 ) {
     if connections.peer(link).is_some() {
         let (failure, results) = match reply {
@@ -525,7 +528,10 @@ fn send_reply(
 }
 
 /// Returns the replies of the members about certificates of `own`.
-fn verdicts(own: &MemberId, replies: BTreeMap<MemberId, CheckReply>) -> Vec<PeerCheckReport> {
+fn verdicts(
+    own: &MemberId,
+    replies: BTreeMap<MemberId, ConnectivityCheckReply>,
+) -> Vec<PeerCheckReport> {
     replies
         .into_iter()
         .map(|(from, reply)| PeerCheckReport {
@@ -537,7 +543,7 @@ fn verdicts(own: &MemberId, replies: BTreeMap<MemberId, CheckReply>) -> Vec<Peer
 }
 
 /// Returns the result for each pair of members.
-fn matrix(replies: &BTreeMap<MemberId, CheckReply>) -> Vec<PeerCheckReport> {
+fn matrix(replies: &BTreeMap<MemberId, ConnectivityCheckReply>) -> Vec<PeerCheckReport> {
     replies
         .keys()
         .flat_map(|from| {
@@ -558,7 +564,7 @@ fn matrix(replies: &BTreeMap<MemberId, CheckReply>) -> Vec<PeerCheckReport> {
 /// `to`'s connection by `from` takes precedence. Otherwise, the result of `from`'s own dial counts.
 /// If `to` refused that dial, `from` trusts `to`, because it had verified `to` before.
 fn pair_failure(
-    replies: &BTreeMap<MemberId, CheckReply>,
+    replies: &BTreeMap<MemberId, ConnectivityCheckReply>,
     from: &MemberId,
     to: &MemberId,
 ) -> Option<PeerCheckFailure> {

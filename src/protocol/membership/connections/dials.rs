@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use super::jobs::PeerJob;
+use super::jobs::PendingPeerRequest;
 use super::liveness::STALL_TIMEOUT;
 use crate::admission::{AmplificationLimit, LinkId};
 use crate::membership::context::MembershipContext;
@@ -19,7 +19,7 @@ const JOBS_MAX: usize = 16;
 #[derive(Debug, Default)]
 pub(in crate::membership) struct PendingDials {
     /// The dials for jobs, at most one for each member.
-    for_jobs: BTreeMap<MemberId, JobDial>,
+    for_jobs: BTreeMap<MemberId, MemberDial>,
     for_messages: BTreeMap<LinkId, MemberId>,
     /// The members at whose address a node with the same id and another key has responded.
     address_reused: BTreeSet<MemberId>,
@@ -28,9 +28,9 @@ pub(in crate::membership) struct PendingDials {
 }
 
 #[derive(Debug)]
-struct JobDial {
+struct MemberDial {
     link: LinkId,
-    jobs: Vec<PeerJob>,
+    jobs: Vec<PendingPeerRequest>,
     /// When a quorum probe first waited for it.
     voter_probe_at: Option<Timestamp>,
 }
@@ -51,8 +51,8 @@ impl PendingDials {
     }
 
     /// Records a dial to a member, and the jobs that wait for the connection.
-    pub(super) fn start(&mut self, id: &MemberId, link: LinkId, jobs: Vec<PeerJob>) {
-        let dial = JobDial {
+    pub(super) fn start(&mut self, id: &MemberId, link: LinkId, jobs: Vec<PendingPeerRequest>) {
+        let dial = MemberDial {
             link,
             jobs,
             voter_probe_at: None,
@@ -69,7 +69,11 @@ impl PendingDials {
 
     /// Stops tracking a dial for which quorum probes have waited too long, and returns its jobs.
     /// The dial itself continues, because the network may only be slow.
-    pub(super) fn take_if_slow(&mut self, now: Timestamp, id: &MemberId) -> Option<Vec<PeerJob>> {
+    pub(super) fn take_if_slow(
+        &mut self,
+        now: Timestamp,
+        id: &MemberId,
+    ) -> Option<Vec<PendingPeerRequest>> {
         let since = self.for_jobs.get(id)?.voter_probe_at?;
         if now < since + STALL_TIMEOUT {
             return None;
@@ -83,7 +87,11 @@ impl PendingDials {
     }
 
     /// Queues a job on a running dial. Returns the job if there is no dial.
-    pub(super) fn enqueue(&mut self, id: &MemberId, job: PeerJob) -> Result<(), PeerJob> {
+    pub(super) fn enqueue(
+        &mut self,
+        id: &MemberId,
+        job: PendingPeerRequest,
+    ) -> Result<(), PendingPeerRequest> {
         let Some(dial) = self.for_jobs.get_mut(id) else {
             return Err(job);
         };
@@ -97,14 +105,14 @@ impl PendingDials {
     }
 
     /// Records that there is a connection to a member. Returns the jobs that have waited for it.
-    pub(super) fn succeed(&mut self, id: &MemberId) -> Vec<PeerJob> {
+    pub(super) fn succeed(&mut self, id: &MemberId) -> Vec<PendingPeerRequest> {
         self.address_reused.remove(id);
         let dial = self.for_jobs.remove(id);
         dial.map(|dial| dial.jobs).unwrap_or_default()
     }
 
     /// Removes a failed dial. Returns its member and the jobs queued on it.
-    pub(super) fn fail(&mut self, link: LinkId) -> Option<(MemberId, Vec<PeerJob>)> {
+    pub(super) fn fail(&mut self, link: LinkId) -> Option<(MemberId, Vec<PendingPeerRequest>)> {
         let id = self
             .for_jobs
             .iter()
@@ -162,9 +170,11 @@ mod tests {
     fn failed_dial_returns_work_queued_for_peer() {
         let id = MemberId::new("a").unwrap();
         let mut dials = PendingDials::default();
-        dials.start(&id, LinkId::dialed(0), vec![PeerJob::Probe(1)]);
+        dials.start(&id, LinkId::dialed(0), vec![PendingPeerRequest::Probe(1)]);
         for probe in 2..100 {
-            dials.enqueue(&id, PeerJob::Probe(probe)).unwrap();
+            dials
+                .enqueue(&id, PendingPeerRequest::Probe(probe))
+                .unwrap();
         }
         let (failed, jobs) = dials.fail(LinkId::dialed(0)).unwrap();
         assert_eq!((failed, jobs.len()), (id, JOBS_MAX));

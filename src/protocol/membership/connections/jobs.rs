@@ -1,4 +1,4 @@
-//! [`ConnectionWork`] is unfinished work on a connection. [`PeerJob`] is a job that waits for a
+//! [`ConnectionWork`] is unfinished work on a connection. [`PendingPeerRequest`] is a job that waits for a
 //! connection.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::sync_round::SyncRound;
 use crate::admission::PeerInfo;
 use phalanx_gossip::member::ClusterOrigin;
-use phalanx_gossip::wire::frame::{PageEntry, WireKeyring};
+use phalanx_gossip::wire::frame::{SyncPageEntry, WireKeyring};
 use phalanx_gossip::wire::hello::JoinId;
 use phalanx_time::Timestamp;
 
 /// A job that waits for a connection to a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::membership) enum PeerJob {
+pub(in crate::membership) enum PendingPeerRequest {
     /// A gossip body that cannot be sent as a datagram.
     Body(Vec<u8>),
     /// A request for identities whose hashes are in records.
@@ -29,7 +29,7 @@ pub(in crate::membership) enum PeerJob {
     VoterProbe(u64),
 }
 
-impl PeerJob {
+impl PendingPeerRequest {
     /// Returns whether a fetcher waits for this job, so that it must never be dropped.
     pub(super) const fn is_fetch(&self) -> bool {
         matches!(self, Self::Identities | Self::Metadata)
@@ -66,7 +66,7 @@ impl ConnectionWork {
 
 /// The kinds of content that can be fetched by digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::membership) enum ContentKind {
+pub(in crate::membership) enum FetchableKind {
     Identities,
     Metadata,
 }
@@ -78,7 +78,7 @@ pub(in crate::membership) type ContentDigest = [u8; 16];
 /// A request for contents that the other end has not answered completely.
 #[derive(Clone, Debug)]
 pub(in crate::membership) struct FetchRequest {
-    pub(in crate::membership) kind: ContentKind,
+    pub(in crate::membership) kind: FetchableKind,
     /// The contents that have not arrived yet.
     pub(in crate::membership) digests: BTreeSet<ContentDigest>,
     pub(in crate::membership) deadline: Timestamp,
@@ -95,7 +95,7 @@ pub(in crate::membership) struct JoinProgress {
     pub(in crate::membership) ring: WireKeyring,
     /// Newer records than those in the pages of the contact point. They are sent after this node's
     /// own view.
-    pub(in crate::membership) corrections: PageCorrections,
+    pub(in crate::membership) corrections: SyncCorrections,
     pub(in crate::membership) stage: JoinStage,
     /// True if this node knows others only from this contact point.
     pub(in crate::membership) is_only_source: bool,
@@ -104,14 +104,14 @@ pub(in crate::membership) struct JoinProgress {
 /// Entries that supersede those in the pages of a peer. There is only the latest one for each
 /// member, because a peer can repeat an outdated record any number of times.
 #[derive(Debug, Default)]
-pub(in crate::membership) struct PageCorrections {
-    entries: Vec<PageEntry>,
+pub(in crate::membership) struct SyncCorrections {
+    entries: Vec<SyncPageEntry>,
     /// The index in `entries` for each member id.
     indexes: BTreeMap<String, usize>,
 }
 
-impl PageCorrections {
-    pub(super) fn extend(&mut self, entries: Vec<PageEntry>) {
+impl SyncCorrections {
+    pub(super) fn extend(&mut self, entries: Vec<SyncPageEntry>) {
         for entry in entries {
             let Ok(id) = entry.record().map(|record| record.id.to_owned()) else {
                 continue;
@@ -124,7 +124,7 @@ impl PageCorrections {
         }
     }
 
-    pub(in crate::membership) fn into_entries(self) -> Vec<PageEntry> {
+    pub(in crate::membership) fn into_entries(self) -> Vec<SyncPageEntry> {
         self.entries
     }
 }

@@ -16,12 +16,12 @@
 
 use std::time::Duration;
 
-use super::jobs::{ConnectionWork, ContentKind, FetchRequest, PeerJob};
-use super::{LinkUse, PeerConnections, UnfinishedWork};
+use super::jobs::{ConnectionWork, FetchRequest, FetchableKind, PendingPeerRequest};
+use super::{LinkUsage, PeerConnections, UnfinishedWork};
 use crate::admission::LinkId;
 use crate::membership::context::MembershipContext;
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::swim::LinkEnd;
+use phalanx_gossip::swim::DisconnectKind;
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
@@ -42,7 +42,7 @@ pub(super) struct LivenessCheck {
     pub(super) deadline: Option<Timestamp>,
     is_stalled: bool,
     /// The jobs that may not have arrived.
-    unconfirmed: Vec<PeerJob>,
+    unconfirmed: Vec<PendingPeerRequest>,
 }
 
 impl PeerConnections {
@@ -70,12 +70,12 @@ impl PeerConnections {
         &mut self,
         context: &mut MembershipContext<'_>,
         link: LinkId,
-        job: &PeerJob,
+        job: &PendingPeerRequest,
     ) {
         let needs_probe = match job {
-            PeerJob::Probe(_) | PeerJob::VoterProbe(_) => false,
+            PendingPeerRequest::Probe(_) | PendingPeerRequest::VoterProbe(_) => false,
             // Gossip tolerates loss, so one probe is enough for many bodies.
-            PeerJob::Body(_) => !self.checks.contains_key(&link),
+            PendingPeerRequest::Body(_) => !self.checks.contains_key(&link),
             _ => true,
         };
         if needs_probe {
@@ -132,7 +132,7 @@ impl PeerConnections {
     pub(in crate::membership) fn handle_silence(
         &mut self,
         context: &mut MembershipContext<'_>,
-    ) -> Vec<(MemberId, PeerJob)> {
+    ) -> Vec<(MemberId, PendingPeerRequest)> {
         let now = context.now;
         let mut repeated = Vec::new();
         let is_due = |check: &LivenessCheck| check.deadline.is_some_and(|at| at <= now);
@@ -140,7 +140,7 @@ impl PeerConnections {
             let peer = self.open[&link].peer.clone();
             if check.is_stalled {
                 // The `Bye` precedes the FIN, so the member never takes this for a crash.
-                self.remove(link, Some(LinkEnd::Lost));
+                self.remove(link, Some(DisconnectKind::Lost));
                 context.admission.close(now, link, None);
                 self.probe_stalled(context, &peer);
                 continue;
@@ -149,8 +149,12 @@ impl PeerConnections {
             check.deadline = Some(context.deadline());
             for job in std::mem::take(&mut check.unconfirmed) {
                 match job {
-                    PeerJob::Identities => self.repeat_fetch(link, &peer, ContentKind::Identities),
-                    PeerJob::Metadata => self.repeat_fetch(link, &peer, ContentKind::Metadata),
+                    PendingPeerRequest::Identities => {
+                        self.repeat_fetch(link, &peer, FetchableKind::Identities)
+                    }
+                    PendingPeerRequest::Metadata => {
+                        self.repeat_fetch(link, &peer, FetchableKind::Metadata)
+                    }
                     job => repeated.push((peer.clone(), job)),
                 }
             }
@@ -166,7 +170,7 @@ impl PeerConnections {
 
     /// Gives the contents of a request back to its fetcher. The request stays, because its response
     /// may still arrive.
-    fn repeat_fetch(&mut self, link: LinkId, peer: &MemberId, kind: ContentKind) {
+    fn repeat_fetch(&mut self, link: LinkId, peer: &MemberId, kind: FetchableKind) {
         if let Some(request) = self.request(link, kind) {
             let request = FetchRequest::clone(request);
             self.unfinished.push_back(UnfinishedWork {
@@ -183,7 +187,7 @@ impl PeerConnections {
     /// them at once. Nothing is sent on them while the member may be paused.
     fn stall_idle_links(&mut self, now: Timestamp, peer: &MemberId) {
         for (link, open) in self.open.iter().filter(|(_, open)| open.peer == *peer) {
-            if matches!(open.purpose, LinkUse::Member { last_used } if last_used + STALL_TIMEOUT <= now)
+            if matches!(open.purpose, LinkUsage::Member { last_used } if last_used + STALL_TIMEOUT <= now)
             {
                 self.checks.entry(*link).or_insert_with(|| LivenessCheck {
                     is_stalled: true,

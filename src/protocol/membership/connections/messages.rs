@@ -13,12 +13,12 @@
 //! node stops trusting it, or when its certificate expires (`docs/reference/protocol.md`, "Message
 //! connections").
 
-use super::{LinkUse, MembershipContext, PeerConnections};
+use super::{LinkUsage, MembershipContext, PeerConnections};
 use crate::admission::{LinkId, PeerInfo};
-use crate::membership::output::Output;
+use crate::membership::output::MembershipOutput;
 use phalanx_gossip::member::{Generation, MemberId};
 use phalanx_gossip::wire::frame::Frame;
-use phalanx_gossip::wire::hello::Side;
+use phalanx_gossip::wire::hello::ConnectionSide;
 #[cfg(doc)]
 use phalanx_gossip::wire::refusal::RefusalCode;
 
@@ -72,11 +72,11 @@ impl PeerConnections {
         context: &mut MembershipContext<'_>,
         link: LinkId,
         peer: PeerInfo,
-        side: Side,
+        side: ConnectionSide,
         first: Option<Frame>,
     ) {
-        self.open(link, &peer.id, peer.generation, LinkUse::Messages);
-        context.emit(Output::HandOver {
+        self.open(link, &peer.id, peer.generation, LinkUsage::Messages);
+        context.emit(MembershipOutput::HandOver {
             link,
             peer,
             side,
@@ -88,7 +88,7 @@ impl PeerConnections {
     /// dialed.
     pub(in crate::membership) fn messages_len(&self, id: &MemberId) -> usize {
         let open = self.with_member(id);
-        let open = open.filter(|(_, open)| open.purpose == LinkUse::Messages);
+        let open = open.filter(|(_, open)| open.purpose == LinkUsage::Messages);
         self.dials.for_messages_len(id) + open.count()
     }
 
@@ -101,7 +101,7 @@ impl PeerConnections {
     ) {
         let links: Vec<_> = self
             .with_member(id)
-            .filter(|(_, open)| open.purpose == LinkUse::Messages && open.generation < generation)
+            .filter(|(_, open)| open.purpose == LinkUsage::Messages && open.generation < generation)
             .map(|(link, _)| link)
             .collect();
         for link in links {

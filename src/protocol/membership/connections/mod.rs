@@ -41,16 +41,16 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::context::MembershipContext;
-use super::output::{Event, Output};
+use super::output::{Event, MembershipOutput};
 use crate::admission::LinkId;
 use phalanx_gossip::member::{Generation, MemberId};
-use phalanx_gossip::swim::{KeyGroup, LinkEnd, Swim};
+use phalanx_gossip::swim::{DisconnectKind, KeyGroup, Swim};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 pub(super) use jobs::{
-    ConnectionWork, ContentDigest, ContentKind, FetchRequest, JoinProgress, JoinStage,
-    PageCorrections, PeerJob,
+    ConnectionWork, ContentDigest, FetchRequest, FetchableKind, JoinProgress, JoinStage,
+    PendingPeerRequest, SyncCorrections,
 };
 pub use messages::{ConnectError, MESSAGE_LINKS_MAX};
 pub use refusals::{FailedHandshake, RefusalStats};
@@ -58,7 +58,7 @@ pub use sync::SyncStats;
 pub(super) use sync::{pages, paginate, reply_to_sync, send_pages};
 #[cfg(test)]
 pub(super) use sync_round::DIGEST_ENTRIES_MAX;
-pub(super) use sync_round::DigestStep;
+pub(super) use sync_round::SyncDigestStep;
 
 use dials::PendingDials;
 use liveness::LivenessCheck;
@@ -92,11 +92,11 @@ pub struct PeerConnections {
 struct PeerLink {
     peer: MemberId,
     generation: Generation,
-    purpose: LinkUse,
+    purpose: LinkUsage,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum LinkUse {
+enum LinkUsage {
     Join,
     Member {
         /// When a job last used it.
@@ -107,7 +107,7 @@ enum LinkUse {
 
 /// The purpose of a failed dial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FailedDial {
+pub(super) enum FailedDialPurpose {
     Jobs,
     Messages,
 }
@@ -121,11 +121,11 @@ pub(super) struct UnfinishedWork {
     /// The member's generation and how the connection ended, if it ended without a `Bye`. The
     /// second value is `None` for message connections. A loss is not reported while another
     /// connection with the member exists.
-    pub(super) lost: Option<(Generation, Option<LinkEnd>)>,
+    pub(super) lost: Option<(Generation, Option<DisconnectKind>)>,
     /// The unfinished work of the connection.
     pub(super) work: Vec<ConnectionWork>,
     /// The jobs that waited for a connection.
-    pub(super) jobs: Vec<PeerJob>,
+    pub(super) jobs: Vec<PendingPeerRequest>,
 }
 
 // Views.
@@ -139,7 +139,7 @@ impl PeerConnections {
     /// Returns the message connections that were handed over to the driver and have not ended.
     pub fn messages(&self) -> impl Iterator<Item = (LinkId, &MemberId)> {
         let open = self.open.iter();
-        let open = open.filter(|(_, open)| open.purpose == LinkUse::Messages);
+        let open = open.filter(|(_, open)| open.purpose == LinkUsage::Messages);
         open.map(|(link, open)| (*link, &open.peer))
     }
 
@@ -172,7 +172,7 @@ impl PeerConnections {
     pub(super) fn open_join(&mut self, link: LinkId, join: JoinProgress) {
         let peer = join.contact.id.clone();
         let generation = join.contact.generation;
-        self.open(link, &peer, generation, LinkUse::Join);
+        self.open(link, &peer, generation, LinkUsage::Join);
         self.begin(link, ConnectionWork::Join(Box::new(join)));
     }
 
@@ -183,8 +183,8 @@ impl PeerConnections {
         link: LinkId,
         id: &MemberId,
         generation: Generation,
-    ) -> Vec<PeerJob> {
-        self.open(link, id, generation, LinkUse::Member { last_used: now });
+    ) -> Vec<PendingPeerRequest> {
+        self.open(link, id, generation, LinkUsage::Member { last_used: now });
         self.dials.succeed(id)
     }
 
@@ -197,7 +197,7 @@ impl PeerConnections {
         self.open
             .iter()
             .filter_map(|(link, open)| {
-                let LinkUse::Member { last_used } = open.purpose else {
+                let LinkUsage::Member { last_used } = open.purpose else {
                     return None;
                 };
                 let group_size = groups.get(&swim.key_group(open.peer.as_str()));
@@ -217,8 +217,8 @@ impl PeerConnections {
     fn member_links(&self, id: &MemberId) -> impl Iterator<Item = (Timestamp, LinkId)> {
         self.with_member(id)
             .filter_map(|(link, open)| match open.purpose {
-                LinkUse::Member { last_used } => Some((last_used, link)),
-                LinkUse::Join | LinkUse::Messages => None,
+                LinkUsage::Member { last_used } => Some((last_used, link)),
+                LinkUsage::Join | LinkUsage::Messages => None,
             })
     }
 
@@ -231,7 +231,7 @@ impl PeerConnections {
         groups
     }
 
-    fn open(&mut self, link: LinkId, id: &MemberId, generation: Generation, purpose: LinkUse) {
+    fn open(&mut self, link: LinkId, id: &MemberId, generation: Generation, purpose: LinkUsage) {
         // A connection for a join becomes one between members, and keeps its work.
         let open = self.open.entry(link).or_insert_with(|| PeerLink {
             peer: id.clone(),
@@ -262,7 +262,7 @@ impl PeerConnections {
     ) {
         let links: Vec<_> = self
             .with_member(id)
-            .filter(|(_, open)| open.purpose != LinkUse::Join && open.generation <= generation)
+            .filter(|(_, open)| open.purpose != LinkUsage::Join && open.generation <= generation)
             .map(|(link, _)| link)
             .collect();
         for link in links {
@@ -271,7 +271,7 @@ impl PeerConnections {
     }
 
     /// Removes a connection that has ended. `end` is `None` if one of the ends has sent `Bye`.
-    pub(super) fn remove(&mut self, link: LinkId, end: Option<LinkEnd>) {
+    pub(super) fn remove(&mut self, link: LinkId, end: Option<DisconnectKind>) {
         let Some(connection) = self.open.remove(&link) else {
             return;
         };
@@ -282,11 +282,13 @@ impl PeerConnections {
             purpose,
         } = connection;
         let should_report = match purpose {
-            LinkUse::Join => false,
-            LinkUse::Member { .. } => end == Some(LinkEnd::Closed) || !self.is_connected(&peer),
-            LinkUse::Messages => true,
+            LinkUsage::Join => false,
+            LinkUsage::Member { .. } => {
+                end == Some(DisconnectKind::Closed) || !self.is_connected(&peer)
+            }
+            LinkUsage::Messages => true,
         };
-        let known = end.filter(|_| purpose != LinkUse::Messages);
+        let known = end.filter(|_| purpose != LinkUsage::Messages);
         self.unfinished.push_back(UnfinishedWork {
             peer,
             // This node has closed the connection itself, for example because the member is dead.
@@ -301,9 +303,13 @@ impl PeerConnections {
     }
 
     /// Ends a failed dial to a member. Returns its purpose.
-    pub(super) fn fail_dial(&mut self, link: LinkId, code: RefusalCode) -> Option<FailedDial> {
+    pub(super) fn fail_dial(
+        &mut self,
+        link: LinkId,
+        code: RefusalCode,
+    ) -> Option<FailedDialPurpose> {
         if self.dials.finish_for_messages(link) {
-            return Some(FailedDial::Messages);
+            return Some(FailedDialPurpose::Messages);
         }
         let (peer, jobs) = self.dials.fail(link)?;
         self.unfinished.push_back(UnfinishedWork {
@@ -313,7 +319,7 @@ impl PeerConnections {
             work: Vec::new(),
             jobs,
         });
-        Some(FailedDial::Jobs)
+        Some(FailedDialPurpose::Jobs)
     }
 
     /// Returns whether [`PeerConnections::next_unfinished`] would return something.
@@ -333,7 +339,7 @@ impl PeerConnections {
         context: &mut MembershipContext<'_>,
         refused: FailedHandshake,
         id: Option<MemberId>,
-        to_output: Option<fn(Event) -> Output>,
+        to_output: Option<fn(Event) -> MembershipOutput>,
     ) {
         let to_output = to_output.filter(|_| !refused.is_routine());
         let FailedHandshake {
@@ -363,12 +369,12 @@ impl PeerConnections {
         &mut self,
         context: &mut MembershipContext<'_>,
         id: &MemberId,
-        job: PeerJob,
-    ) -> Option<(LinkId, PeerJob)> {
+        job: PendingPeerRequest,
+    ) -> Option<(LinkId, PendingPeerRequest)> {
         let member = context.swim.member(id.as_str())?;
         // Only a connection that this node dials proves that the member is at its address.
-        let is_voter_probe = matches!(job, PeerJob::VoterProbe(_));
-        let is_probe = is_voter_probe || matches!(job, PeerJob::Probe(_));
+        let is_voter_probe = matches!(job, PendingPeerRequest::VoterProbe(_));
+        let is_probe = is_voter_probe || matches!(job, PendingPeerRequest::Probe(_));
         let needs_dialed = !member.is_validated() && is_probe;
         if let Some(link) = self.find_link(context.now, id, needs_dialed) {
             return Some((link, job));
@@ -380,7 +386,7 @@ impl PeerConnections {
             let failed;
             (jobs, failed) = waiting
                 .into_iter()
-                .partition(|job| matches!(job, PeerJob::Probe(_)));
+                .partition(|job| matches!(job, PendingPeerRequest::Probe(_)));
             // Older probes have ended.
             jobs.drain(..jobs.len().saturating_sub(2));
             self.fail_jobs(id, failed);
@@ -401,7 +407,7 @@ impl PeerConnections {
         None
     }
 
-    fn fail_jobs(&mut self, id: &MemberId, jobs: Vec<PeerJob>) {
+    fn fail_jobs(&mut self, id: &MemberId, jobs: Vec<PendingPeerRequest>) {
         self.unfinished.push_back(UnfinishedWork {
             peer: id.clone(),
             code: RefusalCode::Unreachable,
@@ -459,7 +465,7 @@ impl PeerConnections {
             .member_links(id)
             .filter(|(_, link)| !self.is_stalled(*link) && (link.is_dialed() || !needs_dialed))
             .max()?;
-        self.open.get_mut(&link)?.purpose = LinkUse::Member { last_used: now };
+        self.open.get_mut(&link)?.purpose = LinkUsage::Member { last_used: now };
         Some(link)
     }
 }
@@ -516,7 +522,7 @@ impl PeerConnections {
     pub(super) fn request(
         &mut self,
         link: LinkId,
-        content: ContentKind,
+        content: FetchableKind,
     ) -> Option<&mut FetchRequest> {
         self.work_on(link).find_map(|work| match work {
             ConnectionWork::Fetch(request) if request.kind == content => Some(request),
@@ -529,7 +535,7 @@ impl PeerConnections {
     pub(super) fn finish_request(
         &mut self,
         link: LinkId,
-        content: ContentKind,
+        content: FetchableKind,
     ) -> BTreeSet<ContentDigest> {
         let is_match =
             |work: &ConnectionWork| matches!(work, ConnectionWork::Fetch(it) if it.kind == content);
@@ -543,7 +549,7 @@ impl PeerConnections {
     /// other ends. Stalled connections do not count.
     pub(super) fn requests(
         &self,
-        content: ContentKind,
+        content: FetchableKind,
     ) -> impl Iterator<Item = (LinkId, &MemberId)> {
         let is_match = move |work: &ConnectionWork| matches!(work, ConnectionWork::Fetch(it) if it.kind == content);
         self.work
@@ -601,7 +607,7 @@ impl PeerConnections {
 impl PeerLink {
     /// Returns whether both ends can use it for all frames between members.
     const fn is_member_link(&self) -> bool {
-        matches!(self.purpose, LinkUse::Member { .. })
+        matches!(self.purpose, LinkUsage::Member { .. })
     }
 }
 

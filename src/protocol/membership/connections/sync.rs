@@ -16,13 +16,13 @@
 //! entry, it replies with its own entry as a correction. Versions only increase, so the exchange of
 //! corrections ends.
 
-use super::jobs::{ConnectionWork, JoinStage, PageCorrections};
-use super::sync_round::{DIGEST_ENTRIES_MAX, DigestStep, SyncRound};
+use super::jobs::{ConnectionWork, JoinStage, SyncCorrections};
+use super::sync_round::{DIGEST_ENTRIES_MAX, SyncDigestStep, SyncRound};
 use super::{MembershipContext, PeerConnections};
 use crate::admission::LinkId;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::swim::SyncOutcome;
-use phalanx_gossip::wire::frame::{DigestEntry, Frame, PAGE_LEN_MAX, PageEntry};
+use phalanx_gossip::wire::frame::{DigestEntry, Frame, PAGE_LEN_MAX, SyncPageEntry};
 use phalanx_time::Timestamp;
 
 /// The maximum number of entries of incomplete digests, in all syncs together. A digest that fits
@@ -68,13 +68,13 @@ impl PeerConnections {
         entries: Vec<DigestEntry>,
         last: bool,
         deadline: Timestamp,
-    ) -> DigestStep {
+    ) -> SyncDigestStep {
         if !last && self.stored_digest_entries() + entries.len() > DIGEST_BUDGET {
-            return DigestStep::Unexpected;
+            return SyncDigestStep::Unexpected;
         }
         match self.sync_round(link) {
             Some(round) => round.receive_digest(entries, last, deadline),
-            None => DigestStep::Unexpected,
+            None => SyncDigestStep::Unexpected,
         }
     }
 
@@ -147,12 +147,12 @@ impl PeerConnections {
         &mut self,
         context: &mut MembershipContext<'_>,
         link: LinkId,
-        corrections: Vec<PageEntry>,
+        corrections: Vec<SyncPageEntry>,
     ) {
         if let Some(join) = self.join(link) {
             join.corrections.extend(corrections);
         } else if self.peer(link).is_some() && !corrections.is_empty() {
-            let mut unique = PageCorrections::default();
+            let mut unique = SyncCorrections::default();
             unique.extend(corrections);
             send_pages(context, link, unique.into_entries());
         }
@@ -163,7 +163,7 @@ impl PeerConnections {
 pub(in crate::membership) fn send_pages(
     context: &mut MembershipContext<'_>,
     link: LinkId,
-    entries: Vec<PageEntry>,
+    entries: Vec<SyncPageEntry>,
 ) {
     for page in pages(entries) {
         context.send(link, page);
@@ -185,10 +185,10 @@ pub(in crate::membership) fn reply_to_sync(
 }
 
 /// Distributes a part of the view over pages.
-pub(in crate::membership) fn pages(entries: Vec<PageEntry>) -> Vec<Frame> {
+pub(in crate::membership) fn pages(entries: Vec<SyncPageEntry>) -> Vec<Frame> {
     /// An upper limit for the length of an entry without its record.
     const ENTRY_OVERHEAD: usize = 12;
-    let len = |entry: &PageEntry| entry.record.len() + ENTRY_OVERHEAD;
+    let len = |entry: &SyncPageEntry| entry.record.len() + ENTRY_OVERHEAD;
     paginate(entries, len, |entries, last| Frame::Page { entries, last })
 }
 
@@ -240,14 +240,14 @@ mod tests {
             connections.start_sync(link, now);
             connections.receive_digest(link, vec![entry; DIGEST_ENTRIES_MAX], last, now)
         };
-        assert!((0..8).all(|n| receive(n, false) == DigestStep::More));
-        assert!(matches!(receive(8, false), DigestStep::Unexpected));
-        assert!(matches!(receive(9, true), DigestStep::Complete(_)));
+        assert!((0..8).all(|n| receive(n, false) == SyncDigestStep::More));
+        assert!(matches!(receive(8, false), SyncDigestStep::Unexpected));
+        assert!(matches!(receive(9, true), SyncDigestStep::Complete(_)));
     }
 
     #[test]
     fn pagination_splits_entries_and_marks_last_frame() {
-        let entry = PageEntry {
+        let entry = SyncPageEntry {
             record: vec![7; 1_000],
             accusation: None,
         };

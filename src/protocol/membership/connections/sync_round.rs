@@ -24,7 +24,7 @@ enum SyncStage {
 
 /// The next step after a digest frame.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::membership) enum DigestStep {
+pub(in crate::membership) enum SyncDigestStep {
     /// The digest is complete. Compare it with this node's view.
     Complete(Vec<DigestEntry>),
     /// More digest frames will follow.
@@ -59,21 +59,21 @@ impl SyncRound {
         entries: Vec<DigestEntry>,
         last: bool,
         deadline: Timestamp,
-    ) -> DigestStep {
+    ) -> SyncDigestStep {
         let SyncStage::Digest(received) = &mut self.stage else {
-            return DigestStep::Unexpected;
+            return SyncDigestStep::Unexpected;
         };
         if received.len() + entries.len() > DIGEST_ENTRIES_MAX {
-            return DigestStep::Unexpected;
+            return SyncDigestStep::Unexpected;
         }
         received.extend(entries);
         self.deadline = deadline;
         if !last {
-            return DigestStep::More;
+            return SyncDigestStep::More;
         }
         let complete = std::mem::take(received);
         self.stage = SyncStage::Pages;
-        DigestStep::Complete(complete)
+        SyncDigestStep::Complete(complete)
     }
 
     /// Records that a page has arrived. Returns whether it ends the sync.

@@ -18,20 +18,29 @@ fn successful_dial_releases_work_queued_for_peer() {
     let a = id("a");
     let job = connections
         .dials
-        .enqueue(&a, PeerJob::Probe(1))
+        .enqueue(&a, PendingPeerRequest::Probe(1))
         .unwrap_err();
     connections.dials.start(&a, LinkId::dialed(0), vec![job]);
-    connections.dials.enqueue(&a, PeerJob::Sync).unwrap();
-    connections.dials.enqueue(&a, PeerJob::Sync).unwrap();
+    connections
+        .dials
+        .enqueue(&a, PendingPeerRequest::Sync)
+        .unwrap();
+    connections
+        .dials
+        .enqueue(&a, PendingPeerRequest::Sync)
+        .unwrap();
     let jobs = connections.open_member(now, LinkId::dialed(0), &a, GENERATION);
-    assert_eq!(jobs, [PeerJob::Probe(1), PeerJob::Sync]);
+    assert_eq!(
+        jobs,
+        [PendingPeerRequest::Probe(1), PendingPeerRequest::Sync]
+    );
     assert_eq!(
         connections.find_link(now, &a, false),
         Some(LinkId::dialed(0))
     );
-    connections.remove(LinkId::dialed(0), Some(LinkEnd::Lost));
+    connections.remove(LinkId::dialed(0), Some(DisconnectKind::Lost));
     let closed = connections.next_unfinished().unwrap();
-    let lost = Some((GENERATION, Some(LinkEnd::Lost)));
+    let lost = Some((GENERATION, Some(DisconnectKind::Lost)));
     assert_eq!((closed.peer, closed.lost), (a.clone(), lost));
     assert_eq!(connections.find_link(now, &a, false), None);
 }
@@ -76,12 +85,15 @@ fn only_one_sync_per_peer_runs_at_once() {
         incarnation: 3,
     };
     let mut digest = |link, last| connections.receive_digest(link, vec![entry], last, LATER);
-    assert_eq!(digest(two, true), DigestStep::Unexpected);
-    assert_eq!(digest(one, false), DigestStep::More);
+    assert_eq!(digest(two, true), SyncDigestStep::Unexpected);
+    assert_eq!(digest(one, false), SyncDigestStep::More);
     assert!(!connections.receive_page(one, true, LATER));
     let mut digest = |link, last| connections.receive_digest(link, vec![entry], last, LATER);
-    assert_eq!(digest(one, true), DigestStep::Complete(vec![entry, entry]));
-    assert_eq!(digest(one, true), DigestStep::Unexpected);
+    assert_eq!(
+        digest(one, true),
+        SyncDigestStep::Complete(vec![entry, entry])
+    );
+    assert_eq!(digest(one, true), SyncDigestStep::Unexpected);
     assert!(!connections.receive_page(one, false, LATER));
     assert!(connections.receive_page(one, true, LATER));
     let is_sync = |work: &ConnectionWork| matches!(work, ConnectionWork::Sync(_));

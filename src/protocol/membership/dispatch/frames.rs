@@ -5,8 +5,8 @@ use std::sync::Arc;
 use crate::admission::{FrameError, LinkId};
 use crate::crypto::AdvertisedKeys;
 use crate::membership::Membership;
-use crate::membership::connections::{ConnectionWork, DigestStep, reply_to_sync, send_pages};
-use phalanx_gossip::swim::{BodyError, FallbackOutcome, SyncOutcome};
+use crate::membership::connections::{ConnectionWork, SyncDigestStep, reply_to_sync, send_pages};
+use phalanx_gossip::swim::{FallbackProbeOutcome, GossipBodyError, SyncOutcome};
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::message::GossipBody;
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -65,20 +65,20 @@ impl Membership {
                     let result = identities.receive_body(context, local, from, generation, &body);
                     // A sender that is no longer a member violates no rule. It will learn its state
                     // later.
-                    !matches!(result, Err(BodyError::Malformed(_)))
+                    !matches!(result, Err(GossipBodyError::Malformed(_)))
                 }
                 Err(_) => false,
             },
             Frame::Digest { entries, last } => {
                 match connections.receive_digest(link, entries, last, context.deadline()) {
-                    DigestStep::Complete(theirs) => {
+                    SyncDigestStep::Complete(theirs) => {
                         let diff = context.swim.view().compare(&theirs);
                         context.send(link, Frame::Want(diff.want));
                         send_pages(context, link, diff.give);
                         true
                     }
-                    DigestStep::More => true,
-                    DigestStep::Unexpected => false,
+                    SyncDigestStep::More => true,
+                    SyncDigestStep::Unexpected => false,
                 }
             }
             Frame::CheckPeers { request } => {
@@ -137,7 +137,7 @@ impl Membership {
                     // A dead voter responds. In a sync, each end refutes its death.
                     parts.keys.start_sync(context, connections, link);
                 }
-                let outcome = FallbackOutcome::Acked { view };
+                let outcome = FallbackProbeOutcome::Acked { view };
                 context.swim.handle_fallback(context.now, probe, outcome);
                 true
             }

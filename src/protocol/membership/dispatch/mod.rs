@@ -9,17 +9,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::connections::{
-    ConnectionWork, ContentKind, FailedDial, FailedHandshake, FetchRequest, PeerJob, UnfinishedWork,
+    ConnectionWork, FailedDialPurpose, FailedHandshake, FetchRequest, FetchableKind,
+    PendingPeerRequest, UnfinishedWork,
 };
 use super::context::MembershipContext;
 use super::identities::{RenewalStep, refuses_certificate};
 use super::joining::{authorize_joiner, authorize_listener, authorize_member};
-use super::{Event, Membership, Output, Parts, TransportChoice};
+use super::{Event, Membership, MembershipComponents, MembershipOutput, TransportChoice};
 use crate::admission::{AdmissionAction, JoinVerdict, LinkId, PeerInfo};
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::swim::{self, FallbackOutcome, Member, PortState, SyncOutcome};
+use phalanx_gossip::swim::{self, FallbackProbeOutcome, Member, PortState, SyncOutcome};
 use phalanx_gossip::wire::frame::{Frame, PeerCheckFailure};
-use phalanx_gossip::wire::hello::{LinkPurpose, Side};
+use phalanx_gossip::wire::hello::{ConnectionSide, LinkPurpose};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_gossip::wire::update::decode_record;
 
@@ -28,7 +29,7 @@ const DRY_RUN_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl Membership {
     /// Divides the node into the [`MembershipContext`] for one call, and the parts.
-    pub(super) fn split(&mut self) -> (MembershipContext<'_>, &mut Parts) {
+    pub(super) fn split(&mut self) -> (MembershipContext<'_>, &mut MembershipComponents) {
         let context = MembershipContext {
             now: self.now,
             options: &self.options,
@@ -118,7 +119,7 @@ impl Membership {
                         .connectivity
                         .start_chain_poll(&context, chain, &members);
                     for id in members {
-                        self.with_connection(&id, PeerJob::PeerCheck(request));
+                        self.with_connection(&id, PendingPeerRequest::PeerCheck(request));
                     }
                 }
                 RenewalStep::Present(certificate) => {
@@ -139,12 +140,12 @@ impl Membership {
                 .pending
                 .next_peer(&mut context, &parts.connections)
         {
-            self.with_connection(&peer, PeerJob::Identities);
+            self.with_connection(&peer, PendingPeerRequest::Identities);
         }
         while let (mut context, parts) = self.split()
             && let Some(peer) = parts.metadata.next_peer(&mut context, &parts.connections)
         {
-            self.with_connection(&peer, PeerJob::Metadata);
+            self.with_connection(&peer, PendingPeerRequest::Metadata);
         }
     }
 
@@ -152,13 +153,13 @@ impl Membership {
     pub(super) fn probe_voters(&mut self) {
         let (mut context, parts) = self.split();
         for (voter, nonce) in parts.quorum.probe(&mut context) {
-            self.with_connection(&voter, PeerJob::VoterProbe(nonce));
+            self.with_connection(&voter, PendingPeerRequest::VoterProbe(nonce));
         }
     }
 
     /// Does a job on a connection to a member. If there is no connection, it opens one. If the
     /// connection stalls, the job is repeated once on another.
-    pub(super) fn with_connection(&mut self, id: &MemberId, job: PeerJob) {
+    pub(super) fn with_connection(&mut self, id: &MemberId, job: PendingPeerRequest) {
         let (mut context, parts) = self.split();
         if let Some((link, job)) = parts.connections.with_connection(&mut context, id, job) {
             parts.connections.watch_job(&mut context, link, &job);
@@ -168,26 +169,28 @@ impl Membership {
 
     /// Does a job that is not repeated, because it has already waited for a new connection or is a
     /// repetition itself.
-    pub(super) fn resume_job(&mut self, id: &MemberId, job: PeerJob) {
+    pub(super) fn resume_job(&mut self, id: &MemberId, job: PendingPeerRequest) {
         let (mut context, parts) = self.split();
         if let Some((link, job)) = parts.connections.with_connection(&mut context, id, job) {
             self.start_job(link, job);
         }
     }
 
-    fn start_job(&mut self, link: LinkId, job: PeerJob) {
+    fn start_job(&mut self, link: LinkId, job: PendingPeerRequest) {
         let (mut context, parts) = self.split();
         let context = &mut context;
         let connections = &mut parts.connections;
         match job {
-            PeerJob::Body(body) => context.send(link, Frame::Body(body)),
-            PeerJob::Identities => parts.identities.pending.request(context, connections, link),
-            PeerJob::Metadata => parts.metadata.request(context, connections, link),
-            PeerJob::Probe(probe) | PeerJob::VoterProbe(probe) => {
+            PendingPeerRequest::Body(body) => context.send(link, Frame::Body(body)),
+            PendingPeerRequest::Identities => {
+                parts.identities.pending.request(context, connections, link)
+            }
+            PendingPeerRequest::Metadata => parts.metadata.request(context, connections, link),
+            PendingPeerRequest::Probe(probe) | PendingPeerRequest::VoterProbe(probe) => {
                 connections.send_probe(context, link, probe)
             }
-            PeerJob::Sync => parts.keys.start_sync(context, connections, link),
-            PeerJob::PeerCheck(request) => {
+            PendingPeerRequest::Sync => parts.keys.start_sync(context, connections, link),
+            PendingPeerRequest::PeerCheck(request) => {
                 parts
                     .connectivity
                     .send_request(context, connections, link, request)
@@ -216,7 +219,7 @@ impl Membership {
             }
             AdmissionAction::Close(link) => {
                 parts.connections.remove(link, None);
-                context.emit(Output::Close(link));
+                context.emit(MembershipOutput::Close(link));
             }
             AdmissionAction::Committed {
                 link,
@@ -295,7 +298,7 @@ impl Membership {
                     Some(id) => TransportChoice::QuicOrTcp(parts.identities.quic_port(context, id)),
                     None => TransportChoice::Tcp,
                 };
-                context.emit(Output::Open {
+                context.emit(MembershipOutput::Open {
                     link,
                     addr,
                     transport,
@@ -320,7 +323,7 @@ impl Membership {
                 id,
                 signed_identity,
             } => {
-                context.emit(Output::VerifyIdentity {
+                context.emit(MembershipOutput::VerifyIdentity {
                     id,
                     signed_identity,
                 });
@@ -372,7 +375,7 @@ impl Membership {
                         .swim
                         .handle_port(context.now, check, PortState::Open);
                 } else if let Some(addr) = parts.connections.dials.reserve_dial(context, &to) {
-                    context.emit(Output::CheckPort { check, addr });
+                    context.emit(MembershipOutput::CheckPort { check, addr });
                 } else {
                     context
                         .swim
@@ -383,7 +386,7 @@ impl Membership {
             SwimAction::Event(event) => parts.handle_event(context, event, false),
             SwimAction::ProcessEnded(event) => parts.handle_event(context, event, true),
             SwimAction::FallbackProbe { to, probe } => {
-                self.with_connection(&to, PeerJob::Probe(probe))
+                self.with_connection(&to, PendingPeerRequest::Probe(probe))
             }
             SwimAction::TombstoneRemoved(ref id) | SwimAction::TombstoneExpired(ref id) => {
                 if matches!(action, SwimAction::TombstoneRemoved(_)) {
@@ -406,7 +409,7 @@ impl Membership {
                         .stop(context, RefusalCode::MemberIdInUse, None, None);
                 }
             }
-            SwimAction::StartSync { with } => self.with_connection(&with, PeerJob::Sync),
+            SwimAction::StartSync { with } => self.with_connection(&with, PendingPeerRequest::Sync),
             SwimAction::Validated(id) => {
                 if let Some(member) = context.swim.member(id.as_str()) {
                     parts.joining.handle_found(member.record());
@@ -424,16 +427,18 @@ impl Membership {
                 let unsent = datagrams.send(context, &parts.local, identities, keys, &to, body);
                 if let Some(body) = unsent {
                     parts.connections.validate_address(context, &to);
-                    self.with_connection(&to, PeerJob::Body(body));
+                    self.with_connection(&to, PendingPeerRequest::Body(body));
                 }
             }
-            SwimAction::SendFrame { to, body } => self.with_connection(&to, PeerJob::Body(body)),
+            SwimAction::SendFrame { to, body } => {
+                self.with_connection(&to, PendingPeerRequest::Body(body))
+            }
         }
     }
 }
 
 // Steps that need several parts.
-impl Parts {
+impl MembershipComponents {
     /// Gives unfinished work of closed connections, and jobs that got no connection, back to their
     /// parts.
     fn fail_unfinished_work(&mut self, context: &mut MembershipContext<'_>) {
@@ -459,8 +464,10 @@ impl Parts {
                         self.connectivity.handle_no_reply(&peer, request, fault);
                     }
                     ConnectionWork::Fetch(FetchRequest { kind, digests, .. }) => match kind {
-                        ContentKind::Identities => self.identities.pending.retry(context, digests),
-                        ContentKind::Metadata => {
+                        FetchableKind::Identities => {
+                            self.identities.pending.retry(context, digests)
+                        }
+                        FetchableKind::Metadata => {
                             self.metadata.retry(context, &self.connections, digests);
                         }
                     },
@@ -470,35 +477,37 @@ impl Parts {
             for job in jobs {
                 match job {
                     // Gossip sends it again.
-                    PeerJob::Body(_) => {}
-                    PeerJob::Identities => {
+                    PendingPeerRequest::Body(_) => {}
+                    PendingPeerRequest::Identities => {
                         self.identities.pending.handle_unreachable(context, &peer);
                     }
-                    PeerJob::Metadata => {
+                    PendingPeerRequest::Metadata => {
                         self.metadata
                             .handle_unreachable(context, &self.connections, &peer)
                     }
-                    PeerJob::Probe(probe) => {
+                    PendingPeerRequest::Probe(probe) => {
                         // A member that refuses is up, unless another node is known to have its
                         // address.
                         let is_up = matches!(code, RefusalCode::Busy | RefusalCode::JoinFirst)
                             && !self.connections.dials.is_address_reused(&peer);
                         let outcome = if is_up {
-                            FallbackOutcome::Refused
+                            FallbackProbeOutcome::Refused
                         } else {
-                            FallbackOutcome::Failed
+                            FallbackProbeOutcome::Failed
                         };
                         context.swim.handle_fallback(context.now, probe, outcome);
                     }
-                    PeerJob::Sync => {
+                    PendingPeerRequest::Sync => {
                         let outcome = SyncOutcome::Failed;
                         self.connections.record_sync(context, &peer, outcome);
                     }
-                    PeerJob::PeerCheck(request) => {
+                    PendingPeerRequest::PeerCheck(request) => {
                         let fault = PeerCheckFailure::new(code, "it could not be asked");
                         self.connectivity.handle_no_reply(&peer, request, fault);
                     }
-                    PeerJob::VoterProbe(_) => self.quorum.handle_dial_failed(&peer, code),
+                    PendingPeerRequest::VoterProbe(_) => {
+                        self.quorum.handle_dial_failed(&peer, code)
+                    }
                 }
             }
             if let Some((generation, end)) = lost {
@@ -525,8 +534,8 @@ impl Parts {
         if refuses_certificate(code) {
             self.identities.renewal.poll_soon(context.now);
         }
-        if failed == FailedDial::Messages {
-            context.emit(Output::ConnectFailed { link, code });
+        if failed == FailedDialPurpose::Messages {
+            context.emit(MembershipOutput::ConnectFailed { link, code });
         }
         if code == RefusalCode::JoinFirst && self.local.is_running() {
             let identities = &self.identities;
@@ -541,7 +550,7 @@ impl Parts {
         context: &mut MembershipContext<'_>,
         link: LinkId,
         peer: PeerInfo,
-        side: Side,
+        side: ConnectionSide,
         first: Option<Frame>,
     ) {
         let is_dialed = self.connections.dials.finish_for_messages(link);
@@ -552,7 +561,7 @@ impl Parts {
             }
             Err(code) => {
                 if is_dialed {
-                    context.emit(Output::ConnectFailed { link, code });
+                    context.emit(MembershipOutput::ConnectFailed { link, code });
                 }
                 context.admission.close(context.now, link, None);
             }

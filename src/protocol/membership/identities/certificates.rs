@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Identities;
+use super::IdentityVerifier;
 use super::renewal::PendingCertificate;
 use crate::admission::{Admission, PeerInfo, VerifiedIdentity};
 use crate::membership::options::MembershipOptions;
@@ -20,7 +20,7 @@ pub const UNVALIDATED_PER_KEY_MAX: usize = 64;
 
 /// The member whose certificate expires first.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SoonestExpiry {
+pub struct EarliestCertExpiry {
     /// The member id.
     pub member: MemberId,
     /// The time at which its certificate expires, or a CA above it if that is earlier.
@@ -61,7 +61,7 @@ pub struct MemberCertificates<'a> {
     pub(in crate::membership) options: &'a MembershipOptions,
     pub(in crate::membership) swim: &'a Swim,
     pub(in crate::membership) admission: &'a Admission,
-    pub(in crate::membership) identities: &'a Identities,
+    pub(in crate::membership) identities: &'a IdentityVerifier,
 }
 
 // For operators.
@@ -88,9 +88,9 @@ impl<'a> MemberCertificates<'a> {
 
     /// Returns the other live member whose certificate expires first, or has already expired.
     #[must_use]
-    pub fn soonest_expiry(&self) -> Option<SoonestExpiry> {
+    pub fn soonest_expiry(&self) -> Option<EarliestCertExpiry> {
         let first = self.live().min_by_key(|verified| verified.not_after())?;
-        Some(SoonestExpiry {
+        Some(EarliestCertExpiry {
             member: first.claims().id.clone(),
             not_after: first.not_after(),
             renew_by: first.renew_by(),

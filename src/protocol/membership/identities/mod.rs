@@ -1,4 +1,4 @@
-//! [`Identities`] checks each received record before failure detection gets it. A record must
+//! [`IdentityVerifier`] checks each received record before failure detection gets it. A record must
 //! have a signature of its owner, whose certificate this node trusts (`docs/reference/protocol.md`,
 //! "Records").
 //!
@@ -43,8 +43,8 @@ use super::local_member::LocalNode;
 use crate::admission::{LinkId, VerifiedIdentity};
 use crate::crypto;
 use phalanx_gossip::member::{Generation, IdentityDigest, MemberId};
-use phalanx_gossip::swim::BodyError;
-use phalanx_gossip::wire::frame::{Frame, PageEntry};
+use phalanx_gossip::swim::GossipBodyError;
+use phalanx_gossip::wire::frame::{Frame, SyncPageEntry};
 use phalanx_gossip::wire::hello::SignedIdentity;
 use phalanx_gossip::wire::message::GossipBody;
 use phalanx_gossip::wire::update::{RecordRef, UpdateRef, decode_record, record_statement};
@@ -56,7 +56,7 @@ pub(super) use certificates::IdAvailability;
 #[cfg(any(test, feature = "fault-injection"))]
 pub use certificates::IdAvailability;
 pub use certificates::{
-    MemberCertificates, SoonestExpiry, UNVALIDATED_PER_KEY_MAX, UntrustedMember,
+    EarliestCertExpiry, MemberCertificates, UNVALIDATED_PER_KEY_MAX, UntrustedMember,
 };
 pub use pending_records::{
     FETCH_ATTEMPTS_MAX, PENDING_PAGE_RECORDS_MAX, PENDING_RECORD_TIMEOUT, PENDING_RECORDS_MAX,
@@ -92,7 +92,7 @@ pub struct RecordStats {
 
 /// Checks records and identities. See the [module documentation](self).
 #[derive(Debug)]
-pub(super) struct Identities {
+pub(super) struct IdentityVerifier {
     verified: VerifiedIdentities,
     rejected: RejectedIdentities,
     pub(super) pending: PendingRecords,
@@ -139,7 +139,7 @@ enum RecordVerdict {
     Untrusted,
 }
 
-impl Identities {
+impl IdentityVerifier {
     pub(super) fn new(now: Timestamp) -> Self {
         Self {
             verified: VerifiedIdentities::new(now),
@@ -218,7 +218,7 @@ impl Identities {
 }
 
 // Received records.
-impl Identities {
+impl IdentityVerifier {
     /// Passes a gossip body to failure detection, but without records that fail the check.
     pub(super) fn receive_body(
         &mut self,
@@ -227,7 +227,7 @@ impl Identities {
         from: &str,
         generation: Generation,
         body: &GossipBody<'_>,
-    ) -> Result<(), BodyError> {
+    ) -> Result<(), GossipBodyError> {
         let now = context.now;
         self.source.set(from, true);
         if !context.is_tls() {
@@ -262,7 +262,7 @@ impl Identities {
                 self.store(context, verified);
             }
             RecordVerdict::UnknownIdentity(digest) => {
-                let entry = PageEntry {
+                let entry = SyncPageEntry {
                     record: record.encoded.to_vec(),
                     accusation: None,
                 };
@@ -282,8 +282,8 @@ impl Identities {
         local: &LocalNode,
         from: &MemberId,
         link: LinkId,
-        entries: Vec<PageEntry>,
-    ) -> Option<Vec<PageEntry>> {
+        entries: Vec<SyncPageEntry>,
+    ) -> Option<Vec<SyncPageEntry>> {
         let mut corrections = Vec::new();
         for entry in entries {
             let correction = self.receive_entry(context, local, from.clone(), Some(link), entry)?;
@@ -300,8 +300,8 @@ impl Identities {
         local: &LocalNode,
         from: MemberId,
         via: Option<LinkId>,
-        entry: PageEntry,
-    ) -> Option<Option<PageEntry>> {
+        entry: SyncPageEntry,
+    ) -> Option<Option<SyncPageEntry>> {
         let now = context.now;
         self.source.set(from.as_str(), false);
         if !context.is_tls() {
@@ -363,7 +363,7 @@ impl Identities {
 }
 
 // Checks of records.
-impl Identities {
+impl IdentityVerifier {
     /// Checks a record that would change the view, and counts the result.
     fn verify_and_count(
         &mut self,
@@ -485,7 +485,7 @@ impl Identities {
 }
 
 // Pending records.
-impl Identities {
+impl IdentityVerifier {
     /// Accepts the pending records whose identities are known now, and asks for missing identities
     /// on the connections on which their records arrived.
     pub(super) fn fetch(

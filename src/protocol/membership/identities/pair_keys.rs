@@ -1,21 +1,21 @@
 //! The pair secrets that this node shares with the other members. They prove which member has sent
 //! a datagram, and that the target of a probe has acked to a relay.
 
-use super::Identities;
-use crate::crypto::PairSecret;
+use super::IdentityVerifier;
+use crate::crypto::PairwiseSecret;
 use crate::membership::context::MembershipContext;
 use crate::membership::local_member::LocalNode;
 use phalanx_gossip::member::Generation;
 use phalanx_gossip::wire::message::{AckMac, GossipMessage, ProbeOrigin};
 
-impl Identities {
+impl IdentityVerifier {
     /// Returns the secret that this node shares with a member, and the generation of the member.
     /// Without TLS, there is none.
     pub(in crate::membership) fn pair_secret(
         &mut self,
         local: &LocalNode,
         id: &str,
-    ) -> Option<(Generation, &PairSecret)> {
+    ) -> Option<(Generation, &PairwiseSecret)> {
         self.verified.pair_secret(local.key_pair()?, id)
     }
 

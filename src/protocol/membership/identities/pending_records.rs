@@ -14,11 +14,11 @@ use std::time::Duration;
 
 use super::RecordStats;
 use crate::admission::{LinkId, UNAUTHENTICATED_LEN_MAX};
-use crate::membership::connections::{ContentDigest, ContentKind, PeerConnections};
+use crate::membership::connections::{ContentDigest, FetchableKind, PeerConnections};
 use crate::membership::context::MembershipContext;
 use crate::membership::replication::fetcher::{ContentFetcher, FetchPolicy};
 use phalanx_gossip::member::{IdentityDigest, MemberId};
-use phalanx_gossip::wire::frame::{Frame, PageEntry, WANTED_IDENTITIES_MAX};
+use phalanx_gossip::wire::frame::{Frame, SyncPageEntry, WANTED_IDENTITIES_MAX};
 use phalanx_gossip::wire::hello::SignedIdentity;
 use phalanx_time::Timestamp;
 
@@ -52,7 +52,7 @@ pub(in crate::membership) struct PendingRecords {
 /// A pending record.
 #[derive(Debug)]
 pub(super) struct PendingRecord {
-    pub(super) entry: PageEntry,
+    pub(super) entry: SyncPageEntry,
     /// The member that has sent it.
     pub(super) from: MemberId,
     /// The connection on which it arrived, or `None` if it arrived in a datagram.
@@ -71,7 +71,7 @@ impl Default for PendingRecords {
             oldest_first: BTreeSet::new(),
             waiting_for: BTreeMap::new(),
             fetcher: ContentFetcher::new(
-                ContentKind::Identities,
+                FetchableKind::Identities,
                 WANTED_IDENTITIES_MAX,
                 FetchPolicy::AnyMember,
             ),
@@ -90,7 +90,7 @@ impl PendingRecords {
         digest: IdentityDigest,
         from: MemberId,
         via: Option<LinkId>,
-        entry: PageEntry,
+        entry: SyncPageEntry,
     ) {
         let Ok(id) = entry.record().map(|record| record.to_record().id) else {
             return;
@@ -253,7 +253,7 @@ impl PendingRecords {
         entries: Vec<SignedIdentity>,
         last: bool,
     ) -> Option<()> {
-        let request = connections.request(link, ContentKind::Identities)?;
+        let request = connections.request(link, FetchableKind::Identities)?;
         for signed_identity in entries {
             let is_short = signed_identity.encoded_len() <= UNAUTHENTICATED_LEN_MAX;
             if !is_short || !request.digests.remove(&signed_identity.hash().digest().0) {
@@ -264,7 +264,7 @@ impl PendingRecords {
         }
         request.deadline = context.deadline();
         if last {
-            let missing = connections.finish_request(link, ContentKind::Identities);
+            let missing = connections.finish_request(link, FetchableKind::Identities);
             self.retry(context, missing);
         }
         Some(())
@@ -313,7 +313,7 @@ impl PendingRecords {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::Output;
+    use crate::membership::MembershipOutput;
     use crate::membership::tests::{NOW, node, record};
     use phalanx_gossip::member::Generation;
     use phalanx_gossip::wire::update::encode_record;
@@ -327,7 +327,7 @@ mod tests {
         let digest = IdentityDigest([1; 16]);
         let from = MemberId::new("3").unwrap();
         for link in links {
-            let entry = PageEntry {
+            let entry = SyncPageEntry {
                 record: encode_record(&record("2", 2, 5), &[]),
                 accusation: None,
             };
@@ -342,7 +342,7 @@ mod tests {
     fn unverified_member_record_remembers_bounded_number_of_connections() {
         let mut records = PendingRecords::default();
         let from = MemberId::new("3").unwrap();
-        let entry = PageEntry {
+        let entry = SyncPageEntry {
             record: encode_record(&record("2", 2, 5), &[]),
             accusation: None,
         };
@@ -366,19 +366,19 @@ mod tests {
         let mut node = node(None);
         let (mut context, _) = node.split();
         for _ in 0..2 {
-            let entry = PageEntry {
+            let entry = SyncPageEntry {
                 record: encode_record(&record("2", 2, 5), &[]),
                 accusation: None,
             };
             records.insert(NOW, digest, from.clone(), Some(link), entry);
             records.request_all(&mut context, &mut connections);
             assert_eq!(records.idle().count(), 0, "it is asked for");
-            connections.finish_request(link, ContentKind::Identities);
+            connections.finish_request(link, FetchableKind::Identities);
         }
         let sent = context
             .outbox
             .iter()
-            .filter(|output| matches!(output, Output::Send(..)));
+            .filter(|output| matches!(output, MembershipOutput::Send(..)));
         assert_eq!(sent.count(), 1);
     }
 }

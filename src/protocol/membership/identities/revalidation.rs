@@ -3,20 +3,20 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Identities;
+use super::IdentityVerifier;
 use super::renewal::{ChainVerdict, RenewalStep};
 use super::verified::RejectedIdentities;
 use crate::membership::connections::{FailedHandshake, PeerConnections};
 use crate::membership::context::MembershipContext;
 use crate::membership::local_member::LocalNode;
 use crate::membership::options::{CertExpiryPolicy, MembershipOptions};
-use crate::membership::output::{Event, Output};
+use crate::membership::output::{Event, MembershipOutput};
 use phalanx_gossip::member::{IdentityDigest, MemberId};
 use phalanx_gossip::wire::hello::IdentityClaims;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::{Timestamp, WallClock};
 
-impl Identities {
+impl IdentityVerifier {
     /// Handles the result for a signed identity that was fetched or verified again.
     pub(in crate::membership) fn handle_verified(
         &mut self,
@@ -80,7 +80,7 @@ impl Identities {
             by_us: true,
             correlation: None,
         };
-        connections.record_refusal(context, refused, Some(id), Some(Output::Event));
+        connections.record_refusal(context, refused, Some(id), Some(MembershipOutput::Event));
     }
 
     /// Returns the next step of the change to another certificate of this node.

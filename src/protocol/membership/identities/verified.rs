@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::admission::VerifiedIdentity;
-use crate::crypto::{GossipKeyPair, PairSecret};
+use crate::crypto::{GossipKeyPair, PairwiseSecret};
 use crate::membership::context::MembershipContext;
 use crate::membership::options::MembershipOptions;
 use phalanx_gossip::member::{Generation, IdentityDigest, MemberId};
@@ -31,7 +31,7 @@ pub(super) struct VerifiedIdentities {
     wall_clock: WallClock,
     /// The pair secrets that were needed so far, each with the member's generation and this node's
     /// own public key. This map is never iterated, because its order must not affect outputs.
-    secrets: HashMap<MemberId, (Generation, [u8; 32], PairSecret)>,
+    secrets: HashMap<MemberId, (Generation, [u8; 32], PairwiseSecret)>,
 }
 
 impl VerifiedIdentities {
@@ -93,7 +93,7 @@ impl VerifiedIdentities {
         &mut self,
         own: &GossipKeyPair,
         id: &str,
-    ) -> Option<(Generation, &PairSecret)> {
+    ) -> Option<(Generation, &PairwiseSecret)> {
         let cached = self.secrets.get(id);
         if cached.is_none_or(|(_, ours, _)| *ours != own.agreement()) {
             let (id, verified) = self.by_id.get_key_value(id)?;

@@ -10,7 +10,7 @@ use crate::admission::{
 use crate::membership::JoinDeps;
 use crate::membership::connections::pages;
 use crate::membership::context::MembershipContext;
-use crate::membership::identities::{IdAvailability, Identities};
+use crate::membership::identities::{IdAvailability, IdentityVerifier};
 use phalanx_gossip::member::{MemberRecord, MemberState};
 use phalanx_gossip::wire::frame::WireKeyring;
 use phalanx_gossip::wire::hello::JoinId;
@@ -24,7 +24,7 @@ const ID_IN_USE_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Decides whether the id of a joiner is free.
 pub(in crate::membership) fn authorize_joiner(
     context: &MembershipContext<'_>,
-    identities: &Identities,
+    identities: &IdentityVerifier,
     peer: &PeerInfo,
     record: &MemberRecord,
 ) -> JoinVerdict {

@@ -1,4 +1,4 @@
-//! [`Bootstrap`] does the rounds in which a node that is alone dials its contact points. It also
+//! [`ClusterBootstrap`] does the rounds in which a node that is alone dials its contact points. It also
 //! decides whether the refusals in a round are permanent (`docs/reference/protocol.md`,
 //! "Refusals").
 //!
@@ -80,7 +80,7 @@ pub(super) enum BootstrapResult {
 
 /// The contact points and the running round.
 #[derive(Debug)]
-pub(super) struct Bootstrap {
+pub(super) struct ClusterBootstrap {
     own: SocketAddr,
     /// See
     /// [`MembershipOptions::ready_on_tls_mismatch`](crate::membership::MembershipOptions::ready_on_tls_mismatch).
@@ -89,7 +89,7 @@ pub(super) struct Bootstrap {
     is_in_round: bool,
     resolving: BTreeSet<ContactPoint>,
     unresolved: bool,
-    addrs: BTreeMap<SocketAddr, AddressState>,
+    addrs: BTreeMap<SocketAddr, ContactAttemptState>,
     next_round: Option<Timestamp>,
     backoff: Duration,
     /// The host names whose periodic lookup has not returned yet.
@@ -100,13 +100,13 @@ pub(super) struct Bootstrap {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum AddressState {
+enum ContactAttemptState {
     Waiting,
     Dialing,
     Ended(ContactOutcome),
 }
 
-impl Bootstrap {
+impl ClusterBootstrap {
     pub(super) fn new(own: SocketAddr, ready_on_tls_mismatch: bool) -> Self {
         Self {
             own,
@@ -162,7 +162,9 @@ impl Bootstrap {
         self.unresolved |= addrs.is_empty();
         let own = self.own;
         for addr in addrs.iter().map(canonical).filter(|addr| *addr != own) {
-            self.addrs.entry(addr).or_insert(AddressState::Waiting);
+            self.addrs
+                .entry(addr)
+                .or_insert(ContactAttemptState::Waiting);
             self.remember(addr);
         }
     }
@@ -217,13 +219,13 @@ impl Bootstrap {
         let busy = self
             .addrs
             .values()
-            .filter(|state| **state == AddressState::Dialing)
+            .filter(|state| **state == ContactAttemptState::Dialing)
             .count();
         let mut waiting: Vec<_> = self.waiting().collect();
         let mut dial = Vec::new();
         while busy + dial.len() < DIALS_MAX && !waiting.is_empty() {
             let addr = waiting.swap_remove(rng.random_range(0..waiting.len()));
-            self.addrs.insert(addr, AddressState::Dialing);
+            self.addrs.insert(addr, ContactAttemptState::Dialing);
             dial.push(addr);
         }
         dial
@@ -232,7 +234,7 @@ impl Bootstrap {
     /// Stores the result of an address. It is ignored if it is not part of the round.
     pub(super) fn record_outcome(&mut self, addr: SocketAddr, outcome: ContactOutcome) {
         if let Some(state) = self.addrs.get_mut(&addr) {
-            *state = AddressState::Ended(outcome);
+            *state = ContactAttemptState::Ended(outcome);
         }
     }
 
@@ -299,22 +301,22 @@ impl Bootstrap {
     fn waiting(&self) -> impl Iterator<Item = SocketAddr> + '_ {
         self.addrs
             .iter()
-            .filter(|(_, state)| **state == AddressState::Waiting)
+            .filter(|(_, state)| **state == ContactAttemptState::Waiting)
             .map(|(addr, _)| *addr)
     }
 
     fn outcomes(&self) -> impl Iterator<Item = (SocketAddr, ContactOutcome)> + '_ {
         self.addrs.iter().filter_map(|(addr, state)| match state {
-            AddressState::Ended(outcome) => Some((*addr, *outcome)),
-            AddressState::Waiting | AddressState::Dialing => None,
+            ContactAttemptState::Ended(outcome) => Some((*addr, *outcome)),
+            ContactAttemptState::Waiting | ContactAttemptState::Dialing => None,
         })
     }
 
-    fn is_finished(&self, state: AddressState, joined: bool) -> bool {
+    fn is_finished(&self, state: ContactAttemptState, joined: bool) -> bool {
         match state {
-            AddressState::Waiting => joined,
-            AddressState::Dialing => false,
-            AddressState::Ended(_) => true,
+            ContactAttemptState::Waiting => joined,
+            ContactAttemptState::Dialing => false,
+            ContactAttemptState::Ended(_) => true,
         }
     }
 
@@ -409,16 +411,16 @@ mod tests {
 
     const NOW: Timestamp = Timestamp::from_secs(100);
 
-    struct BootstrapRound {
-        contacts: Bootstrap,
+    struct BootstrapFixture {
+        contacts: ClusterBootstrap,
         rng: Pcg64,
     }
 
-    impl BootstrapRound {
+    impl BootstrapFixture {
         /// Starts a round over one contact point for each list of ports. Port 1 is the node itself.
         fn start(points: &[&[u16]]) -> Self {
             let mut round = Self {
-                contacts: Bootstrap::new(addr(1), false),
+                contacts: ClusterBootstrap::new(addr(1), false),
                 rng: Pcg64::seed_from_u64(3),
             };
             let names: Vec<_> = (0..points.len())
@@ -487,61 +489,64 @@ mod tests {
             })
         };
         assert_eq!(
-            BootstrapRound::start(&[&[2], &[3]]).end(&[(2, mismatch), (3, mismatch)]),
+            BootstrapFixture::start(&[&[2], &[3]]).end(&[(2, mismatch), (3, mismatch)]),
             refused_permanently(3, 2)
         );
         assert_eq!(
-            BootstrapRound::start(&[&[1], &[3]]).end(&[(3, mismatch)]),
+            BootstrapFixture::start(&[&[1], &[3]]).end(&[(3, mismatch)]),
             refused_permanently(3, 1),
             "itself does not count"
         );
         assert_eq!(
-            BootstrapRound::start(&[&[2], &[3]]).end(&[(2, OwnAddress), (3, mismatch)]),
+            BootstrapFixture::start(&[&[2], &[3]]).end(&[(2, OwnAddress), (3, mismatch)]),
             refused_permanently(3, 1),
             "nor under an address that it does not advertise"
         );
         let refused = Some(BootstrapResult::Refused);
         assert_eq!(
-            BootstrapRound::start(&[&[2, 4]]).end(&[(2, mismatch), (4, Unreachable)]),
-            refused
-        );
-        assert_eq!(BootstrapRound::start(&[&[2]]).end(&[(2, leaving)]), refused);
-        assert_eq!(
-            BootstrapRound::start(&[&[2]]).end(&[(2, Busy(NOW))]),
+            BootstrapFixture::start(&[&[2, 4]]).end(&[(2, mismatch), (4, Unreachable)]),
             refused
         );
         assert_eq!(
-            BootstrapRound::start(&[&[2], &[]]).end(&[(2, mismatch)]),
+            BootstrapFixture::start(&[&[2]]).end(&[(2, leaving)]),
+            refused
+        );
+        assert_eq!(
+            BootstrapFixture::start(&[&[2]]).end(&[(2, Busy(NOW))]),
+            refused
+        );
+        assert_eq!(
+            BootstrapFixture::start(&[&[2], &[]]).end(&[(2, mismatch)]),
             refused,
             "a name that is not resolved"
         );
         assert_eq!(
-            BootstrapRound::start(&[&[2], &[3]]).end(&[(2, mismatch), (3, Done)]),
+            BootstrapFixture::start(&[&[2], &[3]]).end(&[(2, mismatch), (3, Done)]),
             Some(BootstrapResult::Joined)
         );
         assert_eq!(
-            BootstrapRound::start(&[&[2]]).end(&[(2, Unreachable)]),
+            BootstrapFixture::start(&[&[2]]).end(&[(2, Unreachable)]),
             Some(BootstrapResult::Unreachable)
         );
         assert_eq!(
-            BootstrapRound::start(&[&[2], &[3]]).end(&[(2, OwnAddress), (3, leaving)]),
+            BootstrapFixture::start(&[&[2], &[3]]).end(&[(2, OwnAddress), (3, leaving)]),
             refused,
             "to find itself is not to be let in"
         );
         assert_eq!(
-            BootstrapRound::start(&[&[2], &[3]]).end(&[(2, OwnAddress), (3, Unreachable)]),
+            BootstrapFixture::start(&[&[2], &[3]]).end(&[(2, OwnAddress), (3, Unreachable)]),
             Some(BootstrapResult::Unreachable)
         );
         assert_eq!(
-            BootstrapRound::start(&[&[2]]).end(&[(2, OwnAddress)]),
+            BootstrapFixture::start(&[&[2]]).end(&[(2, OwnAddress)]),
             Some(BootstrapResult::Joined)
         );
         assert_eq!(
-            BootstrapRound::start(&[&[]]).end(&[]),
+            BootstrapFixture::start(&[&[]]).end(&[]),
             Some(BootstrapResult::Unreachable)
         );
         assert_eq!(
-            BootstrapRound::start(&[&[1]]).end(&[]),
+            BootstrapFixture::start(&[&[1]]).end(&[]),
             Some(BootstrapResult::Joined),
             "no contact point but itself"
         );
@@ -561,7 +566,7 @@ mod tests {
             by: 1,
             correlation: None,
         };
-        let end = BootstrapRound::start(&[&[2], &[3]]).end(&outcomes);
+        let end = BootstrapFixture::start(&[&[2], &[3]]).end(&outcomes);
         assert_eq!(end, Some(expected));
     }
 
@@ -590,7 +595,7 @@ mod tests {
             (&[&[2]], &[(2, Unreachable)], false),
             (&[&[2]], &[(2, in_use)], false),
         ] {
-            let mut round = BootstrapRound::start(points);
+            let mut round = BootstrapFixture::start(points);
             round.contacts.ready_on_tls_mismatch = true;
             let end = round.end(outcomes);
             assert_eq!(
@@ -604,7 +609,7 @@ mod tests {
     #[test]
     fn bootstrap_without_contact_points_reports_success_once() {
         for points in [&[][..], &[&[1][..]]] {
-            let mut round = BootstrapRound::start(points);
+            let mut round = BootstrapFixture::start(points);
             let mut finish = || round.contacts.finish_round(NOW, &mut round.rng);
             assert_eq!(finish(), Some(BootstrapResult::Joined));
             assert_eq!(finish(), None);
@@ -613,7 +618,7 @@ mod tests {
 
     #[test]
     fn bootstrap_dials_at_most_three_contact_points_concurrently() {
-        let mut round = BootstrapRound::start(&[&[2, 3, 4, 5, 6]]);
+        let mut round = BootstrapFixture::start(&[&[2, 3, 4, 5, 6]]);
         let dialed = round.contacts.next_dials(&mut round.rng);
         assert_eq!(dialed.len(), DIALS_MAX);
         assert_eq!(round.contacts.next_dials(&mut round.rng), []);
@@ -629,7 +634,7 @@ mod tests {
 
     #[test]
     fn bootstrap_backoff_doubles_up_to_limit() {
-        let mut bootstrap = Bootstrap::new(addr(1), false);
+        let mut bootstrap = ClusterBootstrap::new(addr(1), false);
         let mut rng = Pcg64::seed_from_u64(3);
         bootstrap.set(
             NOW,

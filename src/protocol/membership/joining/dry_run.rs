@@ -9,7 +9,7 @@ use super::{JoinCoordinator, JoinReason};
 use crate::admission::{ATTEMPTS_MAX, JoinOutcome, PeerInfo, RETRIES_MAX};
 use crate::membership::context::MembershipContext;
 use crate::membership::local_member::LocalNode;
-use crate::membership::output::{DryRunOutcome, Output};
+use crate::membership::output::{DryRunOutcome, MembershipOutput};
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 
@@ -82,7 +82,7 @@ impl JoinCoordinator {
             }
             outcome => outcome,
         };
-        context.emit(Output::DryRunFinished(DryRunOutcome {
+        context.emit(MembershipOutput::DryRunFinished(DryRunOutcome {
             addr,
             peer,
             outcome,

@@ -14,10 +14,10 @@
 //! These parts take part in a join, in this order:
 //!
 //! ```text
-//! joiner:         Bootstrap        chooses an address
+//! joiner:         ClusterBootstrap chooses an address
 //!                 Admission        dials it, and authenticates both ends
 //!                 PeerConnections  tracks the join while the view of the contact point arrives
-//!                 Identities       verifies each record
+//!                 IdentityVerifier verifies each record
 //!                 JoinCoordinator  sends JoinDone and this node's view
 //!
 //! contact point:  Admission        receives the request
@@ -41,18 +41,18 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::connections::{
-    JoinProgress, JoinStage, MESSAGE_LINKS_MAX, PageCorrections, PeerConnections, send_pages,
+    JoinProgress, JoinStage, MESSAGE_LINKS_MAX, PeerConnections, SyncCorrections, send_pages,
 };
 use super::context::MembershipContext;
-use super::identities::Identities;
+use super::identities::IdentityVerifier;
 use super::local_member::LocalNode;
 use super::options::MembershipOptions;
-use super::output::{Event, Output};
+use super::output::{Event, MembershipOutput};
 use super::{AddressStatus, JoinDeps};
 use crate::admission::{AcceptedJoin, JoinOutcome, LinkId, PeerInfo};
 use phalanx_gossip::member::{ClusterInfo, ContactPoint, Generation, MemberId, MemberState};
 use phalanx_gossip::wire::correlation_id::CorrelationId;
-use phalanx_gossip::wire::frame::{PageEntry, WireAccusationKind};
+use phalanx_gossip::wire::frame::{SyncPageEntry, WireAccusationKind};
 use phalanx_gossip::wire::hello::LinkPurpose;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
@@ -60,11 +60,11 @@ use phalanx_time::Timestamp;
 pub(super) use accept::authorize_joiner;
 pub use partition_healing::ADDRESS_BOOK_LEN_MAX;
 
-use bootstrap::{Bootstrap, BootstrapResult, ContactOutcome, canonical};
+use bootstrap::{BootstrapResult, ClusterBootstrap, ContactOutcome, canonical};
 use dry_run::DryRuns;
-use origin::{LostMember, OriginTracker};
+use origin::{ClusterOriginTracker, LostMember};
 use partition_healing::{PartitionHealer, RejoinTarget};
-use tls_mode::TlsModeSplit;
+use tls_mode::TlsMismatchTracker;
 
 /// The longest time in which nodes that start concurrently find each other.
 const STARTUP_WINDOW: Duration = Duration::from_secs(30);
@@ -75,11 +75,11 @@ const REJOINS_AFTER_ADDRESS_CHANGE: usize = 3;
 /// Finds the cluster of this node, and lets other nodes join.
 #[derive(Debug)]
 pub struct JoinCoordinator {
-    pub(super) cluster: OriginTracker,
-    bootstrap: Bootstrap,
+    pub(super) cluster: ClusterOriginTracker,
+    bootstrap: ClusterBootstrap,
     /// True if a lookup may be for a contact point that the application has removed.
     has_replaced_contacts: bool,
-    tls_mode_split: TlsModeSplit,
+    tls_mode_split: TlsMismatchTracker,
     healer: PartitionHealer,
     /// True if this node has joined its cluster, or has found that it is alone.
     has_found_cluster: bool,
@@ -120,9 +120,12 @@ enum JoinReason {
 impl JoinCoordinator {
     pub(super) fn new(now: Timestamp, options: &MembershipOptions, random: [u8; 8]) -> Self {
         Self {
-            cluster: OriginTracker::new(options.cluster.clone(), random),
-            bootstrap: Bootstrap::new(options.local.advertised, options.ready_on_tls_mismatch),
-            tls_mode_split: TlsModeSplit::default(),
+            cluster: ClusterOriginTracker::new(options.cluster.clone(), random),
+            bootstrap: ClusterBootstrap::new(
+                options.local.advertised,
+                options.ready_on_tls_mismatch,
+            ),
+            tls_mode_split: TlsMismatchTracker::default(),
             healer: PartitionHealer::new(now),
             has_found_cluster: false,
             in_flight: BTreeMap::new(),
@@ -232,7 +235,7 @@ impl JoinCoordinator {
             self.resolve(context, &point);
         }
         for point in self.bootstrap.start_refresh(context.now) {
-            context.emit(Output::Resolve(point));
+            context.emit(MembershipOutput::Resolve(point));
         }
         for addr in self.bootstrap.next_dials(context.rng) {
             if context.is_member_address(addr) {
@@ -250,7 +253,7 @@ impl JoinCoordinator {
     fn resolve(&mut self, context: &mut MembershipContext<'_>, point: &ContactPoint) {
         match point.host.parse() {
             Ok(ip) => self.handle_resolved(context, point, &[SocketAddr::new(ip, point.port)]),
-            Err(_) => context.emit(Output::Resolve(point.clone())),
+            Err(_) => context.emit(MembershipOutput::Resolve(point.clone())),
         }
     }
 
@@ -516,7 +519,7 @@ impl JoinCoordinator {
             contact,
             origin,
             ring: ours,
-            corrections: PageCorrections::default(),
+            corrections: SyncCorrections::default(),
             stage: JoinStage::Receiving,
             is_only_source,
         };
@@ -588,7 +591,7 @@ fn is_transient_expiry(context: &MembershipContext<'_>, code: RefusalCode) -> bo
 /// member, it must join through the peer first.
 pub(super) fn authorize_listener(
     context: &MembershipContext<'_>,
-    identities: &Identities,
+    identities: &IdentityVerifier,
     peer: &PeerInfo,
     purpose: LinkPurpose,
 ) -> Result<(), RefusalCode> {
@@ -607,7 +610,7 @@ pub(super) fn authorize_listener(
 pub(super) fn authorize_member(
     context: &MembershipContext<'_>,
     connections: &PeerConnections,
-    identities: &Identities,
+    identities: &IdentityVerifier,
     peer: &PeerInfo,
     purpose: LinkPurpose,
 ) -> Result<(), RefusalCode> {
@@ -624,10 +627,10 @@ pub(super) fn authorize_member(
 
 /// Returns the tombstone of a member, so that the member learns that it was declared dead and
 /// refutes it.
-fn tombstone(context: &MembershipContext<'_>, id: &MemberId) -> Option<PageEntry> {
+fn tombstone(context: &MembershipContext<'_>, id: &MemberId) -> Option<SyncPageEntry> {
     let member = context.swim.member(id.as_str());
     let dead = member.filter(|member| member.state() == MemberState::Dead)?;
-    Some(PageEntry {
+    Some(SyncPageEntry {
         record: dead.encoded().to_vec(),
         accusation: Some(WireAccusationKind::Dead),
     })

@@ -1,4 +1,4 @@
-//! [`OriginTracker`] knows the cluster of this node, and tests whether a peer belongs to it too.
+//! [`ClusterOriginTracker`] knows the cluster of this node, and tests whether a peer belongs to it too.
 //!
 //! An address is not an identity, because another cluster may get the address of a dead member. For
 //! this reason, a node joins through an address that is not a contact point only if the peer
@@ -33,7 +33,7 @@ const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(60);
 
 /// See the [module documentation](self).
 #[derive(Debug)]
-pub(in crate::membership) struct OriginTracker {
+pub(in crate::membership) struct ClusterOriginTracker {
     name: String,
     /// The origin, or `None` before this node has met another member. It stays if the node is alone
     /// later.
@@ -64,7 +64,7 @@ pub(super) enum ClusterMatch {
     Unknown,
 }
 
-impl OriginTracker {
+impl ClusterOriginTracker {
     pub(super) const fn new(name: String, random: [u8; 8]) -> Self {
         Self {
             name,

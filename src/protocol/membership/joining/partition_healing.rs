@@ -2,7 +2,7 @@
 //! because they may be on the other side of a partition.
 //!
 //! If a partition lasts longer than the tombstones, no view contains the other side any more. But
-//! the [`AddressBook`] still has addresses from there, because its entries do not expire.
+//! the [`DeadMemberAddresses`] still has addresses from there, because its entries do not expire.
 //!
 //! Every 5 s ± 50 %, the node tries to join through two addresses:
 //!
@@ -53,7 +53,7 @@ const EARLY_LAST: Duration = Duration::from_secs(4);
 /// See the [module documentation](self).
 #[derive(Debug)]
 pub(super) struct PartitionHealer {
-    address_book: AddressBook,
+    address_book: DeadMemberAddresses,
     next_at: Timestamp,
     /// The latest addresses of each contact point that was ever resolved.
     contacts: BTreeMap<ContactPoint, ResolvedContact>,
@@ -114,14 +114,14 @@ pub(super) enum RejoinTarget {
 impl PartitionHealer {
     pub(super) fn new(now: Timestamp) -> Self {
         Self {
-            address_book: AddressBook::default(),
+            address_book: DeadMemberAddresses::default(),
             next_at: now + HEAL_INTERVAL,
             contacts: BTreeMap::new(),
             backoffs: BTreeMap::new(),
         }
     }
 
-    pub(super) const fn address_book(&mut self) -> &mut AddressBook {
+    pub(super) const fn address_book(&mut self) -> &mut DeadMemberAddresses {
         &mut self.address_book
     }
 
@@ -278,7 +278,7 @@ impl PartitionHealer {
 /// earlier ones. So after any partition, some node very probably has an address on the other side,
 /// even if many members have died before or since.
 #[derive(Debug, Default)]
-pub(super) struct AddressBook {
+pub(super) struct DeadMemberAddresses {
     /// The dead members, in the order of their deaths.
     deaths: Vec<DeadMember>,
     /// The number of earlier deaths since the book was last empty. Each of them is in the book with
@@ -318,7 +318,7 @@ impl DeadMember {
     }
 }
 
-impl AddressBook {
+impl DeadMemberAddresses {
     /// Adds a dead member. `live` is the number of live members.
     pub(super) fn insert(
         &mut self,

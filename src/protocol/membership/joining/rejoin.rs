@@ -1,6 +1,6 @@
 //! Joins through the last addresses of members. This happens after a death or a partition, and if a
 //! member no longer knows this node. If the address belongs to another cluster now, this node does
-//! not join there ([`OriginTracker`](super::origin::OriginTracker)).
+//! not join there ([`ClusterOriginTracker`](super::origin::ClusterOriginTracker)).
 
 use std::collections::btree_map::Entry;
 use std::net::SocketAddr;
@@ -14,9 +14,9 @@ use super::{JoinCoordinator, JoinReason};
 use crate::admission::{JoinOutcome, PeerInfo};
 use crate::membership::connections::{FailedHandshake, PeerConnections};
 use crate::membership::context::MembershipContext;
-use crate::membership::identities::Identities;
+use crate::membership::identities::IdentityVerifier;
 use crate::membership::local_member::LocalNode;
-use crate::membership::output::{Event, Output};
+use crate::membership::output::{Event, MembershipOutput};
 use phalanx_gossip::member::{ClusterOrigin, MemberId, MemberRecord};
 use phalanx_gossip::wire::refusal::RefusalCode;
 
@@ -103,7 +103,7 @@ impl JoinCoordinator {
     pub(in crate::membership) fn handle_dead(
         &mut self,
         context: &mut MembershipContext<'_>,
-        identities: &Identities,
+        identities: &IdentityVerifier,
         record: &MemberRecord,
     ) {
         if self.reused_addresses.remove(&record.addr).is_some() {
@@ -121,7 +121,7 @@ impl JoinCoordinator {
     pub(in crate::membership) fn rejoin(
         &mut self,
         context: &mut MembershipContext<'_>,
-        identities: &Identities,
+        identities: &IdentityVerifier,
         id: &MemberId,
         addr: SocketAddr,
     ) {
@@ -138,7 +138,7 @@ impl JoinCoordinator {
         &mut self,
         context: &mut MembershipContext<'_>,
         connections: &mut PeerConnections,
-        identities: &Identities,
+        identities: &IdentityVerifier,
         peer: &PeerInfo,
     ) -> bool {
         let lost = match self.in_flight.get(&peer.addr) {
@@ -208,14 +208,14 @@ impl JoinCoordinator {
         &mut self,
         context: &mut MembershipContext<'_>,
         refused: &FailedHandshake,
-    ) -> Option<fn(Event) -> Output> {
+    ) -> Option<fn(Event) -> MembershipOutput> {
         let is_contact = matches!(self.in_flight.get(&refused.peer), Some(JoinReason::Contact));
         let outcome = JoinOutcome::from_code(refused.code, Duration::ZERO);
         let is_reported_as_join = is_contact && matches!(outcome, JoinOutcome::Refused { .. });
         let to_output = if is_reported_as_join {
-            Output::SuppressedEvent
+            MembershipOutput::SuppressedEvent
         } else {
-            Output::Event
+            MembershipOutput::Event
         };
         (!self.is_known_refusal(context, refused)).then_some(to_output)
     }
@@ -281,7 +281,7 @@ impl JoinCoordinator {
 /// Returns the data by which this node recognizes a member at its last address.
 fn lost_member(
     context: &MembershipContext<'_>,
-    identities: &Identities,
+    identities: &IdentityVerifier,
     record: &MemberRecord,
 ) -> LostMember {
     let certificates = identities.certificates(context);

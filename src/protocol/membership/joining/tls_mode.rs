@@ -1,4 +1,4 @@
-//! [`TlsModeSplit`] recognizes contact points with the other TLS mode, so that only one of the two
+//! [`TlsMismatchTracker`] recognizes contact points with the other TLS mode, so that only one of the two
 //! ends has TLS.
 //!
 //! No node accepts both modes. So a rolling update from one to the other divides the cluster for
@@ -21,12 +21,12 @@ const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(3_600);
 
 /// See the [module documentation](self).
 #[derive(Debug, Default)]
-pub(super) struct TlsModeSplit {
+pub(super) struct TlsMismatchTracker {
     is_detected: bool,
     reported_at: Option<Timestamp>,
 }
 
-impl TlsModeSplit {
+impl TlsMismatchTracker {
     /// Handles a refusal by a contact point. Returns whether the contact point has the other TLS
     /// mode. Reports that to the application at most once an hour.
     pub(super) fn handle_refusal(

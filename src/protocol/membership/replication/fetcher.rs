@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::admission::LinkId;
 use crate::membership::connections::{
-    ConnectionWork, ContentDigest, ContentKind, FetchRequest, PeerConnections,
+    ConnectionWork, ContentDigest, FetchRequest, FetchableKind, PeerConnections,
 };
 use crate::membership::context::MembershipContext;
 use phalanx_gossip::member::MemberId;
@@ -27,7 +27,7 @@ const SENDER_FETCHES_MAX: usize = 16;
 /// The contents of one kind that are missing.
 #[derive(Debug)]
 pub(in crate::membership) struct ContentFetcher {
-    kind: ContentKind,
+    kind: FetchableKind,
     request_len_max: usize,
     policy: FetchPolicy,
     wanted: BTreeMap<ContentDigest, MissingContent>,
@@ -67,7 +67,7 @@ struct MissingContent {
 impl ContentFetcher {
     /// Creates a fetcher with at most `request_len_max` contents in one request.
     pub(in crate::membership) const fn new(
-        kind: ContentKind,
+        kind: FetchableKind,
         request_len_max: usize,
         policy: FetchPolicy,
     ) -> Self {
@@ -307,7 +307,7 @@ mod tests {
 
     #[test]
     fn identity_fetch_asks_sender_first_then_other_members() {
-        let mut fetcher = ContentFetcher::new(ContentKind::Identities, 2, FetchPolicy::AnyMember);
+        let mut fetcher = ContentFetcher::new(FetchableKind::Identities, 2, FetchPolicy::AnyMember);
         let (mut connections, links) = connected(&["b"]);
         let mut node = node(None);
         let (context, _) = node.split();
@@ -320,11 +320,11 @@ mod tests {
         let requested = fetcher.request(&context, &mut connections, links[0]);
         assert_eq!(requested, [digest(8), digest(9)]);
         let request = connections
-            .request(links[0], ContentKind::Identities)
+            .request(links[0], FetchableKind::Identities)
             .unwrap();
         assert!(request.digests.remove(&digest(8)) && !request.digests.remove(&digest(8)));
         fetcher.forget(&digest(8));
-        let missing = connections.finish_request(links[0], ContentKind::Identities);
+        let missing = connections.finish_request(links[0], FetchableKind::Identities);
         assert_eq!(fetcher.record_miss(missing), [(digest(9), 1)]);
         let at = NOW + std::time::Duration::from_secs(5);
         fetcher.retry(digest(9), id("c"), at);
@@ -336,7 +336,7 @@ mod tests {
 
     #[test]
     fn metadata_fetch_can_be_restricted_to_announcing_member() {
-        let mut fetcher = ContentFetcher::new(ContentKind::Metadata, 8, FetchPolicy::SenderOnly);
+        let mut fetcher = ContentFetcher::new(FetchableKind::Metadata, 8, FetchPolicy::SenderOnly);
         let (mut connections, links) = connected(&["b"]);
         let mut node = node(None);
         let (context, _) = node.split();
@@ -348,7 +348,7 @@ mod tests {
 
     #[test]
     fn identity_fetch_reuses_connection_that_delivered_member_record() {
-        let mut fetcher = ContentFetcher::new(ContentKind::Identities, 8, FetchPolicy::AnyMember);
+        let mut fetcher = ContentFetcher::new(FetchableKind::Identities, 8, FetchPolicy::AnyMember);
         let (mut connections, links) = connected(&["a"]);
         let mut node = node(None);
         let (context, _) = node.split();
@@ -363,7 +363,7 @@ mod tests {
         assert!(fetcher.links_to_request(&connections).is_empty());
         assert!(
             connections
-                .request(links[0], ContentKind::Identities)
+                .request(links[0], FetchableKind::Identities)
                 .is_some()
         );
     }

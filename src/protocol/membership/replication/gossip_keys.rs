@@ -1,4 +1,4 @@
-//! [`KeyManager`] spreads the gossip keys of the cluster, and makes new ones by schedule or on
+//! [`GossipKeyManager`] spreads the gossip keys of the cluster, and makes new ones by schedule or on
 //! request (`docs/reference/protocol.md`, "Keys"). Without TLS, there are no gossip keys.
 //!
 //! Keys spread through syncs. When there is a new key, this node syncs with a few members
@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use crate::admission::LinkId;
 use crate::crypto::{AdvertisedKeys, GossipKey, Keyring};
-use crate::membership::connections::{PeerConnections, PeerJob};
+use crate::membership::connections::{PeerConnections, PendingPeerRequest};
 use crate::membership::context::MembershipContext;
-use crate::membership::identities::Identities;
+use crate::membership::identities::IdentityVerifier;
 use crate::membership::options::MembershipOptions;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::frame::{Frame, WireKeyring};
@@ -29,7 +29,7 @@ const UNKNOWN_KEY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The gossip keys of this node.
 #[derive(Debug)]
-pub struct KeyManager {
+pub struct GossipKeyManager {
     keyring: Keyring,
     is_tls: bool,
     /// The epoch of the new key that was requested here, until the cluster uses it.
@@ -46,7 +46,7 @@ pub struct KeyManager {
 /// The state of the gossip keys on one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct KeyStatus {
+pub struct GossipKeyStatus {
     /// The epoch of the key for the tags of datagrams.
     pub active_epoch: u64,
     /// The epoch of the newest key.
@@ -58,7 +58,7 @@ pub struct KeyStatus {
 /// The reason why there is no new gossip key. Nothing has changed.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum RotateError {
+pub enum KeyRotationError {
     /// The node is starting, is leaving, or has stopped.
     #[error("the node is not running")]
     NotRunning,
@@ -67,15 +67,15 @@ pub enum RotateError {
     Plaintext,
 }
 
-phalanx_time::debug_as_text! { RotateError; }
+phalanx_time::debug_as_text! { KeyRotationError; }
 
 // Views.
-impl KeyManager {
+impl GossipKeyManager {
     /// Returns the state of the gossip keys, or `None` without TLS.
     #[must_use]
-    pub fn status(&self) -> Option<KeyStatus> {
+    pub fn status(&self) -> Option<GossipKeyStatus> {
         let (active_epoch, newest_epoch) = self.keyring.epochs();
-        self.is_tls.then(|| KeyStatus {
+        self.is_tls.then(|| GossipKeyStatus {
             active_epoch,
             newest_epoch,
             key_count: self.keyring.key_ids().count(),
@@ -120,7 +120,7 @@ impl KeyManager {
 }
 
 // The rotation of keys.
-impl KeyManager {
+impl GossipKeyManager {
     pub(in crate::membership) fn new(
         now: Timestamp,
         options: &MembershipOptions,
@@ -220,7 +220,7 @@ impl KeyManager {
 }
 
 // The exchange of keys.
-impl KeyManager {
+impl GossipKeyManager {
     /// Starts a sync with a member as soon as there is a connection.
     fn sync_with(
         &self,
@@ -228,7 +228,9 @@ impl KeyManager {
         connections: &mut PeerConnections,
         with: &MemberId,
     ) {
-        if let Some((link, _)) = connections.with_connection(context, with, PeerJob::Sync) {
+        if let Some((link, _)) =
+            connections.with_connection(context, with, PendingPeerRequest::Sync)
+        {
             self.start_sync(context, connections, link);
         }
     }
@@ -276,7 +278,7 @@ impl KeyManager {
     pub(in crate::membership) fn offer(
         &mut self,
         context: &mut MembershipContext<'_>,
-        identities: &Identities,
+        identities: &IdentityVerifier,
         link: LinkId,
         to: &MemberId,
         theirs: &[u64],
@@ -290,7 +292,7 @@ impl KeyManager {
     fn send(
         &mut self,
         context: &mut MembershipContext<'_>,
-        identities: &Identities,
+        identities: &IdentityVerifier,
         link: LinkId,
         to: &MemberId,
     ) {
@@ -306,7 +308,7 @@ impl KeyManager {
         &mut self,
         context: &mut MembershipContext<'_>,
         connections: &mut PeerConnections,
-        identities: &Identities,
+        identities: &IdentityVerifier,
         link: LinkId,
         from: &MemberId,
         ring: &WireKeyring,

@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::membership::context::MembershipContext;
-use crate::membership::output::{Event, Output};
+use crate::membership::output::{Event, MembershipOutput};
 use phalanx_gossip::member::{Generation, MemberId, MemberRecord};
 use phalanx_gossip::swim::Member;
 use phalanx_time::Timestamp;
@@ -68,7 +68,7 @@ impl FlapDamper {
                 return self.handle_death(context, record, event, has_ended);
             }
             Event::MemberJoined(record) if self.handle_return(context, record) => {
-                return context.emit(Output::SuppressedEvent(event));
+                return context.emit(MembershipOutput::SuppressedEvent(event));
             }
             Event::MemberLeft(record) => {
                 self.remove(context, &record.id);
@@ -83,7 +83,7 @@ impl FlapDamper {
             | Event::UdpUnreachable(id)
                 if is_flapping(context, id) =>
             {
-                return context.emit(Output::SuppressedEvent(event));
+                return context.emit(MembershipOutput::SuppressedEvent(event));
             }
             _ => {}
         }
@@ -168,7 +168,7 @@ impl FlapDamper {
         if !is_repeated {
             return context.report(death);
         }
-        context.emit(Output::SuppressedEvent(death));
+        context.emit(MembershipOutput::SuppressedEvent(death));
         if is_change {
             context.report(Event::MemberFlapping(record));
         }
@@ -275,7 +275,7 @@ mod tests {
                 .outbox
                 .drain(..)
                 .filter_map(|output| match output {
-                    Output::Event(event) => Some(event.name()),
+                    MembershipOutput::Event(event) => Some(event.name()),
                     _ => None,
                 })
                 .collect();
@@ -388,7 +388,7 @@ mod tests {
         let id = MemberId::new("2").unwrap();
         parts.flap_damper.forget(&mut context, &id);
         let events = node.outbox.iter().filter_map(|output| match output {
-            Output::Event(event) => Some(event.name()),
+            MembershipOutput::Event(event) => Some(event.name()),
             _ => None,
         });
         let expected = [

@@ -3,7 +3,7 @@
 use super::{NOW, add_member, addr, node, outputs, record};
 use crate::membership::*;
 use phalanx_gossip::member::{ClusterOrigin, ProtocolRange};
-use phalanx_gossip::wire::hello::{Hello, LinkPurpose, Side};
+use phalanx_gossip::wire::hello::{ConnectionSide, Hello, LinkPurpose};
 
 const OURS: ClusterOrigin = ClusterOrigin([1; 16]);
 const OTHER: ClusterOrigin = ClusterOrigin([2; 16]);
@@ -33,13 +33,13 @@ fn survivor() -> Membership {
 /// Lets time pass until the node dials the address of member 2, for at most twenty
 /// minutes.
 fn next_dial(node: &mut Membership) -> Option<LinkId> {
-    let to_member = |output: &Output| match output {
-        Output::Open { link, addr: to, .. } if *to == addr(2) => Some(*link),
+    let to_member = |output: &MembershipOutput| match output {
+        MembershipOutput::Open { link, addr: to, .. } if *to == addr(2) => Some(*link),
         _ => None,
     };
     let end = node.now + std::time::Duration::from_secs(1_200);
     outputs(node);
-    while let Output::Wait(Some(wakeup)) = node.poll_output()
+    while let MembershipOutput::Wait(Some(wakeup)) = node.poll_output()
         && wakeup.at < end
     {
         node.handle_timeout(wakeup.at);
@@ -58,10 +58,10 @@ fn accept_dial(
     id: &str,
     generation: u64,
     origin: Option<ClusterOrigin>,
-) -> Vec<Output> {
+) -> Vec<MembershipOutput> {
     let now = node.now;
     let opened = OpenedLink {
-        side: Side::Dialer,
+        side: ConnectionSide::Dialer,
         peer: addr(2),
         channel: LinkSecurity::Plain,
         correlation: None,
@@ -71,7 +71,7 @@ fn accept_dial(
     let hello = sent
         .iter()
         .find_map(|output| match output {
-            Output::Send(to, Frame::Hello { hello, .. }) if *to == link => Some(hello),
+            MembershipOutput::Send(to, Frame::Hello { hello, .. }) if *to == link => Some(hello),
             _ => None,
         })
         .expect("the dialer speaks first");
@@ -93,16 +93,18 @@ fn accept_dial(
     outputs(node)
 }
 
-fn has_join_request(outputs: &[Output]) -> bool {
-    let is_request = |output: &Output| matches!(output, Output::Send(_, Frame::JoinRequest { .. }));
+fn has_join_request(outputs: &[MembershipOutput]) -> bool {
+    let is_request = |output: &MembershipOutput| {
+        matches!(output, MembershipOutput::Send(_, Frame::JoinRequest { .. }))
+    };
     outputs.iter().any(is_request)
 }
 
-fn events(outputs: Vec<Output>) -> Vec<Event> {
+fn events(outputs: Vec<MembershipOutput>) -> Vec<Event> {
     outputs
         .into_iter()
         .filter_map(|output| match output {
-            Output::Event(event) => Some(event),
+            MembershipOutput::Event(event) => Some(event),
             _ => None,
         })
         .collect()
@@ -141,7 +143,9 @@ fn redial_of_dead_member_never_joins_foreign_cluster() {
             is_joined,
             "{what}: {outputs_after:?}"
         );
-        let is_refused = |output: &Output| matches!(output, Output::Send(_, Frame::Refused { .. }));
+        let is_refused = |output: &MembershipOutput| {
+            matches!(output, MembershipOutput::Send(_, Frame::Refused { .. }))
+        };
         assert!(
             !outputs_after.iter().any(is_refused),
             "{what}: the listener is not concerned"
@@ -206,8 +210,8 @@ fn foreign_node_at_live_members_address_is_not_joined() {
         let link = node.connect(node.now, &id).unwrap();
         outputs(node);
         node.handle_link(node.now, link, LinkChange::Failed(RefusalCode::JoinFirst));
-        let is_open = |output: &Output| match output {
-            Output::Open { link, .. } => Some(*link),
+        let is_open = |output: &MembershipOutput| match output {
+            MembershipOutput::Open { link, .. } => Some(*link),
             _ => None,
         };
         outputs(node).iter().find_map(is_open)
@@ -235,7 +239,7 @@ fn cluster_name_mismatch_stops_redials_of_dead_member() {
     let mut node = survivor();
     let link = next_dial(&mut node).unwrap();
     let opened = OpenedLink {
-        side: Side::Dialer,
+        side: ConnectionSide::Dialer,
         peer: addr(2),
         channel: LinkSecurity::Plain,
         correlation: None,

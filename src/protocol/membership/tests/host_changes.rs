@@ -3,15 +3,17 @@
 use std::time::Duration;
 
 use super::{NOW, add_member, addr, node, outputs, record};
-use crate::crypto::Seed;
-use crate::membership::{AddressStatus, ContactPoint, EnvironmentChange, Membership, Output};
+use crate::crypto::RngSeed;
+use crate::membership::{
+    AddressStatus, ContactPoint, EnvironmentChange, Membership, MembershipOutput,
+};
 use phalanx_time::Timestamp;
 
 /// Returns a node whose only contact point is a host name.
 fn joining_node(ready_members: usize) -> Membership {
     let mut options = node(None).options.clone();
     options.ready_members = ready_members;
-    let mut node = Membership::new(NOW, options, Seed::new([7; 32]));
+    let mut node = Membership::new(NOW, options, RngSeed::new([7; 32]));
     let contact = ContactPoint {
         host: "service".to_owned(),
         port: 26_502,
@@ -27,12 +29,14 @@ fn run(node: &mut Membership, duration: Duration, hosts: &[u8]) -> Vec<u8> {
     let mut dialed = Vec::new();
     loop {
         match node.poll_output() {
-            Output::Resolve(point) => node.handle_resolved(node.now, &point, &addrs),
-            Output::Open { addr: to, .. } => dialed.extend((1..=9).find(|host| addr(*host) == to)),
-            Output::Wait(Some(wakeup)) if wakeup.at <= end => {
+            MembershipOutput::Resolve(point) => node.handle_resolved(node.now, &point, &addrs),
+            MembershipOutput::Open { addr: to, .. } => {
+                dialed.extend((1..=9).find(|host| addr(*host) == to))
+            }
+            MembershipOutput::Wait(Some(wakeup)) if wakeup.at <= end => {
                 node.handle_timeout(wakeup.at.max(node.now));
             }
-            Output::Wait(_) => {
+            MembershipOutput::Wait(_) => {
                 node.now = end;
                 return dialed;
             }

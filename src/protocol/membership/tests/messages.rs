@@ -3,7 +3,7 @@
 use super::{NOW, add_member, addr, node, outputs, record};
 use crate::membership::*;
 use phalanx_gossip::member::ProtocolRange;
-use phalanx_gossip::wire::hello::{Hello, LinkPurpose, Side};
+use phalanx_gossip::wire::hello::{ConnectionSide, Hello, LinkPurpose};
 use phalanx_gossip::wire::message::GossipBody;
 
 #[test]
@@ -21,7 +21,7 @@ fn handed_over() -> (Membership, LinkId) {
     outputs(&mut node);
     let link = node.connect(NOW, &remote).unwrap();
     let [
-        Output::Open {
+        MembershipOutput::Open {
             addr: to,
             transport: TransportChoice::QuicOrTcp(None),
             ..
@@ -32,13 +32,13 @@ fn handed_over() -> (Membership, LinkId) {
     };
     assert_eq!(to, addr(4));
     let opened = OpenedLink {
-        side: Side::Dialer,
+        side: ConnectionSide::Dialer,
         peer: to,
         channel: LinkSecurity::Plain,
         correlation: None,
     };
     node.handle_link(NOW, link, LinkChange::Opened(opened));
-    let [Output::Send(_, Frame::Hello { hello, .. })] = &outputs(&mut node)[..] else {
+    let [MembershipOutput::Send(_, Frame::Hello { hello, .. })] = &outputs(&mut node)[..] else {
         panic!("the dialer speaks first");
     };
     let ours = Hello::decode(hello).unwrap();
@@ -57,10 +57,10 @@ fn handed_over() -> (Membership, LinkId) {
     node.handle_frame(NOW, link, reply).unwrap();
     let emitted = outputs(&mut node);
     let [
-        Output::HandOver {
+        MembershipOutput::HandOver {
             link: handed,
             peer,
-            side: Side::Dialer,
+            side: ConnectionSide::Dialer,
             first: Some(Frame::Ready),
         },
     ] = &emitted[..]
@@ -75,7 +75,7 @@ fn handed_over() -> (Membership, LinkId) {
 fn next_probed(mut node: Membership) -> SocketAddr {
     loop {
         let wakeup = loop {
-            if let Output::Wait(wakeup) = node.poll_output() {
+            if let MembershipOutput::Wait(wakeup) = node.poll_output() {
                 break wakeup.unwrap();
             }
         };
@@ -83,7 +83,7 @@ fn next_probed(mut node: Membership) -> SocketAddr {
         let probed = outputs(&mut node)
             .into_iter()
             .find_map(|output| match output {
-                Output::Transmit { to, payload } => is_ping(&payload).then_some(to),
+                MembershipOutput::Transmit { to, payload } => is_ping(&payload).then_some(to),
                 _ => None,
             });
         if let Some(to) = probed {
@@ -112,7 +112,7 @@ fn lost_connection_prioritizes_probe_of_member() {
     assert_eq!(next_probed(node), addr(4));
     let (mut node, link) = handed_over();
     node.disconnect(NOW, link);
-    assert!(matches!(outputs(&mut node)[..], [Output::Close(closed)] if closed == link));
+    assert!(matches!(outputs(&mut node)[..], [MembershipOutput::Close(closed)] if closed == link));
     assert_eq!(next_probed(node), undisturbed);
 }
 
@@ -140,13 +140,13 @@ fn failed_messaging_dial_reports_refusal_code() {
         node.handle_link(NOW, link, LinkChange::Failed(code));
         let emitted = outputs(&mut node);
         let failed = emitted.iter().find_map(|output| match output {
-            Output::ConnectFailed { link, code } => Some((*link, *code)),
+            MembershipOutput::ConnectFailed { link, code } => Some((*link, *code)),
             _ => None,
         });
         assert_eq!(failed, Some((link, code)));
         let dials = emitted
             .iter()
-            .filter(|output| matches!(output, Output::Open { .. }));
+            .filter(|output| matches!(output, MembershipOutput::Open { .. }));
         assert_eq!(
             dials.count(),
             1 + usize::from(code == RefusalCode::JoinFirst)

@@ -13,7 +13,7 @@ use super::*;
 use crate::admission::{
     JoinOutcome, JoinVerdict, LIVE_OLD_ADDRESS_TIMEOUT, OldAddressCheck, PeerInfo,
 };
-use crate::crypto::Seed;
+use crate::crypto::RngSeed;
 use phalanx_gossip::member::{Incarnation, Lifecycle, MemberRecord, Metadata, Role};
 use phalanx_gossip::wire::datagram::{DatagramHeader, DatagramScope, encode_header};
 use phalanx_gossip::wire::hello::IdentityHash;
@@ -21,7 +21,7 @@ use phalanx_gossip::wire::message::{GossipMessage, encode_message};
 use phalanx_gossip::wire::update::{decode_record, encode_record};
 
 /// Returns the counter for a datagram.
-type Counter = fn(&DatagramStats) -> u64;
+type DatagramCounterFn = fn(&DatagramStats) -> u64;
 
 pub(super) const NOW: Timestamp = Timestamp::from_secs(1_700_000_000);
 
@@ -40,7 +40,7 @@ const fn non_expiring(leaf: [u8; 32]) -> LocalCertificate {
 
 pub(super) fn node(certificate: Option<[u8; 32]>) -> Membership {
     let options = MembershipOptions {
-        local: LocalMember {
+        local: LocalMemberConfig {
             id: MemberId::new("1").unwrap(),
             role: Role::Broker,
             advertised: addr(1),
@@ -67,13 +67,13 @@ pub(super) fn node(certificate: Option<[u8; 32]>) -> Membership {
         trust_age_max: None,
         voters: Vec::new(),
     };
-    Membership::new(NOW, options, Seed::new([7; 32]))
+    Membership::new(NOW, options, RngSeed::new([7; 32]))
 }
 
 /// Returns a node with TLS whose identity is signed.
 fn tls_node() -> Membership {
     let mut node = node(Some([9; 32]));
-    let Output::SignIdentity(claims) = node.poll_output() else {
+    let MembershipOutput::SignIdentity(claims) = node.poll_output() else {
         panic!("a TLS node first has its identity signed");
     };
     let signed_identity = SignedIdentity {
@@ -125,9 +125,9 @@ fn datagram(scope: DatagramScope, mutate: impl FnOnce(&mut DatagramHeader<'_>)) 
     bytes
 }
 
-fn outputs(node: &mut Membership) -> Vec<Output> {
+fn outputs(node: &mut Membership) -> Vec<MembershipOutput> {
     std::iter::from_fn(|| match node.poll_output() {
-        Output::Wait(_) => None,
+        MembershipOutput::Wait(_) => None,
         output => Some(output),
     })
     .collect()
@@ -146,7 +146,7 @@ fn invalid_datagrams_are_counted_and_dropped() {
     let mut node = node(None);
     add_member(&mut node, &record("2", 2, 5));
     outputs(&mut node);
-    let rows: [(Vec<u8>, Counter); 6] = [
+    let rows: [(Vec<u8>, DatagramCounterFn); 6] = [
         (vec![1, 0, 0], |stats| stats.malformed),
         (b"GET / HTTP/1.1\r\n\r\n".to_vec(), |stats| stats.malformed),
         (with_tag, |stats| stats.other_mode),
@@ -171,7 +171,7 @@ fn invalid_datagrams_are_counted_and_dropped() {
         .unwrap();
     assert!(matches!(
         outputs(&mut node)[..],
-        [Output::Transmit { to, .. }] if to == addr(2)
+        [MembershipOutput::Transmit { to, .. }] if to == addr(2)
     ));
 }
 
@@ -185,8 +185,7 @@ fn unknown_gossip_key_triggers_rate_limited_sync() {
     bytes.extend([0; 16]);
     let dials = |node: &mut Membership, now: Timestamp, from: SocketAddr| {
         node.handle_datagram(now, from, &bytes).unwrap_err();
-        let opens =
-            |output: &Output| matches!(output, Output::Open { addr: to, .. } if *to == addr(2));
+        let opens = |output: &MembershipOutput| matches!(output, MembershipOutput::Open { addr: to, .. } if *to == addr(2));
         outputs(node).iter().filter(|output| opens(output)).count()
     };
     assert_eq!(
@@ -334,11 +333,11 @@ fn node_stops_when_id_has_higher_generation() {
     let stopped = outputs(&mut node)
         .into_iter()
         .find_map(|output| match output {
-            Output::Event(Event::Stopped { code, .. }) => Some(code),
+            MembershipOutput::Event(Event::Stopped { code, .. }) => Some(code),
             _ => None,
         });
     assert_eq!(stopped, Some(RefusalCode::MemberIdInUse));
-    let Output::Wait(wakeup) = node.poll_output() else {
+    let MembershipOutput::Wait(wakeup) = node.poll_output() else {
         panic!("drained");
     };
     assert_eq!(wakeup, None);
@@ -355,7 +354,7 @@ fn membership_outputs_are_deterministic() {
             for output in outputs(&mut node) {
                 transcript.push_str(&format!("{now} {output:?}\n"));
             }
-            let Output::Wait(Some(wakeup)) = node.poll_output() else {
+            let MembershipOutput::Wait(Some(wakeup)) = node.poll_output() else {
                 panic!("a node always has something to do");
             };
             now = wakeup.at.max(now);
@@ -369,10 +368,10 @@ fn membership_outputs_are_deterministic() {
 #[test]
 fn key_rotation_requires_running_tls_node() {
     let mut plain = node(None);
-    assert_eq!(plain.rotate_keys(NOW), Err(RotateError::Plaintext));
+    assert_eq!(plain.rotate_keys(NOW), Err(KeyRotationError::Plaintext));
     assert_eq!(plain.keys().status(), None);
     let mut unsigned = node(Some([9; 32]));
-    assert_eq!(unsigned.rotate_keys(NOW), Err(RotateError::NotRunning));
+    assert_eq!(unsigned.rotate_keys(NOW), Err(KeyRotationError::NotRunning));
 }
 
 #[test]
@@ -388,8 +387,8 @@ fn node_adopts_only_identity_signature_it_requested() {
     };
     node.offer_certificate(NOW, offer);
     let requested = outputs(&mut node);
-    let claims = |output: &Output| match output {
-        Output::SignIdentity(claims) => Some(claims.clone()),
+    let claims = |output: &MembershipOutput| match output {
+        MembershipOutput::SignIdentity(claims) => Some(claims.clone()),
         _ => None,
     };
     let claims = requested.iter().find_map(claims).unwrap();
@@ -435,7 +434,9 @@ fn harmless_refusals_are_counted_without_emitting_events() {
         let counted = refusals.iter().find(|refusal| refusal.code == code);
         assert_eq!(counted.map(|refusal| refusal.count), Some(1));
         let reported = outputs(&mut node);
-        let is_event = |output: &Output| matches!(output, Output::Event(Event::Refused { .. }));
+        let is_event = |output: &MembershipOutput| {
+            matches!(output, MembershipOutput::Event(Event::Refused { .. }))
+        };
         assert_eq!(reported.iter().any(is_event), is_reported, "{code}");
     }
 }
@@ -456,7 +457,7 @@ fn joiner_reports_and_honors_retry_delay() {
     let reported = outputs(&mut node)
         .into_iter()
         .find_map(|output| match output {
-            Output::Event(Event::JoinRefused { code, after, .. }) => Some((code, after)),
+            MembershipOutput::Event(Event::JoinRefused { code, after, .. }) => Some((code, after)),
             _ => None,
         });
     assert_eq!(reported, Some((code, Some(after))));
@@ -488,7 +489,9 @@ fn refusal_by_leaving_contact_is_silent_once_joined() {
         let local = &mut parts.local;
         joining.handle_join_ended(&mut context, local, addr(3), None, refused);
         let reported = outputs(&mut node);
-        let is_event = |output: &Output| matches!(output, Output::Event(Event::JoinRefused { .. }));
+        let is_event = |output: &MembershipOutput| {
+            matches!(output, MembershipOutput::Event(Event::JoinRefused { .. }))
+        };
         assert_eq!(reported.iter().any(is_event), !has_cluster);
     }
 }

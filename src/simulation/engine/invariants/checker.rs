@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use foldhash::HashMap;
 
 use super::history::{FINAL_CHECK_PINGS, NodeHistory};
-use super::view_audit::{self, AuditContext};
+use super::view_audit::{self, ViewAuditContext};
 use super::view_changes::{self, ViewChange};
 use super::{datagrams, step_checks};
 use crate::engine::hosts::HostTable;
@@ -18,7 +18,7 @@ use crate::transcript::{
 use phalanx_gossip::member::{
     Generation, Incarnation, MemberId, MemberRecord, MemberState, MemberVersion,
 };
-use phalanx_gossip::swim::BodyError;
+use phalanx_gossip::swim::GossipBodyError;
 use phalanx_gossip::wire::datagram;
 use phalanx_gossip::wire::message::MessageKind;
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -33,7 +33,7 @@ const ALWAYS_FATAL: [Invariant; 2] = [Invariant::NoAmplification, Invariant::NoS
 
 /// The parts of the world that the checker borrows for one call.
 #[derive(Debug)]
-pub(crate) struct CheckContext<'a> {
+pub(crate) struct InvariantContext<'a> {
     pub(crate) now: Timestamp,
     pub(crate) hosts: &'a HostTable,
     pub(crate) transcript: &'a mut Transcript,
@@ -79,7 +79,7 @@ impl InvariantChecker {
     }
 
     /// Records that a node is late, if it should have been woken before now.
-    pub(crate) fn record_lateness(&mut self, context: &CheckContext<'_>, node: NodeId) {
+    pub(crate) fn record_lateness(&mut self, context: &InvariantContext<'_>, node: NodeId) {
         let now = context.hosts[node].time(context.now);
         let wakeup = context
             .hosts
@@ -116,7 +116,7 @@ impl InvariantChecker {
     /// the process ends after this event.
     pub(crate) fn handle_event(
         &mut self,
-        context: &mut CheckContext<'_>,
+        context: &mut InvariantContext<'_>,
         node: NodeId,
         event: &Event,
     ) -> bool {
@@ -205,7 +205,7 @@ impl InvariantChecker {
     /// Records a change of a flapping member, whose event is suppressed for the application.
     pub(crate) fn handle_suppressed_event(
         &mut self,
-        context: &mut CheckContext<'_>,
+        context: &mut InvariantContext<'_>,
         node: NodeId,
         event: &Event,
     ) {
@@ -218,7 +218,7 @@ impl InvariantChecker {
     /// the application no longer sees the member as flapping.
     fn is_delayed_death_event(
         &mut self,
-        context: &CheckContext<'_>,
+        context: &InvariantContext<'_>,
         node: NodeId,
         record: &MemberRecord,
     ) -> bool {
@@ -232,7 +232,7 @@ impl InvariantChecker {
     /// Records that a node has changed the state of a member in its view.
     fn record_change(
         &mut self,
-        context: &mut CheckContext<'_>,
+        context: &mut InvariantContext<'_>,
         observer: NodeId,
         record: &MemberRecord,
         state: MemberState,
@@ -295,7 +295,7 @@ impl InvariantChecker {
     /// Checks a datagram that leaves a node.
     pub(crate) fn check_datagram(
         &mut self,
-        context: &mut CheckContext<'_>,
+        context: &mut InvariantContext<'_>,
         from: NodeId,
         to: SocketAddr,
         payload: &[u8],
@@ -327,13 +327,16 @@ impl InvariantChecker {
     /// before.
     pub(crate) fn check_received(
         &mut self,
-        context: &mut CheckContext<'_>,
+        context: &mut InvariantContext<'_>,
         node: NodeId,
         len: usize,
         view: u64,
         result: Result<(), DatagramError>,
     ) {
-        let malformed = matches!(result, Err(DatagramError::Body(BodyError::Malformed(_))));
+        let malformed = matches!(
+            result,
+            Err(DatagramError::Body(GossipBodyError::Malformed(_)))
+        );
         self.reply_budget = (result.is_err() && !malformed).then_some(len);
         let Some(process) = context.hosts.process(node) else {
             return;
@@ -344,7 +347,7 @@ impl InvariantChecker {
     }
 
     /// Checks the time at which a node wants to be woken.
-    pub(crate) fn check_wakeup(&mut self, context: &mut CheckContext<'_>, node: NodeId) {
+    pub(crate) fn check_wakeup(&mut self, context: &mut InvariantContext<'_>, node: NodeId) {
         let now = context.hosts[node].time(context.now);
         if let Some(process) = context.hosts.process(node) {
             let checked = step_checks::wakeup_is_not_in_past(process, now);
@@ -353,14 +356,14 @@ impl InvariantChecker {
     }
 
     /// Checks how often a node is woken.
-    pub(crate) fn check_wakeup_rate(&mut self, context: &mut CheckContext<'_>, node: NodeId) {
+    pub(crate) fn check_wakeup_rate(&mut self, context: &mut InvariantContext<'_>, node: NodeId) {
         let now = context.now;
         let checked = step_checks::no_spurious_wakeups(self.history_mut(node), now);
         self.record_result(context, node, checked);
     }
 
     /// Checks a node at the end of its step, after it has reported all its events.
-    pub(crate) fn check_step(&mut self, context: &mut CheckContext<'_>, node: NodeId) {
+    pub(crate) fn check_step(&mut self, context: &mut InvariantContext<'_>, node: NodeId) {
         let recipients = self.recipients.drain(..);
         let hosts = context.hosts;
         let Some(process) = hosts.process(node) else {
@@ -410,7 +413,7 @@ impl InvariantChecker {
     }
 
     /// Counts an event, and checks a whole view from time to time.
-    pub(crate) fn audit_periodically(&mut self, context: &mut CheckContext<'_>) {
+    pub(crate) fn audit_periodically(&mut self, context: &mut InvariantContext<'_>) {
         self.event_count += 1;
         if self.event_count.is_multiple_of(AUDIT_INTERVAL_EVENTS) {
             self.audit_one_node(context);
@@ -418,7 +421,7 @@ impl InvariantChecker {
     }
 
     /// Checks the whole view of the next node.
-    pub(crate) fn audit_one_node(&mut self, context: &mut CheckContext<'_>) {
+    pub(crate) fn audit_one_node(&mut self, context: &mut InvariantContext<'_>) {
         let Ok(count) = u64::try_from(context.hosts.len()) else {
             return;
         };
@@ -431,7 +434,7 @@ impl InvariantChecker {
         let Some((process, history)) = context.hosts.process(node).zip(history) else {
             return;
         };
-        let audited = view_audit::check(&mut AuditContext {
+        let audited = view_audit::check(&mut ViewAuditContext {
             node,
             process,
             now: context.hosts[node].time(context.now),
@@ -445,7 +448,7 @@ impl InvariantChecker {
     /// Records the result of a check. The first violation stops the run.
     pub(crate) fn record_result(
         &mut self,
-        context: &mut CheckContext<'_>,
+        context: &mut InvariantContext<'_>,
         node: NodeId,
         checked: Result<(), InvariantFailure>,
     ) {
@@ -522,7 +525,7 @@ fn cause_of_death(
     }
 }
 
-impl CheckContext<'_> {
+impl InvariantContext<'_> {
     fn record_event(&mut self, node: NodeId, event: &Event, about: Option<NodeId>) {
         self.transcript.record_event(self.now, node, event, about);
     }

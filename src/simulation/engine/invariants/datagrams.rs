@@ -6,7 +6,7 @@ use crate::engine::hosts::HostTable;
 use crate::engine::views::ObservedViews;
 use crate::model::nodes::NodeId;
 use crate::model::violation::{Invariant, InvariantFailure};
-use phalanx_gossip::swim::BodyError;
+use phalanx_gossip::swim::GossipBodyError;
 use phalanx_protocol::membership::DatagramError;
 
 /// Checks that a datagram is no longer than the agreed limit.
@@ -54,7 +54,7 @@ pub(super) fn refused_datagrams_change_nothing(
     after: u64,
 ) -> Result<(), InvariantFailure> {
     match result {
-        Ok(()) | Err(DatagramError::Body(BodyError::Malformed(_))) => Ok(()),
+        Ok(()) | Err(DatagramError::Body(GossipBodyError::Malformed(_))) => Ok(()),
         Err(error) => Invariant::RefusedDatagramsChangeNothing.require(before == after, || {
             ("an unchanged view", format!("a change by {error}"))
         }),

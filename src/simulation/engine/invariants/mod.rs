@@ -32,6 +32,6 @@ mod tests;
 mod view_audit;
 mod view_changes;
 
-pub(crate) use checker::{CheckContext, InvariantChecker};
+pub(crate) use checker::{InvariantChecker, InvariantContext};
 pub use liveness::RecoveryOptions;
 pub(crate) use liveness::{check, compatible_groups, views_stay_stable};

@@ -6,10 +6,10 @@
 use std::time::Duration;
 
 use crate::engine::input::{NodeInput, TcpSegment};
-use crate::engine::world::World;
+use crate::engine::world::SimWorld;
 use crate::tests::fault_injection::{
-    Interference, accuses_recipient, change_metadata_forever, disable_redial,
-    drop_metadata_requests, forge_acks_for_dead, isolate_restarted_nodes, report_left_as_dead,
+    FaultHook, accuses_recipient, change_metadata_forever, disable_redial, drop_metadata_requests,
+    forge_acks_for_dead, isolate_restarted_nodes, report_left_as_dead,
 };
 use crate::{
     ClockChange, ClockSelection, FaultEffect, FaultRule, Invariant, InvariantViolation, LossModel,
@@ -26,8 +26,10 @@ use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, Frame, FrameHeader};
 use phalanx_gossip::wire::hello::Hello;
 use phalanx_gossip::wire::message::{GossipMessage, encode_message};
 use phalanx_gossip::wire::update::encode_record;
-use phalanx_protocol::crypto::Seed;
-use phalanx_protocol::membership::{Event, Member, Membership, MembershipOptions, Output, Wakeup};
+use phalanx_protocol::crypto::RngSeed;
+use phalanx_protocol::membership::{
+    Event, Member, Membership, MembershipOptions, MembershipOutput, NextWakeup,
+};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -227,7 +229,7 @@ fn short_pause(network: &mut Network) -> Result<(), InvariantViolation> {
     heal_and_check(network)
 }
 
-fn first_violation(faults: &[Interference], workload: FaultWorkload) -> Option<InvariantViolation> {
+fn first_violation(faults: &[FaultHook], workload: FaultWorkload) -> Option<InvariantViolation> {
     let mut network = Network::new(NetworkOptions::default(), 11);
     network.interfere(faults);
     workload(&mut network).err()
@@ -257,8 +259,8 @@ fn invariants_hold_without_injected_bugs() {
 }
 
 /// Each injected bug, the workload that exposes it, and the invariant that must fail first.
-const FAULTS: &[(Interference, FaultWorkload, Invariant)] = {
-    use Interference::{FreezeWhen, Input, Output};
+const FAULTS: &[(FaultHook, FaultWorkload, Invariant)] = {
+    use FaultHook::{FreezeWhen, Input, Output};
     &[
         (
             Output(report_previous_version),
@@ -449,7 +451,7 @@ fn invariants_detect_injected_io_bugs() {
 #[test]
 fn invariants_detect_injected_core_bugs() {
     for (fault, workload, invariant) in CORE_FAULTS {
-        let violation = first_violation(&[Interference::Core(*fault)], *workload);
+        let violation = first_violation(&[FaultHook::Core(*fault)], *workload);
         let seen = violation.as_ref().map(|violation| violation.invariant);
         assert_eq!(seen, Some(*invariant), "{fault:?}: {violation:?}");
     }
@@ -468,7 +470,7 @@ fn every_invariant_has_mutation_test() {
 // Faults in the inputs of a state machine.
 
 fn revert_to_earlier_generation(
-    world: &mut World,
+    world: &mut SimWorld,
     node: NodeId,
     input: NodeInput,
 ) -> Option<NodeInput> {
@@ -476,13 +478,13 @@ fn revert_to_earlier_generation(
     let options = world.hosts[node].options().clone();
     let core = &mut world.hosts.process_mut(node)?.membership;
     if core.local().record().generation > Generation::new(earlier.as_millis()) {
-        *core = Membership::new(earlier, options, Seed::new([7; 32]));
+        *core = Membership::new(earlier, options, RngSeed::new([7; 32]));
     }
     Some(input)
 }
 
 fn rewrite_hello_cluster_name(
-    world: &mut World,
+    world: &mut SimWorld,
     node: NodeId,
     input: NodeInput,
 ) -> Option<NodeInput> {
@@ -505,7 +507,7 @@ fn rewrite_hello_cluster_name(
     Some(NodeInput::Segment(end, TcpSegment::Frame(kind, bytes)))
 }
 
-fn wake_too_early(world: &mut World, node: NodeId, input: NodeInput) -> Option<NodeInput> {
+fn wake_too_early(world: &mut SimWorld, node: NodeId, input: NodeInput) -> Option<NodeInput> {
     let process = world.hosts.process_mut(node)?;
     if let Some(next) = process
         .wakeup
@@ -518,7 +520,11 @@ fn wake_too_early(world: &mut World, node: NodeId, input: NodeInput) -> Option<N
 
 // Faults in the outputs of a state machine.
 
-fn amplify_replies(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+fn amplify_replies(
+    world: &mut SimWorld,
+    node: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
     if let (Some(budget), Some(sender)) = (world.checker.reply_budget(), world.checker.sender) {
         let to = world.hosts[sender].addr();
         world.transmit(node, to, vec![0; budget + 1]);
@@ -527,29 +533,37 @@ fn amplify_replies(world: &mut World, node: NodeId, output: Output) -> Option<Ou
 }
 
 /// Declares members dead that another member suspects.
-fn kill_on_remote_suspicion(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+fn kill_on_remote_suspicion(
+    world: &mut SimWorld,
+    node: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
     let own = world.hosts[node].id();
     match &output {
-        Output::Event(Event::MemberSuspected { by, .. }) if by != own => {
+        MembershipOutput::Event(Event::MemberSuspected { by, .. }) if by != own => {
             declare_dead_too(world, node, output, None)
         }
         _ => Some(output),
     }
 }
 
-fn declare_suspects_dead(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+fn declare_suspects_dead(
+    world: &mut SimWorld,
+    node: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
     let own = world.hosts[node].id().clone();
     declare_dead_too(world, node, output, Some(own))
 }
 
 /// Reports a suspected member as dead too. Either this node or the accuser is named as the cause.
 fn declare_dead_too(
-    world: &mut World,
+    world: &mut SimWorld,
     node: NodeId,
-    output: Output,
+    output: MembershipOutput,
     killer: Option<MemberId>,
-) -> Option<Output> {
-    let Output::Event(Event::MemberSuspected { record, by }) = output else {
+) -> Option<MembershipOutput> {
+    let MembershipOutput::Event(Event::MemberSuspected { record, by }) = output else {
         return Some(output);
     };
     let died = Event::MemberDied {
@@ -557,13 +571,17 @@ fn declare_dead_too(
         by: killer.unwrap_or_else(|| by.clone()),
     };
     let suspected = Event::MemberSuspected { record, by };
-    world.handle_output(node, Output::Event(suspected));
-    Some(Output::Event(died))
+    world.handle_output(node, MembershipOutput::Event(suspected));
+    Some(MembershipOutput::Event(died))
 }
 
 /// Sends no ping to a member that it accuses.
-fn drop_pings_to_suspects(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
-    let Output::Transmit { payload, .. } = &output else {
+fn drop_pings_to_suspects(
+    _: &mut SimWorld,
+    _: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
+    let MembershipOutput::Transmit { payload, .. } = &output else {
         return Some(output);
     };
     let accuses =
@@ -571,72 +589,104 @@ fn drop_pings_to_suspects(_: &mut World, _: NodeId, output: Output) -> Option<Ou
     (!accuses).then_some(output)
 }
 
-fn lengthen_datagrams(world: &mut World, node: NodeId, mut output: Output) -> Option<Output> {
+fn lengthen_datagrams(
+    world: &mut SimWorld,
+    node: NodeId,
+    mut output: MembershipOutput,
+) -> Option<MembershipOutput> {
     let agreed = world.hosts[node].options().params.datagram_len_max;
-    if let Output::Transmit { payload, .. } = &mut output {
+    if let MembershipOutput::Transmit { payload, .. } = &mut output {
         payload.resize(agreed + 1, 0);
     }
     Some(output)
 }
 
-fn inflate_remote_incarnations(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
+fn inflate_remote_incarnations(
+    _: &mut SimWorld,
+    _: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
     Some(match output {
-        Output::Event(Event::MemberJoined(record)) => {
+        MembershipOutput::Event(Event::MemberJoined(record)) => {
             let incarnation = Incarnation::new(record.incarnation.get() + 1);
             let record = MemberRecord {
                 incarnation,
                 ..record
             };
-            Output::Event(Event::MemberJoined(record))
+            MembershipOutput::Event(Event::MemberJoined(record))
         }
         other => other,
     })
 }
 
-fn report_joiners_as_left(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
-    let Output::Event(Event::MemberJoined(record)) = output else {
+fn report_joiners_as_left(
+    world: &mut SimWorld,
+    node: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
+    let MembershipOutput::Event(Event::MemberJoined(record)) = output else {
         return Some(output);
     };
     let joined = Event::MemberJoined(record.clone());
-    world.handle_output(node, Output::Event(joined));
-    Some(Output::Event(Event::MemberLeft(record)))
+    world.handle_output(node, MembershipOutput::Event(joined));
+    Some(MembershipOutput::Event(Event::MemberLeft(record)))
 }
 
-fn drop_leave_events(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
-    (!matches!(output, Output::Event(Event::MemberLeft(_)))).then_some(output)
+fn drop_leave_events(
+    _: &mut SimWorld,
+    _: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
+    (!matches!(output, MembershipOutput::Event(Event::MemberLeft(_)))).then_some(output)
 }
 
-fn drop_refutation_events(_: &mut World, _: NodeId, output: Output) -> Option<Output> {
-    (!matches!(output, Output::Event(Event::MemberRefuted(_)))).then_some(output)
+fn drop_refutation_events(
+    _: &mut SimWorld,
+    _: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
+    (!matches!(output, MembershipOutput::Event(Event::MemberRefuted(_)))).then_some(output)
 }
 
-fn report_dead_as_alive(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
-    let Output::Event(Event::MemberDied { record, by }) = output else {
+fn report_dead_as_alive(
+    world: &mut SimWorld,
+    node: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
+    let MembershipOutput::Event(Event::MemberDied { record, by }) = output else {
         return Some(output);
     };
     let died = Event::MemberDied {
         record: record.clone(),
         by,
     };
-    world.handle_output(node, Output::Event(died));
-    Some(Output::Event(Event::MemberJoined(record)))
+    world.handle_output(node, MembershipOutput::Event(died));
+    Some(MembershipOutput::Event(Event::MemberJoined(record)))
 }
 
-fn report_previous_version(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
-    let Output::Event(Event::MemberUpdated(record)) = output else {
+fn report_previous_version(
+    world: &mut SimWorld,
+    node: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
+    let MembershipOutput::Event(Event::MemberUpdated(record)) = output else {
         return Some(output);
     };
     let updated = Event::MemberUpdated(record.clone());
-    world.handle_output(node, Output::Event(updated));
+    world.handle_output(node, MembershipOutput::Event(updated));
     let before = MemberRecord {
         incarnation: Incarnation::new(record.incarnation.get() - 1),
         ..record
     };
-    Some(Output::Event(Event::MemberUpdated(before)))
+    Some(MembershipOutput::Event(Event::MemberUpdated(before)))
 }
 
-fn suspect_without_probe(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
-    if !matches!(output, Output::Wait(_)) || world.checker.has_external_cause() {
+fn suspect_without_probe(
+    world: &mut SimWorld,
+    node: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
+    if !matches!(output, MembershipOutput::Wait(_)) || world.checker.has_external_cause() {
         return Some(output);
     }
     let core = world.membership(node)?;
@@ -647,34 +697,46 @@ fn suspect_without_probe(world: &mut World, node: NodeId, output: Output) -> Opt
         by: core.local().id().clone(),
     });
     if let Some(suspected) = suspected {
-        world.handle_output(node, Output::Event(suspected));
+        world.handle_output(node, MembershipOutput::Event(suspected));
     }
     Some(output)
 }
 
-fn request_immediate_wakeup(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+fn request_immediate_wakeup(
+    world: &mut SimWorld,
+    node: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
     let now = world.time_at(node);
     Some(match output {
-        Output::Wait(Some(wakeup)) => Output::Wait(Some(Wakeup { at: now, ..wakeup })),
+        MembershipOutput::Wait(Some(wakeup)) => {
+            MembershipOutput::Wait(Some(NextWakeup { at: now, ..wakeup }))
+        }
         other => other,
     })
 }
 
 fn send_datagrams_to_contact_points(
-    world: &mut World,
+    world: &mut SimWorld,
     node: NodeId,
-    output: Output,
-) -> Option<Output> {
-    if let Output::Open { addr, .. } = output {
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
+    if let MembershipOutput::Open { addr, .. } = output {
         world.transmit(node, addr, vec![0; 64]);
     }
     Some(output)
 }
 
-fn send_datagrams_to_self(world: &mut World, node: NodeId, output: Output) -> Option<Output> {
+fn send_datagrams_to_self(
+    world: &mut SimWorld,
+    node: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
     let own = world.hosts[node].addr();
     Some(match output {
-        Output::Transmit { payload, .. } => Output::Transmit { to: own, payload },
+        MembershipOutput::Transmit { payload, .. } => {
+            MembershipOutput::Transmit { to: own, payload }
+        }
         other => other,
     })
 }

@@ -18,7 +18,7 @@ const TOMBSTONE_GRACE: Duration = Duration::from_secs(1);
 
 /// A node whose view is checked.
 #[derive(Debug)]
-pub(super) struct AuditContext<'a> {
+pub(super) struct ViewAuditContext<'a> {
     pub(super) node: NodeId,
     pub(super) process: &'a SimProcess,
     /// The time that the node sees.
@@ -29,7 +29,7 @@ pub(super) struct AuditContext<'a> {
 }
 
 /// Checks the view of a node. Returns the first violated invariant.
-pub(super) fn check(audit: &mut AuditContext<'_>) -> Result<(), InvariantFailure> {
+pub(super) fn check(audit: &mut ViewAuditContext<'_>) -> Result<(), InvariantFailure> {
     events_match_view(audit)?;
     tombstones_expire(audit)?;
     members_are_probed_round_robin(audit)
@@ -37,8 +37,8 @@ pub(super) fn check(audit: &mut AuditContext<'_>) -> Result<(), InvariantFailure
 
 /// Checks that the events of a node reproduce its view. While a member is flapping, the application
 /// learns only that it is flapping.
-fn events_match_view(audit: &AuditContext<'_>) -> Result<(), InvariantFailure> {
-    let AuditContext { node, views, .. } = *audit;
+fn events_match_view(audit: &ViewAuditContext<'_>) -> Result<(), InvariantFailure> {
+    let ViewAuditContext { node, views, .. } = *audit;
     let invariant = Invariant::EventsMatchView;
     let mut live = 0;
     let membership = &audit.process.membership;
@@ -83,8 +83,8 @@ fn events_match_view(audit: &AuditContext<'_>) -> Result<(), InvariantFailure> {
 }
 
 /// Checks that no tombstone exists for longer than its lifetime.
-fn tombstones_expire(audit: &AuditContext<'_>) -> Result<(), InvariantFailure> {
-    let AuditContext { process, now, .. } = *audit;
+fn tombstones_expire(audit: &ViewAuditContext<'_>) -> Result<(), InvariantFailure> {
+    let ViewAuditContext { process, now, .. } = *audit;
     let ttl = audit.hosts[audit.node].options().params.tombstone_ttl;
     let members = process.membership.swim().members();
     let mut dead = members.filter(|member| !member.state().is_live());
@@ -102,7 +102,9 @@ fn tombstones_expire(audit: &AuditContext<'_>) -> Result<(), InvariantFailure> {
 
 /// Checks that no validated member waits for its probe for longer than two rounds. The members of a
 /// key group share one probe per round.
-fn members_are_probed_round_robin(audit: &mut AuditContext<'_>) -> Result<(), InvariantFailure> {
+fn members_are_probed_round_robin(
+    audit: &mut ViewAuditContext<'_>,
+) -> Result<(), InvariantFailure> {
     let hosts = audit.hosts;
     let turns = &mut audit.history.probe_order;
     let swim = audit.process.membership.swim();

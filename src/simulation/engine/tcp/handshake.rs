@@ -6,7 +6,7 @@ use super::{
 use crate::engine::input::{TcpEvent, TcpSegment};
 use crate::engine::net_context::NetContext;
 use crate::engine::tls::HostCredentials;
-use crate::model::tcp::EndpointId;
+use crate::model::tcp::TcpEndpointId;
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::transport::tls::refusal_code;
@@ -20,10 +20,10 @@ impl TcpStack {
     pub(super) fn advance_handshake(
         &mut self,
         net: &mut NetContext<'_>,
-        end: EndpointId,
+        end: TcpEndpointId,
         step: u8,
     ) -> Option<TcpEvent> {
-        let dialer = EndpointId::dialer(end.connection);
+        let dialer = TcpEndpointId::dialer(end.connection);
         let (listener, dialer) = self.connections.nodes(dialer)?;
         let dialer_tls = net.hosts[dialer].is_tls();
         let listener_tls = net.hosts[listener].is_tls();
@@ -53,7 +53,7 @@ impl TcpStack {
         }
     }
 
-    pub(super) fn send_step(&mut self, net: &mut NetContext<'_>, to: EndpointId, step: u8) {
+    pub(super) fn send_step(&mut self, net: &mut NetContext<'_>, to: TcpEndpointId, step: u8) {
         let Some((sender, recipient)) = self.connections.nodes(to) else {
             return;
         };
@@ -75,7 +75,7 @@ impl TcpStack {
     pub(super) fn refuse(
         &mut self,
         net: &mut NetContext<'_>,
-        listener: EndpointId,
+        listener: TcpEndpointId,
         code: RefusalCode,
     ) {
         self.send(net, listener.other(), TcpSegment::Refusal(code));
@@ -87,7 +87,7 @@ impl TcpStack {
     fn handle_server_hello(
         &mut self,
         net: &mut NetContext<'_>,
-        end: EndpointId,
+        end: TcpEndpointId,
     ) -> Option<TcpEvent> {
         let result = self.verify_peer(net, end, PeerRole::Server);
         self.send_step(net, end.other(), FINISHED);
@@ -101,7 +101,11 @@ impl TcpStack {
     }
 
     /// Verifies the dialer's certificate, if the listener has requested one.
-    fn handle_finished(&mut self, net: &mut NetContext<'_>, end: EndpointId) -> Option<TcpEvent> {
+    fn handle_finished(
+        &mut self,
+        net: &mut NetContext<'_>,
+        end: TcpEndpointId,
+    ) -> Option<TcpEvent> {
         let (dialer, listener) = self.connections.nodes(end)?;
         let result = if net.hosts[listener].requests_client_certificate() {
             self.verify_peer(net, end, PeerRole::Client)
@@ -124,7 +128,7 @@ impl TcpStack {
     fn verify_peer(
         &self,
         net: &NetContext<'_>,
-        end: EndpointId,
+        end: TcpEndpointId,
         role: PeerRole,
     ) -> Result<(), RefusalCode> {
         let (presenter, verifier) = self.connections.nodes(end).expect("both ends are there");
@@ -141,14 +145,14 @@ impl TcpStack {
     pub(super) fn send_refusal(
         &mut self,
         net: &mut NetContext<'_>,
-        end: EndpointId,
+        end: TcpEndpointId,
         code: RefusalCode,
     ) {
         let refused = Frame::Refused { code, after_ms: 0 };
         self.send(net, end.other(), frame_segment(&refused));
     }
 
-    fn open_end(&mut self, net: &NetContext<'_>, end: EndpointId) -> Option<TcpEvent> {
+    fn open_end(&mut self, net: &NetContext<'_>, end: TcpEndpointId) -> Option<TcpEvent> {
         let (peer, node) = self.connections.nodes(end)?;
         let (link, exporter) = self.connections.open(end)?;
         let opened = OpenedLink {

@@ -32,10 +32,10 @@ use crate::engine::net_context::NetContext;
 use crate::model::fabric::{RETRANSMIT_TIMEOUT, SYN_RETRANSMIT_TIMEOUT};
 use crate::model::nodes::NodeId;
 use crate::model::rng::SimRng;
-use crate::model::tcp::{EndpointId, ResumeMode, TcpConnectionId, TcpFlow, Transmission};
+use crate::model::tcp::{RetransmitMode, SegmentInfo, TcpConnectionId, TcpEndpointId, TcpFlow};
 use crate::model::traffic::PacketKind;
 use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, Frame, FrameHeader};
-use phalanx_gossip::wire::hello::{LinkSecurity, Side};
+use phalanx_gossip::wire::hello::{ConnectionSide, LinkSecurity};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::admission::{LinkChange, LinkId};
 use phalanx_time::Timestamp;
@@ -96,7 +96,7 @@ impl TcpStack {
         let connection = self.connections.insert(node, link, listener, exporter);
         let timeout_event = ScheduledEvent::ConnectTimeout(connection);
         net.queue.push(timeout, timeout_event);
-        self.send_step(net, EndpointId::dialer(connection).other(), SYN);
+        self.send_step(net, TcpEndpointId::dialer(connection).other(), SYN);
     }
 
     pub(crate) fn send_frame(
@@ -125,7 +125,7 @@ impl TcpStack {
         &mut self,
         net: &mut NetContext<'_>,
         node: NodeId,
-        unread: &[EndpointId],
+        unread: &[TcpEndpointId],
     ) {
         for end in self.connections.end_process(node) {
             if !unread.contains(&end) {
@@ -169,7 +169,7 @@ impl TcpStack {
     pub(crate) fn arrive(
         &mut self,
         net: &mut NetContext<'_>,
-        to: EndpointId,
+        to: TcpEndpointId,
         segment: TcpSegment,
     ) -> Option<(NodeId, NodeInput)> {
         let end = self.connections.end_mut(to)?;
@@ -193,7 +193,7 @@ impl TcpStack {
     }
 
     /// Returns both ends of each connection of a node, in dial order.
-    pub(crate) fn ends_of(&self, node: NodeId) -> Vec<EndpointId> {
+    pub(crate) fn ends_of(&self, node: NodeId) -> Vec<TcpEndpointId> {
         self.connections
             .ends_of(node)
             .into_iter()
@@ -203,7 +203,7 @@ impl TcpStack {
 
     /// Returns the nodes at both ends, first the one at the other end, or `None` if this end is
     /// closed.
-    pub(crate) fn nodes_if_open(&self, to: EndpointId) -> Option<(NodeId, NodeId)> {
+    pub(crate) fn nodes_if_open(&self, to: TcpEndpointId) -> Option<(NodeId, NodeId)> {
         let is_closed = self.connections.end(to)?.state == TcpState::Closed;
         self.connections.nodes(to).filter(|_| !is_closed)
     }
@@ -212,7 +212,7 @@ impl TcpStack {
     pub(crate) fn receive(
         &mut self,
         net: &mut NetContext<'_>,
-        to: EndpointId,
+        to: TcpEndpointId,
         segment: TcpSegment,
     ) -> Option<TcpEvent> {
         match segment {
@@ -228,7 +228,7 @@ impl TcpStack {
     pub(crate) fn terminate(
         &mut self,
         net: &mut NetContext<'_>,
-        end: EndpointId,
+        end: TcpEndpointId,
         change: LinkChange,
     ) -> Option<TcpEvent> {
         let is_open = self.connections.end(end)?.state == TcpState::Open;
@@ -241,7 +241,7 @@ impl TcpStack {
     }
 
     /// Abandons an end whose segments have timed out. Returns the event for its process.
-    pub(crate) fn time_out(&mut self, end: EndpointId) -> Option<TcpEvent> {
+    pub(crate) fn time_out(&mut self, end: TcpEndpointId) -> Option<TcpEvent> {
         let lost = self.termination_event(end, LOST);
         self.connections.abandon(end);
         lost
@@ -252,7 +252,7 @@ impl TcpStack {
         &mut self,
         connection: TcpConnectionId,
     ) -> Option<(NodeId, NodeInput)> {
-        let end = EndpointId::dialer(connection);
+        let end = TcpEndpointId::dialer(connection);
         let dialer = self.connections.end(end)?;
         let is_opening = dialer.state == TcpState::Opening;
         let timed_out = TcpSegment::Refusal(RefusalCode::Unreachable);
@@ -264,7 +264,7 @@ impl TcpStack {
     pub(crate) fn stream_timeout(
         &mut self,
         net: &mut NetContext<'_>,
-        to: EndpointId,
+        to: TcpEndpointId,
         since: Timestamp,
     ) -> Option<(NodeId, NodeInput)> {
         let sender = self.connections.end(to.other())?;
@@ -274,7 +274,7 @@ impl TcpStack {
         if end.inbound.unacknowledged_since != Some(since) {
             return None;
         }
-        if to.side == Side::Listener && is_opening {
+        if to.side == ConnectionSide::Listener && is_opening {
             end.inbound.unacknowledged_since = None;
             self.await_ack(net, to);
             return None;
@@ -283,10 +283,10 @@ impl TcpStack {
         Some((node, NodeInput::TimedOut(to.other())))
     }
 
-    /// Continues the connections whose path is open again. With [`ResumeMode::Immediately`],
+    /// Continues the connections whose path is open again. With [`RetransmitMode::Immediately`],
     /// waiting segments are sent immediately. Otherwise they wait for the sender's next timer, at
     /// most as long as they have already waited.
-    pub(crate) fn resume(&mut self, net: &mut NetContext<'_>, resume: ResumeMode) {
+    pub(crate) fn resume(&mut self, net: &mut NetContext<'_>, resume: RetransmitMode) {
         for to in self.connections.unacknowledged() {
             if let Some((from, recipient)) = self.connections.nodes(to)
                 && is_path_open(net, from, recipient)
@@ -300,7 +300,12 @@ impl TcpStack {
 // Segments in flight.
 impl TcpStack {
     /// Sends a segment to this end.
-    pub(crate) fn send(&mut self, net: &mut NetContext<'_>, to: EndpointId, segment: TcpSegment) {
+    pub(crate) fn send(
+        &mut self,
+        net: &mut NetContext<'_>,
+        to: TcpEndpointId,
+        segment: TcpSegment,
+    ) {
         if let Some((from, _)) = self.connections.nodes(to) {
             let kind = segment.kind();
             let len = segment.len();
@@ -310,7 +315,7 @@ impl TcpStack {
     }
 
     /// Schedules the arrival of a segment, or keeps the segment while it cannot arrive.
-    fn transmit(&mut self, net: &mut NetContext<'_>, to: EndpointId, segment: TcpSegment) {
+    fn transmit(&mut self, net: &mut NetContext<'_>, to: TcpEndpointId, segment: TcpSegment) {
         let Some(end) = self.connections.end_mut(to) else {
             return;
         };
@@ -330,7 +335,7 @@ impl TcpStack {
     fn receive_frame(
         &mut self,
         net: &mut NetContext<'_>,
-        to: EndpointId,
+        to: TcpEndpointId,
         bytes: &[u8],
     ) -> Option<TcpEvent> {
         let (header, payload) = bytes
@@ -348,7 +353,7 @@ impl TcpStack {
     }
 
     /// Records that a segment to this end is not acknowledged for now.
-    fn await_ack(&mut self, net: &mut NetContext<'_>, to: EndpointId) {
+    fn await_ack(&mut self, net: &mut NetContext<'_>, to: TcpEndpointId) {
         let now = net.queue.now();
         let timeout = now + self.stream_timeout;
         if let Some(end) = self.connections.end_mut(to)
@@ -359,7 +364,7 @@ impl TcpStack {
         }
     }
 
-    fn retransmit(&mut self, net: &mut NetContext<'_>, to: EndpointId, resume: ResumeMode) {
+    fn retransmit(&mut self, net: &mut NetContext<'_>, to: TcpEndpointId, resume: RetransmitMode) {
         let now = net.queue.now();
         let Some(end) = self.connections.end_mut(to) else {
             return;
@@ -376,7 +381,7 @@ impl TcpStack {
 // Ends.
 impl TcpStack {
     /// Closes an end. The other end learns that, unless it is closed too.
-    fn close_end(&mut self, net: &mut NetContext<'_>, end: EndpointId) {
+    fn close_end(&mut self, net: &mut NetContext<'_>, end: TcpEndpointId) {
         if self.connections.close(end) {
             self.send(net, end.other(), TcpSegment::Fin);
         }
@@ -384,7 +389,7 @@ impl TcpStack {
 
     /// Returns the event for the process whose end has ended, unless its state machine already
     /// knows that. Removes the link id of the end.
-    fn termination_event(&mut self, end: EndpointId, change: LinkChange) -> Option<TcpEvent> {
+    fn termination_event(&mut self, end: TcpEndpointId, change: LinkChange) -> Option<TcpEvent> {
         let phase = self.connections.end(end)?.state;
         let link = self.connections.remove_link_id(end)?;
         let change = match (phase, change) {
@@ -415,7 +420,7 @@ fn transmission(
     flow: &TcpFlow<TcpSegment>,
     segment: &TcpSegment,
     timeout: Duration,
-) -> Transmission {
+) -> SegmentInfo {
     let retransmit = match segment {
         TcpSegment::Handshake(SYN | SYN_ACK, _) => SYN_RETRANSMIT_TIMEOUT,
         _ => RETRANSMIT_TIMEOUT,
@@ -425,7 +430,7 @@ fn transmission(
         TcpSegment::Frame(_, bytes) if net.hosts[flow.from].is_tls() => records_len(bytes.len()),
         _ => 0,
     };
-    Transmission {
+    SegmentInfo {
         kind: segment.kind(),
         len: segment.len(),
         records_len,
@@ -440,7 +445,7 @@ fn link_security(
     net: &NetContext<'_>,
     node: NodeId,
     peer: NodeId,
-    side: Side,
+    side: ConnectionSide,
     exporter: [u8; 32],
 ) -> LinkSecurity {
     let node = &net.hosts[node];
@@ -448,7 +453,7 @@ fn link_security(
     if !node.is_tls() {
         return LinkSecurity::Plain;
     }
-    let is_presented = side == Side::Dialer || node.requests_client_certificate();
+    let is_presented = side == ConnectionSide::Dialer || node.requests_client_certificate();
     let presented = peer.credentials().map(HostCredentials::leaf);
     LinkSecurity::Tls {
         exporter,

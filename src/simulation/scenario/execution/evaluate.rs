@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::plan::{FaultAction, PlanStep};
-use super::sim_runner::{GossipKeyState, Observation, SimRunner};
+use super::sim_runner::{GossipKeyState, ObservedEvent, SimRunner};
 use crate::model::rng::SimRng;
 use crate::scenario::spec::expectations::{
     AlwaysExpectation, EventPredicate, ExpectedMetadata, ExpectedQuorum, ExpectedRefusal,
@@ -106,8 +106,8 @@ impl<'c> ExpectationEvaluator<'c> {
     ) -> Result<(), ScenarioFailure> {
         for observation in runner.observe() {
             match observation {
-                Observation::Change(at, change) => self.check_change(at, &change)?,
-                Observation::Refusal(at, node, code) => {
+                ObservedEvent::Change(at, change) => self.check_change(at, &change)?,
+                ObservedEvent::Refusal(at, node, code) => {
                     self.refusals.insert((node, code.as_str()), at);
                 }
             }

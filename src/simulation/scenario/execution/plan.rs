@@ -20,7 +20,7 @@ pub struct RunPlan {
     /// The steps, in the order of their times.
     pub steps: Vec<PlanStep>,
     /// The start and the end of every entry of the timeline.
-    pub spans: Vec<EntrySpan>,
+    pub spans: Vec<TimelineSpan>,
     /// Each fault of the timeline with the number of its entry. The seed has drawn its nodes.
     pub(crate) faults: Vec<(usize, TimelineEntry)>,
     pub(crate) fault_spans: Vec<FaultSpan>,
@@ -88,7 +88,7 @@ pub enum FaultAction {
 
 /// The time in which an entry of the timeline has an effect, and its nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EntrySpan {
+pub struct TimelineSpan {
     /// The time at which it first begins.
     pub start: Duration,
     /// The time at which it last ends, or `None` if it lasts to the end of the run.
@@ -139,7 +139,7 @@ impl RunPlan {
         rng: &mut SimRng,
     ) {
         let first = self.first_start(entry);
-        let mut span = EntrySpan {
+        let mut span = TimelineSpan {
             start: first,
             end: Some(first),
             nodes: Vec::new(),
@@ -164,7 +164,7 @@ impl RunPlan {
         mut part: TimelineEntry,
         node_table: &NodeTable,
         rng: &mut SimRng,
-        span: &mut EntrySpan,
+        span: &mut TimelineSpan,
     ) {
         let at = part.when.at.unwrap_or_default().0;
         let sets = part.what.resolve_selectors(node_table, rng);

@@ -42,7 +42,7 @@ pub fn shrink(
     let mut start = resolve_randomness(case);
     start.name = format!("{name}-seed-{seed}-shrunk");
     start.about = format!("The smallest part of {name} that still breaks {rule}.");
-    let mut search = Shrinker {
+    let mut search = ScenarioShrinker {
         seed: *seed,
         rule: keep_failed_expectation(&mut start.expect, rule),
         run,
@@ -155,7 +155,7 @@ fn retain<T>(list: &mut Vec<T>, index: Option<usize>) {
     list.retain(|_| position.next() == index);
 }
 
-struct Shrinker<'r> {
+struct ScenarioShrinker<'r> {
     seed: u64,
     rule: String,
     run: &'r mut dyn FnMut(&ScenarioCase) -> Option<RunOutcome>,
@@ -164,7 +164,7 @@ struct Shrinker<'r> {
     best: Option<(LoadedScenario, ScenarioFailure)>,
 }
 
-impl Shrinker<'_> {
+impl ScenarioShrinker<'_> {
     /// Returns whether a scenario is valid and fails in the same way. If so, it is the best so far.
     fn try_candidate(&mut self, scenario: Scenario) -> bool {
         if self.is_cancelled || self.runs >= RUNS_MAX {

@@ -48,7 +48,7 @@ pub(super) struct GossipKeyState {
 
 /// A report of a node, with its time since the start of the run.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Observation {
+pub(super) enum ObservedEvent {
     /// A member has another state in the node's view.
     Change(Duration, StateChange),
     /// The node was refused, or refused another one.
@@ -66,7 +66,7 @@ impl SimRunner {
     #[cfg(test)]
     pub(crate) fn with_interference(
         mut self,
-        list: &[crate::tests::fault_injection::Interference],
+        list: &[crate::tests::fault_injection::FaultHook],
     ) -> Self {
         self.network.interfere(list);
         self
@@ -421,18 +421,18 @@ impl SimRunner {
     }
 
     /// Returns the observations since the last call.
-    pub(super) fn observe(&mut self) -> Vec<Observation> {
+    pub(super) fn observe(&mut self) -> Vec<ObservedEvent> {
         let transcript = self.network.transcript();
         let entries = &transcript.entries()[self.entries_seen..];
         self.entries_seen += entries.len();
         let since_start = |at: Timestamp| at.saturating_since(transcript.start());
         let observation = |entry: &TranscriptEntry| match entry {
             TranscriptEntry::Change(change) => {
-                Some(Observation::Change(since_start(change.at), *change))
+                Some(ObservedEvent::Change(since_start(change.at), *change))
             }
             TranscriptEntry::Refusal(refusal) => {
                 let at = since_start(refusal.at);
-                Some(Observation::Refusal(at, refusal.node, refusal.code))
+                Some(ObservedEvent::Refusal(at, refusal.node, refusal.code))
             }
             _ => None,
         };

@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 use serde_saphyr::Spanned;
 
 use super::selector::NodeSpec;
-use super::validate::CheckError;
+use super::validate::ScenarioLineError;
 use crate::NodeId;
 use crate::model::rng::SimRng;
 use crate::scenario::ScenarioCase;
@@ -24,7 +24,7 @@ pub struct ConfigOverrides(#[cfg_attr(test, schemars(with = "Json"))] pub Spanne
 impl ConfigOverrides {
     /// Returns an error for a name that is not a setting. A configuration file may have settings of
     /// other programs, but a scenario has no use for them.
-    pub(crate) fn find_error(&self) -> Option<CheckError> {
+    pub(crate) fn find_error(&self) -> Option<ScenarioLineError> {
         let name = self
             .0
             .value

@@ -69,7 +69,7 @@ where
 
     fn visit_map<M: MapAccess<'de>>(self, map: M) -> Result<Self::Value, M::Error> {
         let mut what = None;
-        let when = When::deserialize(FieldSplitter {
+        let when = When::deserialize(TimedFieldSplitter {
             map,
             names: &[],
             what: &mut what,
@@ -84,7 +84,7 @@ where
 }
 
 /// The keys of a mapping that are fields of a struct. The remaining key is a variant of `What`.
-struct FieldSplitter<'w, M, What> {
+struct TimedFieldSplitter<'w, M, What> {
     map: M,
     names: &'static [&'static str],
     what: &'w mut Option<What>,
@@ -93,7 +93,7 @@ struct FieldSplitter<'w, M, What> {
 }
 
 impl<'de, M: MapAccess<'de>, What: Deserialize<'de>> Deserializer<'de>
-    for FieldSplitter<'_, M, What>
+    for TimedFieldSplitter<'_, M, What>
 {
     type Error = M::Error;
 
@@ -116,7 +116,9 @@ impl<'de, M: MapAccess<'de>, What: Deserialize<'de>> Deserializer<'de>
     }
 }
 
-impl<'de, M: MapAccess<'de>, What: Deserialize<'de>> MapAccess<'de> for FieldSplitter<'_, M, What> {
+impl<'de, M: MapAccess<'de>, What: Deserialize<'de>> MapAccess<'de>
+    for TimedFieldSplitter<'_, M, What>
+{
     type Error = M::Error;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(

@@ -19,10 +19,14 @@ const NODES_MAX: u64 = 100_000;
 const FAULTS_MAX: u128 = 100_000;
 
 /// The line of a mistake, and an explanation.
-pub(crate) type CheckError = (u64, String);
+pub(crate) type ScenarioLineError = (u64, String);
 
 /// Checks everything but the settings. Returns the nodes.
-pub(crate) fn check(scenario: &Scenario, text: &str, file: &Path) -> Result<NodeTable, CheckError> {
+pub(crate) fn check(
+    scenario: &Scenario,
+    text: &str,
+    file: &Path,
+) -> Result<NodeTable, ScenarioLineError> {
     let line_of = |key: &str| {
         let line = (1..)
             .zip(text.lines())
@@ -74,7 +78,7 @@ fn check_selectors(
     node_table: &NodeTable,
     nodes: u64,
     network: u64,
-) -> Result<(), CheckError> {
+) -> Result<(), ScenarioLineError> {
     let Scenario {
         nodes: spec,
         network: between,
@@ -115,7 +119,7 @@ fn check_selectors(
 
 /// Looks for time references to missing entries. An entry may refer to earlier ones, and an
 /// expectation to all.
-fn check_time_refs(scenario: &Scenario) -> Result<(), CheckError> {
+fn check_time_refs(scenario: &Scenario) -> Result<(), ScenarioLineError> {
     let mut ids: Vec<&str> = Vec::new();
     let check = |moment: &TimeRef, ids: &[&str]| match &moment.edge {
         Some((id, _)) => require_known(id, ids),

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::tls::{STEP, TestCa, add_nodes, cluster, had_no_suspicions, options, two_authorities};
 use crate::engine::input::{DriverResponse, NodeInput};
-use crate::engine::world::World;
-use crate::tests::fault_injection::Interference;
+use crate::engine::world::SimWorld;
+use crate::tests::fault_injection::FaultHook;
 use crate::tests::secs;
 use crate::{Network, NetworkOptions, NodeId, plain_options};
 use phalanx_gossip::member::MemberState;
@@ -331,7 +331,7 @@ fn postponed_certificate_switch_completes_once_peers_renew() {
 }
 
 /// Makes all nodes except the first three report every certificate as untrusted.
-fn distrust_all_chains(_: &mut World, node: NodeId, input: NodeInput) -> Option<NodeInput> {
+fn distrust_all_chains(_: &mut SimWorld, node: NodeId, input: NodeInput) -> Option<NodeInput> {
     Some(match input {
         NodeInput::Response(process_number, DriverResponse::ChainVerified(id, _))
             if node.index() >= 3 =>
@@ -353,7 +353,7 @@ fn objecting_peers_delay_certificate_switch_at_most_ten_minutes() {
     for count in [4, 9] {
         let trust = |number: u32| authority.trust(number.min(3), 0);
         let (mut network, nodes) = cluster(count, 37, trust, |_| {});
-        network.interfere(&[Interference::Input(distrust_all_chains)]);
+        network.interfere(&[FaultHook::Input(distrust_all_chains)]);
         network.renew_certificate(nodes[0], authority.trust(0, 1), DEFAULT_TRUST_OVERLAP);
         network.run_for(secs(60)).unwrap();
         let waiting = |network: &Network| {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::tls::{STEP, TestCa, cluster, formed};
 use crate::{Network, NodeId, plain_options};
-use phalanx_gossip::wire::frame::PageEntry;
+use phalanx_gossip::wire::frame::SyncPageEntry;
 use phalanx_gossip::wire::hello::SignedIdentity;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::admission::PeerInfo;
@@ -17,7 +17,7 @@ use phalanx_trust::TlsContext;
 const SEED: u64 = 12;
 
 /// An action of a member. It receives the impostor's address.
-type MemberAction = fn(ByzantineNode<'_>, SocketAddr);
+type MemberActionFn = fn(ByzantineNode<'_>, SocketAddr);
 
 /// Three members know a fourth one. An impostor has just started in its place.
 struct ImpostorFixture {
@@ -64,7 +64,7 @@ impl ImpostorFixture {
         let identity = signed_identity_of(member).unwrap().clone();
         let id = member.local().id().clone();
         let record = member.local().encoded();
-        let entry = PageEntry {
+        let entry = SyncPageEntry {
             record: record.to_vec(),
             accusation: None,
         };
@@ -77,7 +77,7 @@ impl ImpostorFixture {
     }
 
     /// A member repeats an action while the id still belongs to its owner. Nothing may change.
-    fn assert_action_leaks_nothing(mut self, what: &str, action: MemberAction) {
+    fn assert_action_leaks_nothing(mut self, what: &str, action: MemberActionFn) {
         let addr = self.membership(self.impostor).local().record().addr;
         let known = self.membership(self.impostor).members().count();
         for _ in 0..3 {
@@ -123,7 +123,7 @@ fn member_refuses_to_join_through_impostor() {
 /// The impostor says that it knows the member, so neither needs to join first.
 #[test]
 fn member_shares_no_state_with_impostor() {
-    let jobs: [(&str, MemberAction); 3] = [
+    let jobs: [(&str, MemberActionFn); 3] = [
         ("sync", |mut member, _| {
             member.sync(&plain_options(3).local.id);
         }),

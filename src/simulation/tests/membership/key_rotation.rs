@@ -6,7 +6,7 @@ use crate::tests::secs;
 use crate::{Network, NodeId};
 use phalanx_protocol::membership::*;
 
-fn keys(network: &Network, node: NodeId) -> KeyStatus {
+fn keys(network: &Network, node: NodeId) -> GossipKeyStatus {
     network.membership(node).unwrap().keys().status().unwrap()
 }
 

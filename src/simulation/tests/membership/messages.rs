@@ -70,7 +70,7 @@ fn messaging_connect_rejects_non_members_and_excess_connections() {
     assert_eq!(refused, Err(ConnectError::NotAMember));
 }
 
-type EndMembership = fn(&mut Network, NodeId);
+type RemoveMemberFn = fn(&mut Network, NodeId);
 
 /// Returns why there are no connections with a member. Pending requests fail with this code.
 fn disconnect_reason(network: &Network, node: NodeId, number: u32) -> RefusalCode {
@@ -83,7 +83,7 @@ fn disconnect_reason(network: &Network, node: NodeId, number: u32) -> RefusalCod
 
 #[test]
 fn messaging_connection_closes_when_peer_leaves_or_dies() {
-    let cases: [(&str, RefusalCode, EndMembership); 4] = [
+    let cases: [(&str, RefusalCode, RemoveMemberFn); 4] = [
         (
             "it is cut off, and dies",
             RefusalCode::Unreachable,

@@ -8,7 +8,7 @@ use phalanx_gossip::swim::PortState;
 const SLOW: Latency = Latency::constant(Duration::from_millis(600));
 
 /// Prepares the network for the check, in which the first node checks the port of the second.
-type PrepareNetwork = fn(&mut Network, [NodeId; 2]);
+type NetworkSetupFn = fn(&mut Network, [NodeId; 2]);
 
 /// Checks the port of `to`. Returns the result, and the time that it took in milliseconds.
 fn check(network: &mut Network, [from, to]: [NodeId; 2]) -> (PortState, u128) {
@@ -44,7 +44,7 @@ fn add_rule(network: &mut Network, links: LinkSet, effect: FaultEffect) {
 #[test]
 fn port_check_reports_open_refused_or_silent() {
     use PortState::{NoResponse, Open, Refused};
-    let cases: [(&str, PrepareNetwork, (PortState, u128)); 10] = [
+    let cases: [(&str, NetworkSetupFn, (PortState, u128)); 10] = [
         ("a process listens", |_, _| {}, (Open, 20)),
         ("it is paused", |net, [_, to]| net.pause(to), (Open, 20)),
         ("it was killed", |net, [_, to]| net.crash(to), (Refused, 20)),

@@ -2,7 +2,7 @@
 
 use crate::engine::input::{ScheduledEvent, TcpSegment};
 use crate::engine::tcp_table::TcpState;
-use crate::model::tcp::EndpointId;
+use crate::model::tcp::TcpEndpointId;
 use crate::model::traffic::PacketKind;
 use crate::tests::*;
 use crate::{Bandwidth, FaultEffect, FaultRule, LinkSet, LossModel, Probability};
@@ -11,18 +11,18 @@ use phalanx_protocol::admission::LinkId;
 
 /// Opens a connection that the state machines do not know, so that they do not close it. Returns
 /// the end of `dialer`.
-fn connect(network: &mut Network, dialer: NodeId, listener: NodeId) -> EndpointId {
+fn connect(network: &mut Network, dialer: NodeId, listener: NodeId) -> TcpEndpointId {
     let link = LinkId::dialed(1_000_000);
     let connections = network.world.tcp.connections_mut();
     let id = connections.insert(dialer, link, listener, [0; 32]);
-    let end = EndpointId::dialer(id);
+    let end = TcpEndpointId::dialer(id);
     for end in [end, end.other()] {
         connections.open(end).expect("it was opening");
     }
     end
 }
 
-fn send(network: &mut Network, to: EndpointId) {
+fn send(network: &mut Network, to: TcpEndpointId) {
     send_segment(
         network,
         to,
@@ -30,14 +30,14 @@ fn send(network: &mut Network, to: EndpointId) {
     );
 }
 
-fn send_segment(network: &mut Network, to: EndpointId, segment: TcpSegment) {
+fn send_segment(network: &mut Network, to: TcpEndpointId, segment: TcpSegment) {
     let (tcp, mut net) = network.world.tcp();
     tcp.send(&mut net, to, segment);
 }
 
 /// Returns whether the dialer's end and the listener's end are open. An ended connection has no
 /// ends any more.
-fn open(network: &mut Network, dialer: EndpointId) -> [bool; 2] {
+fn open(network: &mut Network, dialer: TcpEndpointId) -> [bool; 2] {
     let connections = network.world.tcp.connections_mut();
     [dialer, dialer.other()].map(|end| {
         let end = connections.end(end);

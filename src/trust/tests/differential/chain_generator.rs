@@ -106,7 +106,7 @@ pub(super) enum SentChainOrder {
 }
 
 /// The input of a verifier.
-pub(super) struct BuiltChain {
+pub(super) struct GeneratedChain {
     pub(super) listed: Vec<CertificateDer<'static>>,
     /// The sent certificates, the peer's own first.
     pub(super) sent: Vec<CertificateDer<'static>>,
@@ -300,7 +300,7 @@ impl ChainSpec {
         all
     }
 
-    pub(super) fn build(&self, keys: &ChainKeys) -> BuiltChain {
+    pub(super) fn build(&self, keys: &ChainKeys) -> GeneratedChain {
         let chain: Vec<_> = (0..self.certificates.len())
             .map(|position| self.certificate(position, keys))
             .collect();
@@ -333,7 +333,7 @@ impl ChainSpec {
             SentChainOrder::WithGap => others = others.split_off(others.len().min(1)),
         }
         others.insert(0, leaf.clone());
-        BuiltChain {
+        GeneratedChain {
             listed,
             sent: others,
         }

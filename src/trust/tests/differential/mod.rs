@@ -15,8 +15,8 @@ use rand_pcg::Pcg64;
 use rustls::pki_types::UnixTime;
 use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 
-use self::chain_generator::{BuiltChain, ChainKeys, ChainSpec};
-use self::webpki_differences::{DIFFERENCES, Strictness, WebpkiDifference};
+use self::chain_generator::{ChainKeys, ChainSpec, GeneratedChain};
+use self::webpki_differences::{DIFFERENCES, LaxerVerifier, WebpkiDifference};
 use super::*;
 use crate::verify::identity::IdentityRules;
 use crate::verify::identity::PeerClaims;
@@ -47,7 +47,7 @@ fn generated_chains_match_webpki_except_documented_differences() {
         let plan = ChainSpec::random(&mut rng);
         let results = verify_with_both(&plan.build(&keys), plan.role);
         *counts.entry(results).or_default() += 1;
-        let Some(direction) = Strictness::of(results) else {
+        let Some(direction) = LaxerVerifier::of(results) else {
             continue;
         };
         match explanation(&plan, direction, &keys) {
@@ -87,7 +87,7 @@ fn generated_chains_match_webpki_except_documented_differences() {
 /// accept the chain after the corrections.
 fn explanation(
     plan: &ChainSpec,
-    direction: Strictness,
+    direction: LaxerVerifier,
     keys: &ChainKeys,
 ) -> Option<Vec<&'static WebpkiDifference>> {
     let of_direction = |difference: &&WebpkiDifference| difference.direction == direction;
@@ -109,7 +109,7 @@ fn shrink(mut plan: ChainSpec, keys: &ChainKeys) -> ChainSpec {
     loop {
         let differs = |simpler: &ChainSpec| {
             let results = verify_with_both(&simpler.build(keys), simpler.role);
-            Strictness::of(results)
+            LaxerVerifier::of(results)
                 .is_some_and(|direction| explanation(simpler, direction, keys).is_none())
         };
         match plan.simpler().into_iter().find(differs) {
@@ -119,14 +119,14 @@ fn shrink(mut plan: ChainSpec, keys: &ChainKeys) -> ChainSpec {
     }
 }
 
-fn verify_with_both(built: &BuiltChain, role: PeerRole) -> VerifierResults {
+fn verify_with_both(built: &GeneratedChain, role: PeerRole) -> VerifierResults {
     VerifierResults {
         ours: ours(built, role).is_ok(),
         webpki: is_accepted_by_webpki(built, role),
     }
 }
 
-fn ours(built: &BuiltChain, role: PeerRole) -> Result<(), VerifyError> {
+fn ours(built: &GeneratedChain, role: PeerRole) -> Result<(), VerifyError> {
     let mut truststore = Truststore::new(IdentityRules::default(), Vec::new());
     let anchors = built
         .listed
@@ -136,7 +136,7 @@ fn ours(built: &BuiltChain, role: PeerRole) -> Result<(), VerifyError> {
     path::verify(&truststore, &built.sent, role, &PeerClaims::default(), NOW).map(|_| ())
 }
 
-fn is_accepted_by_webpki(built: &BuiltChain, role: PeerRole) -> bool {
+fn is_accepted_by_webpki(built: &GeneratedChain, role: PeerRole) -> bool {
     let Ok(leaf) = EndEntityCert::try_from(&built.sent[0]) else {
         return false;
     };

@@ -9,14 +9,14 @@ use super::chain_generator::{
 
 /// The verifier that accepts more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Strictness {
+pub(super) enum LaxerVerifier {
     /// This package accepts a chain that webpki refuses.
     Laxer,
     /// This package refuses a chain that webpki accepts.
     Stricter,
 }
 
-impl Strictness {
+impl LaxerVerifier {
     /// Returns `None` if the results are equal.
     pub(super) const fn of(results: VerifierResults) -> Option<Self> {
         match (results.ours, results.webpki) {
@@ -29,7 +29,7 @@ impl Strictness {
 
 pub(super) struct WebpkiDifference {
     pub(super) name: &'static str,
-    pub(super) direction: Strictness,
+    pub(super) direction: LaxerVerifier,
     pub(super) fix: fn(&mut ChainSpec),
 }
 
@@ -50,7 +50,7 @@ pub(super) const DIFFERENCES: &[WebpkiDifference] = &[
     // trusted one.
     WebpkiDifference {
         name: "a listed certificate is that peer",
-        direction: Strictness::Laxer,
+        direction: LaxerVerifier::Laxer,
         fix: |plan| {
             if is_leaf_listed(plan) {
                 let leaf = CertSpec {
@@ -64,7 +64,7 @@ pub(super) const DIFFERENCES: &[WebpkiDifference] = &[
     },
     WebpkiDifference {
         name: "a version 1 end-entity",
-        direction: Strictness::Laxer,
+        direction: LaxerVerifier::Laxer,
         fix: |plan| {
             if leaf(plan).is_version_1 {
                 *leaf_mut(plan) = CertSpec {
@@ -77,7 +77,7 @@ pub(super) const DIFFERENCES: &[WebpkiDifference] = &[
     },
     WebpkiDifference {
         name: "an end-entity that says CA:TRUE",
-        direction: Strictness::Laxer,
+        direction: LaxerVerifier::Laxer,
         fix: |plan| {
             if let Some(CaFlag::Yes(_)) = leaf(plan).ca {
                 leaf_mut(plan).ca = None;
@@ -86,7 +86,7 @@ pub(super) const DIFFERENCES: &[WebpkiDifference] = &[
     },
     WebpkiDifference {
         name: "anyExtendedKeyUsage",
-        direction: Strictness::Laxer,
+        direction: LaxerVerifier::Laxer,
         fix: |plan| {
             for facts in &mut plan.certificates {
                 if facts
@@ -100,7 +100,7 @@ pub(super) const DIFFERENCES: &[WebpkiDifference] = &[
     },
     WebpkiDifference {
         name: "up to 8 authorities between",
-        direction: Strictness::Laxer,
+        direction: LaxerVerifier::Laxer,
         fix: |plan| {
             // webpki accepts 6.
             while plan.certificates.len() > 8 {
@@ -110,7 +110,7 @@ pub(super) const DIFFERENCES: &[WebpkiDifference] = &[
     },
     WebpkiDifference {
         name: "name constraints bind the names of the end-entity alone",
-        direction: Strictness::Laxer,
+        direction: LaxerVerifier::Laxer,
         fix: |plan| {
             let last = plan.certificates.len() - 1;
             for facts in &mut plan.certificates[..last] {
@@ -120,7 +120,7 @@ pub(super) const DIFFERENCES: &[WebpkiDifference] = &[
     },
     WebpkiDifference {
         name: "an anchor must be an authority",
-        direction: Strictness::Stricter,
+        direction: LaxerVerifier::Stricter,
         fix: |plan| {
             each_anchor(plan, |facts| {
                 if facts.is_version_1 {
@@ -144,7 +144,7 @@ pub(super) const DIFFERENCES: &[WebpkiDifference] = &[
     },
     WebpkiDifference {
         name: "the dates and extensions of an anchor are enforced",
-        direction: Strictness::Stricter,
+        direction: LaxerVerifier::Stricter,
         fix: |plan| {
             each_anchor(plan, |facts| {
                 facts.validity = ValidityCase::Within;
@@ -158,12 +158,12 @@ pub(super) const DIFFERENCES: &[WebpkiDifference] = &[
     },
     WebpkiDifference {
         name: "an end-entity's key usage must have digitalSignature",
-        direction: Strictness::Stricter,
+        direction: LaxerVerifier::Stricter,
         fix: |plan| drop_unless(&mut leaf_mut(plan).key_usage, DIGITAL_SIGNATURE),
     },
     WebpkiDifference {
         name: "an authority's key usage must have keyCertSign",
-        direction: Strictness::Stricter,
+        direction: LaxerVerifier::Stricter,
         fix: |plan| {
             let last = plan.certificates.len() - 1;
             for facts in &mut plan.certificates[..last] {

@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use phalanx::{HandlerError, MessageError, MessagingConfig, Request};
-use phalanx_gossip::wire::hello::Side;
+use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_messages::DeliveryStatus::{NotSent, Unknown};
 use phalanx_messages::SessionOptions;
-use phalanx_node::transport::messages::{self, Inbox, IncomingCall, MessageIo, OfferedStream};
+use phalanx_node::transport::messages::{
+    self, IncomingCall, IncomingHandler, MessageIo, OfferedStream,
+};
 use phalanx_node::transport::tcp::SocketOptions;
 use phalanx_node::transport::{TransportSecurity, handshake};
 use phalanx_trust::{TlsContext, TlsPem};
@@ -154,14 +156,14 @@ struct HandlerCounters(Arc<(AtomicUsize, AtomicUsize)>);
 
 impl HandlerCounters {
     async fn never(self) -> Result<Bytes, HandlerError> {
-        struct OnDrop(HandlerCounters);
-        impl Drop for OnDrop {
+        struct DropCounter(HandlerCounters);
+        impl Drop for DropCounter {
             fn drop(&mut self) {
                 self.0.0.1.fetch_add(1, Ordering::SeqCst);
             }
         }
         self.0.0.fetch_add(1, Ordering::SeqCst);
-        let _counted = OnDrop(self);
+        let _counted = DropCounter(self);
         std::future::pending().await
     }
 
@@ -268,12 +270,12 @@ async fn unauthenticated_peer_cannot_send_requests(fixture: NodeFixture) {
         io: secured.stream,
         buffered: Vec::new(),
         preamble: Vec::new(),
-        side: Side::Dialer,
+        side: ConnectionSide::Dialer,
         quic: None,
         budget: None,
     };
     let options = SessionOptions::default();
-    let (channel, task) = messages::open(opened, options, Arc::new(NullInbox), Arc::new(sockets));
+    let (channel, task) = messages::open(opened, options, Arc::new(NullHandler), Arc::new(sockets));
     let task = tokio::spawn(task);
     let reply = channel.request("secret", Bytes::from_static(b"x"), timeout);
     with_timeout(reply).await.unwrap_err();
@@ -282,9 +284,9 @@ async fn unauthenticated_peer_cannot_send_requests(fixture: NodeFixture) {
     assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 0);
 }
 
-pub(super) struct NullInbox;
+pub(super) struct NullHandler;
 
-impl Inbox for NullInbox {
+impl IncomingHandler for NullHandler {
     fn call(&self, _: IncomingCall) {}
 
     fn stream(&self, _: OfferedStream) {}

@@ -167,13 +167,13 @@ impl NodeFixture {
 }
 
 /// Two connected members. `server` echoes requests, and passes accepted streams to the test.
-pub(super) struct StreamPair {
+pub(super) struct ConnectedNodes {
     pub(super) client: Node,
     pub(super) server: Node,
     accepted: mpsc::UnboundedReceiver<ByteStream>,
 }
 
-impl StreamPair {
+impl ConnectedNodes {
     pub(super) async fn start(fixture: &NodeFixture, options: MessagingConfig) -> Self {
         let (client, server) = fixture.pair_with(options).await;
         Self::between(fixture, client, server).await

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::fixture::{
-    NodeFixture, StreamPair, assert_carries, read_all, until, with_timeout, write_forever,
+    ConnectedNodes, NodeFixture, assert_carries, read_all, until, with_timeout, write_forever,
 };
 
 over_all_transports!(
@@ -30,7 +30,7 @@ const NOT_SENT: MessageError = MessageError::TimedOut {
 
 async fn last_stream_slot_is_usable(fixture: NodeFixture) {
     let options = MessagingConfig::default();
-    let mut pair = StreamPair::start(&fixture, options).await;
+    let mut pair = ConnectedNodes::start(&fixture, options).await;
     let mut kept = Vec::new();
     for _ in 1..options.streams_max.get() {
         kept.push(pair.stream().await);
@@ -61,7 +61,7 @@ async fn unread_streams_block_no_request(mut fixture: NodeFixture) {
         stream_window: NonZeroU32::new(WINDOW).unwrap(),
         ..MessagingConfig::default()
     };
-    let mut pair = StreamPair::start(&fixture, options).await;
+    let mut pair = ConnectedNodes::start(&fixture, options).await;
     let (mut local, mut remote) = pair.stream().await;
     let mut unread = Vec::new();
     for _ in 0..UNREAD {
@@ -82,7 +82,7 @@ async fn stream_window_bounds_unread_bytes(fixture: NodeFixture) {
         stream_window: NonZeroU32::new(WINDOW).unwrap(),
         ..MessagingConfig::default()
     };
-    let mut pair = StreamPair::start(&fixture, options).await;
+    let mut pair = ConnectedNodes::start(&fixture, options).await;
     let (mut local, remote) = pair.stream().await;
     let received = || pair.server.messenger().stats().bytes_in;
     local.write_bytes(vec![1; LEN].into()).await.unwrap();
@@ -96,7 +96,7 @@ async fn stream_window_bounds_unread_bytes(fixture: NodeFixture) {
 }
 
 async fn full_call_slots_block_no_stream(fixture: NodeFixture) {
-    let load = StuckLoad {
+    let load = StuckHandlerLoad {
         subjects: 1_030,
         calls_per_subject: 1,
         payload_len: 1,
@@ -107,7 +107,7 @@ async fn full_call_slots_block_no_stream(fixture: NodeFixture) {
 
 /// Three calls are with their handlers, and eight fill the window of 8 MiB.
 async fn full_request_window_blocks_no_stream(fixture: NodeFixture) {
-    let load = StuckLoad {
+    let load = StuckHandlerLoad {
         subjects: 3,
         calls_per_subject: 4,
         payload_len: 1 << 20,
@@ -117,14 +117,14 @@ async fn full_request_window_blocks_no_stream(fixture: NodeFixture) {
 }
 
 /// More requests for stuck handlers than a connection admits.
-struct StuckLoad {
+struct StuckHandlerLoad {
     subjects: usize,
     calls_per_subject: usize,
     payload_len: usize,
     admitted: usize,
 }
 
-impl StuckLoad {
+impl StuckHandlerLoad {
     /// Checks that further requests wait, that streams go on, and that no request is lost.
     async fn check(&self, fixture: &NodeFixture) {
         let options = MessagingConfig {
@@ -132,7 +132,7 @@ impl StuckLoad {
             request_timeout: Duration::MAX,
             ..MessagingConfig::default()
         };
-        let mut pair = StreamPair::start(fixture, options).await;
+        let mut pair = ConnectedNodes::start(fixture, options).await;
         let gate = Arc::new(Semaphore::new(0));
         let payload = Bytes::from(vec![0; self.payload_len]);
         let mut requests = JoinSet::new();

@@ -15,7 +15,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 
 use super::fixture::{
-    NodeFixture, StreamPair, read_all, send_request, until, with_timeout, write_forever,
+    ConnectedNodes, NodeFixture, read_all, send_request, until, with_timeout, write_forever,
 };
 
 over_all_transports!(
@@ -37,7 +37,7 @@ async fn lost_connection_fails_trickling_stream(fixture: NodeFixture) {
         heartbeat_timeout: Duration::from_secs(3),
         ..MessagingConfig::default()
     };
-    let (mut pair, proxy) = Proxy::start(&fixture, options).await;
+    let (mut pair, proxy) = ImpairingProxy::start(&fixture, options).await;
     let (mut local, remote) = pair.stream().await;
     proxy.set(LinkState::Blocked);
     let trickle = async {
@@ -59,7 +59,7 @@ async fn lost_connection_fails_trickling_stream(fixture: NodeFixture) {
 /// The whole reply fits into the buffers of the sockets.
 async fn leave_waits_for_delayed_reply(fixture: NodeFixture) {
     const LEN: usize = 10_000;
-    let (pair, proxy) = Proxy::start(&fixture, MessagingConfig::default()).await;
+    let (pair, proxy) = ImpairingProxy::start(&fixture, MessagingConfig::default()).await;
     let gate = Arc::new(Semaphore::new(0));
     let server = pair.server.messenger();
     let _gated = server.handle_with("gated", Arc::clone(&gate), async |gate, _| {
@@ -91,7 +91,7 @@ async fn leave_waits_for_delayed_reply(fixture: NodeFixture) {
 
 async fn leave_waits_for_delayed_stream(fixture: NodeFixture) {
     const LEN: usize = 1_000;
-    let (mut pair, proxy) = Proxy::start(&fixture, MessagingConfig::default()).await;
+    let (mut pair, proxy) = ImpairingProxy::start(&fixture, MessagingConfig::default()).await;
     let (mut local, mut remote) = pair.stream().await;
     local.finish().unwrap();
     assert_eq!(with_timeout(remote.read_bytes()).await, Ok(None));
@@ -109,7 +109,7 @@ async fn leave_waits_for_delayed_stream(fixture: NodeFixture) {
 }
 
 /// Checks that the server leaves only after the blocked link is open again.
-async fn assert_leave_waits(pair: &StreamPair, proxy: &Proxy) {
+async fn assert_leave_waits(pair: &ConnectedNodes, proxy: &ImpairingProxy) {
     let early = timeout(DELAY, pair.server.leave(Duration::from_secs(60))).await;
     assert!(early.is_err(), "the node left with bytes in flight");
     proxy.set(LinkState::Open);
@@ -130,7 +130,7 @@ async fn request_overtakes_streams_on_slow_link(mut fixture: NodeFixture) {
         request_timeout: Duration::MAX,
         ..MessagingConfig::default()
     };
-    let (mut pair, proxy) = Proxy::start(&fixture, options).await;
+    let (mut pair, proxy) = ImpairingProxy::start(&fixture, options).await;
     let mut streams = Vec::new();
     for _ in 0..STREAMS {
         streams.push(pair.stream().await);
@@ -160,17 +160,17 @@ enum LinkState {
 }
 
 /// The port from which the proxy forwards the message connection, and the state of that connection.
-type Impairment = watch::Receiver<(u16, LinkState)>;
+type LinkStateReceiver = watch::Receiver<(u16, LinkState)>;
 
 /// Forwards TCP and QUIC to the server, which advertises the address of the proxy.
-struct Proxy(watch::Sender<(u16, LinkState)>);
+struct ImpairingProxy(watch::Sender<(u16, LinkState)>);
 
 const PROXY_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 4));
 const SERVER_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 5));
 const PACKET_LEN_MAX: usize = 1_500;
 
-impl Proxy {
-    async fn start(fixture: &NodeFixture, options: MessagingConfig) -> (StreamPair, Self) {
+impl ImpairingProxy {
+    async fn start(fixture: &NodeFixture, options: MessagingConfig) -> (ConnectedNodes, Self) {
         let (sender, impairment) = watch::channel((0, LinkState::Open));
         let client = fixture.start_with("1", None, options).await;
         let socket = TcpSocket::new_v4().unwrap();
@@ -200,7 +200,7 @@ impl Proxy {
                 .unwrap();
             tokio::spawn(forward_udp(socket, (SERVER_IP, port).into(), impairment));
         }
-        let pair = StreamPair::between(fixture, client, server).await;
+        let pair = ConnectedNodes::between(fixture, client, server).await;
         let connections = pair.server.connections();
         let connection = connections.iter().find(|it| it.has_messages).unwrap();
         sender.send_replace((connection.peer.port(), LinkState::Open));
@@ -213,7 +213,7 @@ impl Proxy {
 }
 
 /// Delays a packet if its connection is slow. Returns `false` if the connection is blocked.
-async fn passes(impairment: &Impairment, port: u16) -> bool {
+async fn passes(impairment: &LinkStateReceiver, port: u16) -> bool {
     let current = *impairment.borrow();
     if current == (port, LinkState::Slow) {
         sleep(Duration::from_micros(100)).await;
@@ -221,7 +221,7 @@ async fn passes(impairment: &Impairment, port: u16) -> bool {
     current != (port, LinkState::Blocked)
 }
 
-async fn forward_tcp(listener: TcpListener, to: SocketAddr, impairment: Impairment) {
+async fn forward_tcp(listener: TcpListener, to: SocketAddr, impairment: LinkStateReceiver) {
     while let Ok((inbound, _)) = listener.accept().await {
         let Ok(outbound) = TcpStream::connect(to).await else {
             continue;
@@ -237,7 +237,12 @@ async fn forward_tcp(listener: TcpListener, to: SocketAddr, impairment: Impairme
     }
 }
 
-async fn copy(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, impairment: Impairment, port: u16) {
+async fn copy(
+    mut from: OwnedReadHalf,
+    mut to: OwnedWriteHalf,
+    impairment: LinkStateReceiver,
+    port: u16,
+) {
     let mut buffer = [0; PACKET_LEN_MAX];
     loop {
         let len = from.read(&mut buffer).await.unwrap_or(0);
@@ -251,7 +256,7 @@ async fn copy(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, impairment: Impai
 }
 
 /// Forwards the datagrams of one client.
-async fn forward_udp(inbound: UdpSocket, to: SocketAddr, impairment: Impairment) {
+async fn forward_udp(inbound: UdpSocket, to: SocketAddr, impairment: LinkStateReceiver) {
     let outbound = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let port = outbound.local_addr().unwrap().port();
     let client = inbound.peek_sender().await.unwrap();

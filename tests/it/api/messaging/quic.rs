@@ -8,11 +8,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use phalanx::errors::StreamError;
 use phalanx::{ByteStream, Node, StartError};
-use phalanx_gossip::wire::hello::Side;
+use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_messages::SessionOptions;
 use phalanx_node::transport::Transport;
 use phalanx_node::transport::handshake::SecuredStream;
-use phalanx_node::transport::messages::{self, Inbox, IncomingCall, MessageIo, OfferedStream};
+use phalanx_node::transport::messages::{
+    self, IncomingCall, IncomingHandler, MessageIo, OfferedStream,
+};
 use phalanx_node::transport::quic::QuicEndpoint;
 use phalanx_node::transport::tcp::SocketOptions;
 use phalanx_trust::{TlsContext, TlsPem};
@@ -22,7 +24,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use super::echo;
-use super::failures::{NullInbox, self_signed_context};
+use super::failures::{NullHandler, self_signed_context};
 use super::fixture::{
     NodeFixture, TIMEOUT, assert_carries, send_request, wait_converged, with_timeout,
 };
@@ -143,14 +145,14 @@ async fn unauthenticated_quic_peer_cannot_send_requests() {
         io: secured.stream,
         buffered: Vec::new(),
         preamble: Vec::new(),
-        side: Side::Dialer,
+        side: ConnectionSide::Dialer,
         quic: secured.quic,
         budget: None,
     };
     let (channel, task) = messages::open(
         opened,
         SessionOptions::default(),
-        Arc::new(NullInbox),
+        Arc::new(NullHandler),
         Arc::new(SocketOptions::default()),
     );
     let task = tokio::spawn(task);
@@ -226,9 +228,9 @@ async fn quic_window_follows_stream_window() {
     }
 }
 
-struct AcceptingInbox(mpsc::UnboundedSender<ByteStream>);
+struct AcceptingHandler(mpsc::UnboundedSender<ByteStream>);
 
-impl Inbox for AcceptingInbox {
+impl IncomingHandler for AcceptingHandler {
     fn call(&self, _: IncomingCall) {}
 
     fn stream(&self, stream: OfferedStream) {
@@ -252,8 +254,11 @@ async fn dropped_session_finishes_no_stream() {
         );
     });
     let (sender, mut streams) = mpsc::unbounded_channel();
-    let inbox = Arc::new(AcceptingInbox(sender));
-    let ends = [(dialed, Side::Dialer), (accepted, Side::Listener)];
+    let inbox = Arc::new(AcceptingHandler(sender));
+    let ends = [
+        (dialed, ConnectionSide::Dialer),
+        (accepted, ConnectionSide::Listener),
+    ];
     let [(channel, task), _listener] = ends.map(|(secured, side)| {
         let opened = MessageIo {
             io: secured.stream,

@@ -46,7 +46,7 @@ async fn random_operations_keep_delivery_guarantees(mut fixture: NodeFixture) {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stop {
+enum ShutdownMode {
     Never,
     Leave,
     ExpiredLeave,
@@ -55,7 +55,12 @@ enum Stop {
 
 async fn run(fixture: &NodeFixture, seed: u64) {
     let mut rng = Pcg64::seed_from_u64(seed);
-    let stop = [Stop::Never, Stop::Leave, Stop::ExpiredLeave, Stop::Abort][seed as usize % 4];
+    let stop = [
+        ShutdownMode::Never,
+        ShutdownMode::Leave,
+        ShutdownMode::ExpiredLeave,
+        ShutdownMode::Abort,
+    ][seed as usize % 4];
     let mut nodes: Vec<Node> = Vec::new();
     for index in 0..NODES {
         let name = index.to_string();
@@ -65,7 +70,7 @@ async fn run(fixture: &NodeFixture, seed: u64) {
     wait_converged(&nodes.iter().collect::<Vec<_>>()).await;
 
     let operations: Vec<_> = (0..OPERATIONS)
-        .map(|number| Arc::new(Operation::new(&mut rng, number)))
+        .map(|number| Arc::new(RandomCall::new(&mut rng, number)))
         .collect();
     let stop_at = rng.random_range(OPERATIONS / 4..OPERATIONS);
     let mut tasks = JoinSet::new();
@@ -83,7 +88,11 @@ async fn run(fixture: &NodeFixture, seed: u64) {
     }
     with_timeout(tasks.join_all()).await;
 
-    let survivors = if stop == Stop::Never { NODES } else { VICTIM };
+    let survivors = if stop == ShutdownMode::Never {
+        NODES
+    } else {
+        VICTIM
+    };
     for node in &nodes[..survivors] {
         until(|| {
             let stats = node.messenger().stats();
@@ -119,17 +128,17 @@ fn options(rng: &mut Pcg64) -> MessagingConfig {
     }
 }
 
-async fn stop_node(node: Node, stop: Stop) {
+async fn stop_node(node: Node, stop: ShutdownMode) {
     match stop {
-        Stop::Never => {}
-        Stop::Leave => drop(node.leave(2 * TIMEOUT).await),
-        Stop::ExpiredLeave => drop(node.leave(Duration::from_millis(2)).await),
-        Stop::Abort => drop(node.abort().await),
+        ShutdownMode::Never => {}
+        ShutdownMode::Leave => drop(node.leave(2 * TIMEOUT).await),
+        ShutdownMode::ExpiredLeave => drop(node.leave(Duration::from_millis(2)).await),
+        ShutdownMode::Abort => drop(node.abort().await),
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum CallKind {
     Request,
     Send,
     Stream,
@@ -137,22 +146,22 @@ enum Kind {
 
 /// The way in which a caller gives up.
 #[derive(Clone, Copy, Debug)]
-enum Cancel {
+enum CancelMode {
     Timeout(Duration),
     Drop(Duration),
 }
 
 /// A call or a stream, and what was observed of it. Each has its own subject.
 #[derive(Debug)]
-struct Operation {
+struct RandomCall {
     number: usize,
-    kind: Kind,
+    kind: CallKind,
     from: usize,
     to: usize,
-    cancel: Option<Cancel>,
+    cancel: Option<CancelMode>,
     handler_delay: Duration,
     /// The bytes to the handler, and those from it.
-    directions: [Direction; 2],
+    directions: [StreamFlow; 2],
     started: AtomicUsize,
     is_handled: AtomicBool,
     has_wrong_payload: AtomicBool,
@@ -160,21 +169,26 @@ struct Operation {
     result: Mutex<Option<Result<(), MessageError>>>,
 }
 
-impl Operation {
+impl RandomCall {
     fn new(rng: &mut Pcg64, number: usize) -> Self {
         let soon = Duration::from_micros(rng.random_range(0..4_000));
         Self {
             number,
-            kind: [Kind::Request, Kind::Send, Kind::Stream, Kind::Stream][rng.random_range(0..4)],
+            kind: [
+                CallKind::Request,
+                CallKind::Send,
+                CallKind::Stream,
+                CallKind::Stream,
+            ][rng.random_range(0..4)],
             from: rng.random_range(0..NODES),
             to: rng.random_range(0..NODES),
             cancel: match rng.random_range(0..8) {
-                0 => Some(Cancel::Timeout(soon)),
-                1 => Some(Cancel::Drop(soon)),
+                0 => Some(CancelMode::Timeout(soon)),
+                1 => Some(CancelMode::Drop(soon)),
                 _ => None,
             },
             handler_delay: Duration::from_millis(rng.random_range(0..8_u64).saturating_sub(4)),
-            directions: [Direction::new(rng), Direction::new(rng)],
+            directions: [StreamFlow::new(rng), StreamFlow::new(rng)],
             started: AtomicUsize::new(0),
             is_handled: AtomicBool::new(false),
             has_wrong_payload: AtomicBool::new(false),
@@ -186,7 +200,7 @@ impl Operation {
         let subject = self.number.to_string();
         let state = Arc::clone(self);
         let guard = match self.kind {
-            Kind::Stream => messenger.handle_streams_with(&subject, state, Self::handle_stream),
+            CallKind::Stream => messenger.handle_streams_with(&subject, state, Self::handle_stream),
             _ => messenger.handle_with(&subject, state, Self::handle_call),
         };
         guard.forever();
@@ -216,25 +230,25 @@ impl Operation {
 
     async fn run(self: Arc<Self>, messenger: Messenger, to: MemberId) {
         let (limit, drop_after) = match self.cancel {
-            Some(Cancel::Timeout(after)) => (after, TIMEOUT),
-            Some(Cancel::Drop(after)) => (TIMEOUT / 2, after),
+            Some(CancelMode::Timeout(after)) => (after, TIMEOUT),
+            Some(CancelMode::Drop(after)) => (TIMEOUT / 2, after),
             None => (TIMEOUT / 2, TIMEOUT),
         };
         let subject = self.number.to_string();
         let [outbound, inbound] = &self.directions;
         let begin = async {
             match self.kind {
-                Kind::Request => {
+                CallKind::Request => {
                     let reply =
                         messenger.request_with_timeout(limit, &to, &subject, outbound.bytes());
                     assert!(reply.await? == inbound.bytes(), "{self:?}");
                     Ok(None)
                 }
-                Kind::Send => {
+                CallKind::Send => {
                     let sent = messenger.send_with_timeout(limit, &to, &subject, outbound.bytes());
                     sent.await.map(|()| None)
                 }
-                Kind::Stream => {
+                CallKind::Stream => {
                     let opened = messenger.open_stream_with_timeout(limit, &to, &subject);
                     opened.await.map(Some)
                 }
@@ -254,17 +268,17 @@ impl Operation {
     }
 
     /// Waits for the handler of a successful operation, unless its node has stopped.
-    async fn wait_for_handler(&self, stop: Stop) {
-        if self.result() == Some(Ok(())) && (stop == Stop::Never || self.to != VICTIM) {
+    async fn wait_for_handler(&self, stop: ShutdownMode) {
+        if self.result() == Some(Ok(())) && (stop == ShutdownMode::Never || self.to != VICTIM) {
             until(|| self.is_handled.load(Ordering::SeqCst)).await;
         }
     }
 
-    fn check(&self, stop: Stop) {
+    fn check(&self, stop: ShutdownMode) {
         let started = self.started.load(Ordering::SeqCst);
         assert!(started <= 1, "handled twice: {self:?}");
         assert!(!self.has_wrong_payload.load(Ordering::SeqCst), "{self:?}");
-        let is_affected = stop != Stop::Never && (self.from == VICTIM || self.to == VICTIM);
+        let is_affected = stop != ShutdownMode::Never && (self.from == VICTIM || self.to == VICTIM);
         let result = self.result();
         if let Some(Err(error)) = &result {
             let is_not_sent = error.delivery() == DeliveryStatus::NotSent;
@@ -273,8 +287,8 @@ impl Operation {
         let is_ok = result == Some(Ok(()));
         assert!(is_ok || is_affected || self.cancel.is_some(), "{self:?}");
         // A graceful leave completes everything that has begun.
-        let must_complete = is_ok && (!is_affected || stop == Stop::Leave);
-        if self.kind == Kind::Stream {
+        let must_complete = is_ok && (!is_affected || stop == ShutdownMode::Leave);
+        if self.kind == CallKind::Stream {
             for direction in &self.directions {
                 assert!(direction.is_sound(), "wrong bytes or end: {self:?}");
                 assert!(!must_complete || direction.is_complete(), "{self:?}");
@@ -285,13 +299,13 @@ impl Operation {
     }
 }
 
-async fn exchange(stream: ByteStream, outbound: &Direction, inbound: &Direction) {
+async fn exchange(stream: ByteStream, outbound: &StreamFlow, inbound: &StreamFlow) {
     let (reader, writer) = stream.into_split();
     tokio::join!(outbound.write(writer), inbound.read(reader));
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum WriterEnd {
+enum WriterCloseMode {
     Finish,
     Reset,
     Drop,
@@ -299,12 +313,12 @@ enum WriterEnd {
 
 /// The bytes in one direction, the behaviour of their writer and reader, and what these observed.
 #[derive(Debug)]
-struct Direction {
+struct StreamFlow {
     len: usize,
     /// The position of the first byte in [`pattern`].
     offset: usize,
     chunk_len: usize,
-    writer_end: WriterEnd,
+    writer_end: WriterCloseMode,
     /// The number of bytes after which the reader is dropped.
     read_len_max: Option<usize>,
     is_reader_slow: bool,
@@ -326,7 +340,7 @@ fn pattern() -> &'static [u8] {
     &PATTERN
 }
 
-impl Direction {
+impl StreamFlow {
     fn new(rng: &mut Pcg64) -> Self {
         let len_max = [2, 100, 5_000, 70_000, LEN_MAX][rng.random_range(0..5)];
         let len = rng.random_range(0..len_max);
@@ -335,9 +349,9 @@ impl Direction {
             offset: rng.random_range(0..LEN_MAX),
             chunk_len: rng.random_range(len / 20..=len) + 1,
             writer_end: match rng.random_range(0..8) {
-                0 => WriterEnd::Reset,
-                1 => WriterEnd::Drop,
-                _ => WriterEnd::Finish,
+                0 => WriterCloseMode::Reset,
+                1 => WriterCloseMode::Drop,
+                _ => WriterCloseMode::Finish,
             },
             read_len_max: rng.random_ratio(1, 6).then(|| rng.random_range(0..=len)),
             is_reader_slow: rng.random_ratio(1, 4),
@@ -366,11 +380,11 @@ impl Direction {
             tokio::task::yield_now().await;
         }
         match self.writer_end {
-            WriterEnd::Finish => self
+            WriterCloseMode::Finish => self
                 .is_finished
                 .store(writer.finish().is_ok(), Ordering::SeqCst),
-            WriterEnd::Reset => writer.reset(1),
-            WriterEnd::Drop => {}
+            WriterCloseMode::Reset => writer.reset(1),
+            WriterCloseMode::Drop => {}
         }
     }
 
@@ -403,7 +417,7 @@ impl Direction {
 
     /// Returns whether the reader got a clean end, unless one of the two ends gave up.
     fn is_complete(&self) -> bool {
-        self.writer_end != WriterEnd::Finish
+        self.writer_end != WriterCloseMode::Finish
             || self.read_len_max.is_some()
             || self.has_clean_end.load(Ordering::SeqCst)
     }

@@ -10,7 +10,7 @@ use phalanx::{DeliveryStatus, IncomingStream, MessagingConfig};
 use tokio::sync::{Semaphore, mpsc};
 
 use super::fixture::{
-    NodeFixture, StreamPair, assert_carries, env_number, id, read_all, send_request, until,
+    ConnectedNodes, NodeFixture, assert_carries, env_number, id, read_all, send_request, until,
     with_timeout,
 };
 
@@ -62,9 +62,9 @@ async fn stop_writer(fixture: &NodeFixture, round: u64) {
     let name = format!("writer-{round}");
     fixture.issue(&name);
     let builder = fixture.builder(&name).contact_point(server.addr());
-    let runtime = OwnRuntime::new();
+    let runtime = DroppableRuntime::new();
     let client = runtime.handle().spawn(builder.start()).await;
-    let mut pair = StreamPair::between(fixture, client.unwrap().unwrap(), server).await;
+    let mut pair = ConnectedNodes::between(fixture, client.unwrap().unwrap(), server).await;
 
     let mut writers = Vec::new();
     let mut readers = Vec::new();
@@ -96,9 +96,9 @@ async fn stop_writer(fixture: &NodeFixture, round: u64) {
 }
 
 /// A runtime that an asynchronous test can drop. Its tasks are then dropped in any order.
-struct OwnRuntime(Option<tokio::runtime::Runtime>);
+struct DroppableRuntime(Option<tokio::runtime::Runtime>);
 
-impl OwnRuntime {
+impl DroppableRuntime {
     fn new() -> Self {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(2).enable_all().build();
@@ -110,14 +110,14 @@ impl OwnRuntime {
     }
 }
 
-impl Drop for OwnRuntime {
+impl Drop for DroppableRuntime {
     fn drop(&mut self) {
         self.0.take().unwrap().shutdown_background();
     }
 }
 
 async fn leave_waits_for_running_request(fixture: NodeFixture) {
-    let pair = StreamPair::start(&fixture, without_heartbeats()).await;
+    let pair = ConnectedNodes::start(&fixture, without_heartbeats()).await;
     let gate = Arc::new(Semaphore::new(0));
     let server = pair.server.messenger();
     let _gated = server.handle_with("gated", Arc::clone(&gate), async |gate, _| {
@@ -141,7 +141,7 @@ async fn leave_waits_for_running_request(fixture: NodeFixture) {
 }
 
 async fn expired_leave_fails_running_request(fixture: NodeFixture) {
-    let pair = StreamPair::start(&fixture, without_heartbeats()).await;
+    let pair = ConnectedNodes::start(&fixture, without_heartbeats()).await;
     let server = pair.server.messenger();
     let _never = server.handle("never", |_| std::future::pending::<()>());
     let leave = async {
@@ -155,7 +155,7 @@ async fn expired_leave_fails_running_request(fixture: NodeFixture) {
 
 /// The other end keeps its handle, like a server that waits for the next event to send.
 async fn leave_skips_dropped_stream(fixture: NodeFixture) {
-    let mut pair = StreamPair::start(&fixture, without_heartbeats()).await;
+    let mut pair = ConnectedNodes::start(&fixture, without_heartbeats()).await;
     let (local, _remote) = pair.stream().await;
     let drop_during_leave = async {
         while send_request(&pair.server, "1", "none", "").await
@@ -169,7 +169,7 @@ async fn leave_skips_dropped_stream(fixture: NodeFixture) {
 }
 
 async fn leave_skips_cancelled_stream_open(fixture: NodeFixture) {
-    let pair = StreamPair::start(&fixture, without_heartbeats()).await;
+    let pair = ConnectedNodes::start(&fixture, without_heartbeats()).await;
     let (sender, mut offered) = mpsc::unbounded_channel();
     let keep = move |stream: IncomingStream| {
         let _ = sender.send(stream);
@@ -189,7 +189,7 @@ async fn leave_skips_queued_one_way_messages(fixture: NodeFixture) {
         handlers_max: NonZeroUsize::MIN,
         ..without_heartbeats()
     };
-    let pair = StreamPair::start(&fixture, options).await;
+    let pair = ConnectedNodes::start(&fixture, options).await;
     let handled = Arc::new(Semaphore::new(0));
     let gate = Arc::new(Semaphore::new(0));
     let state = (Arc::clone(&gate), Arc::clone(&handled));

@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 
 use super::fixture::{
-    NodeFixture, StreamPair, assert_carries, id, open, send_request, until, with_timeout,
+    ConnectedNodes, NodeFixture, assert_carries, id, open, send_request, until, with_timeout,
 };
 use phalanx_node::AdminHandle;
 
@@ -229,7 +229,7 @@ async fn node_can_open_stream_to_itself(fixture: NodeFixture) {
 }
 
 async fn idle_writer_learns_of_stop(fixture: NodeFixture) {
-    let mut pair = StreamPair::start(&fixture, MessagingConfig::default()).await;
+    let mut pair = ConnectedNodes::start(&fixture, MessagingConfig::default()).await;
     let (mut local, remote) = pair.stream().await;
     drop(remote);
     // The server forgets the stream when the client has responded to the stop.
@@ -242,7 +242,7 @@ async fn idle_writer_learns_of_stop(fixture: NodeFixture) {
 
 /// These are more streams than QUIC allows in reserve. Their writers are kept.
 async fn stopped_streams_block_no_new_stream(fixture: NodeFixture) {
-    let mut pair = StreamPair::start(&fixture, MessagingConfig::default()).await;
+    let mut pair = ConnectedNodes::start(&fixture, MessagingConfig::default()).await;
     let mut kept = Vec::new();
     for _ in 0..400 {
         let (mut local, mut remote) = pair.stream().await;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use phalanx_simulation::report::{ReportMeta, page};
+use phalanx_simulation::report::{HtmlReportMeta, page};
 use phalanx_simulation::{FaultRule, Network, NetworkOptions, TranscriptDetail};
 use tempfile::TempDir;
 
@@ -34,12 +34,12 @@ fn partitioned_run() -> Network {
 }
 
 fn write_report(dir: &Path) -> PathBuf {
-    let meta = ReportMeta {
+    let meta = HtmlReportMeta {
         title: "two of five are cut off",
         description: "And one crashes <later>.",
         replay_command: "phalanx simulate cut-off.yaml --seeds 3",
         duration: Duration::from_secs(60),
-        ..ReportMeta::default()
+        ..HtmlReportMeta::default()
     };
     let file = dir.join("report.html");
     std::fs::write(&file, page(partitioned_run().transcript(), &meta)).unwrap();

@@ -19,14 +19,14 @@ const CLUSTER_ID: &str = "ZEEBE_BROKER_CLUSTER_CLUSTERID";
 const TOKEN: &str = "ZEEBE_BROKER_CLUSTER_TOKEN";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum MemberMode {
+enum MemberTlsMode {
     Plain,
     Tls,
     MutualTls,
 }
 
 #[derive(Clone, Copy)]
-enum JoinerMode {
+enum JoinerTlsMode {
     Plain,
     Tls,
     /// The joiner has a certificate of another CA, and trusts only that CA.
@@ -36,8 +36,8 @@ enum JoinerMode {
 }
 
 struct RefusalCase {
-    member: MemberMode,
-    joiner: JoinerMode,
+    member: MemberTlsMode,
+    joiner: JoinerTlsMode,
     /// An environment variable of the joiner that causes the refusal.
     variable: Option<(&'static str, &'static str)>,
     code: &'static str,
@@ -45,32 +45,32 @@ struct RefusalCase {
 
 const CASES: &[RefusalCase] = &[
     RefusalCase {
-        member: MemberMode::Plain,
-        joiner: JoinerMode::Plain,
+        member: MemberTlsMode::Plain,
+        joiner: JoinerTlsMode::Plain,
         variable: Some(("ZEEBE_BROKER_CLUSTER_CLUSTERNAME", "another")),
         code: "ClusterNameMismatch",
     },
     RefusalCase {
-        member: MemberMode::Plain,
-        joiner: JoinerMode::Plain,
+        member: MemberTlsMode::Plain,
+        joiner: JoinerTlsMode::Plain,
         variable: Some(("ZEEBE_BROKER_CLUSTER_CLUSTERID", "another")),
         code: "ClusterIdMismatch",
     },
     RefusalCase {
-        member: MemberMode::Plain,
-        joiner: JoinerMode::Plain,
+        member: MemberTlsMode::Plain,
+        joiner: JoinerTlsMode::Plain,
         variable: Some(("ZEEBE_BROKER_CLUSTER_TOKEN", "another-token-1234567890")),
         code: "TokenMismatch",
     },
     RefusalCase {
-        member: MemberMode::Plain,
-        joiner: JoinerMode::Plain,
+        member: MemberTlsMode::Plain,
+        joiner: JoinerTlsMode::Plain,
         variable: Some(("ZEEBE_BROKER_CLUSTER_NODEID", "0")),
         code: "MemberIdInUse",
     },
     RefusalCase {
-        member: MemberMode::Plain,
-        joiner: JoinerMode::Plain,
+        member: MemberTlsMode::Plain,
+        joiner: JoinerTlsMode::Plain,
         variable: Some((
             "ZEEBE_BROKER_NETWORK_INTERNALAPI_ADVERTISEDPORT",
             "UNUSED_PORT",
@@ -78,44 +78,44 @@ const CASES: &[RefusalCase] = &[
         code: "DialBackFailed",
     },
     RefusalCase {
-        member: MemberMode::Plain,
-        joiner: JoinerMode::Tls,
+        member: MemberTlsMode::Plain,
+        joiner: JoinerTlsMode::Tls,
         variable: None,
         code: "SecurityMismatch",
     },
     RefusalCase {
-        member: MemberMode::Tls,
-        joiner: JoinerMode::Tls,
+        member: MemberTlsMode::Tls,
+        joiner: JoinerTlsMode::Tls,
         variable: Some(("ZEEBE_BROKER_CLUSTER_CLUSTERNAME", "another")),
         code: "ClusterNameMismatch",
     },
     RefusalCase {
-        member: MemberMode::Tls,
-        joiner: JoinerMode::Tls,
+        member: MemberTlsMode::Tls,
+        joiner: JoinerTlsMode::Tls,
         variable: Some(("ZEEBE_BROKER_CLUSTER_TOKEN", "")),
         code: "TokenRequired",
     },
     RefusalCase {
-        member: MemberMode::Tls,
-        joiner: JoinerMode::Tls,
+        member: MemberTlsMode::Tls,
+        joiner: JoinerTlsMode::Tls,
         variable: Some(("ZEEBE_BROKER_CLUSTER_NODEID", "0")),
         code: "MemberIdInUse",
     },
     RefusalCase {
-        member: MemberMode::Tls,
-        joiner: JoinerMode::Plain,
+        member: MemberTlsMode::Tls,
+        joiner: JoinerTlsMode::Plain,
         variable: None,
         code: "SecurityMismatch",
     },
     RefusalCase {
-        member: MemberMode::Tls,
-        joiner: JoinerMode::OtherCa,
+        member: MemberTlsMode::Tls,
+        joiner: JoinerTlsMode::OtherCa,
         variable: None,
         code: "BadSignature",
     },
     RefusalCase {
-        member: MemberMode::Tls,
-        joiner: JoinerMode::Tls,
+        member: MemberTlsMode::Tls,
+        joiner: JoinerTlsMode::Tls,
         variable: Some((
             "ZEEBE_BROKER_NETWORK_SECURITY_PEERIDENTITY_COMMONNAME",
             "nobody",
@@ -123,8 +123,8 @@ const CASES: &[RefusalCase] = &[
         code: "IdentityMismatch",
     },
     RefusalCase {
-        member: MemberMode::MutualTls,
-        joiner: JoinerMode::OtherCaTrustingCluster,
+        member: MemberTlsMode::MutualTls,
+        joiner: JoinerTlsMode::OtherCaTrustingCluster,
         variable: None,
         code: "BadSignature",
     },
@@ -147,13 +147,17 @@ fn refusal_has_same_correlation_id_at_both_ends() {
     let token = (TOKEN, "a-token-of-this-cluster-123456");
     for (mode, security, inside) in [
         (
-            MemberMode::Plain,
+            MemberTlsMode::Plain,
             &BrokerSecurity::Plain,
             &[token, (CLUSTER_ID, "one")][..],
         ),
-        (MemberMode::Tls, &tls[0], &[token]),
+        (MemberTlsMode::Tls, &tls[0], &[token]),
         // In this row, the member does not trust the joiner's certificate.
-        (MemberMode::MutualTls, &tls[0], &[(CLIENT_AUTH, "required")]),
+        (
+            MemberTlsMode::MutualTls,
+            &tls[0],
+            &[(CLIENT_AUTH, "required")],
+        ),
     ] {
         let start = |id, security: &BrokerSecurity, extra: Option<(&str, &str)>| {
             let mut variables: Vec<(&str, String)> = fixture.variables(id, security, &[0]);
@@ -169,10 +173,10 @@ fn refusal_has_same_correlation_id_at_both_ends() {
         wait_until("the member answers", TIMEOUT, || member.states());
         for case in CASES.iter().filter(|case| case.member == mode) {
             let security = match case.joiner {
-                JoinerMode::Plain => &BrokerSecurity::Plain,
-                JoinerMode::Tls => &tls[1],
-                JoinerMode::OtherCa => &untrusted,
-                JoinerMode::OtherCaTrustingCluster => &trusts_cluster,
+                JoinerTlsMode::Plain => &BrokerSecurity::Plain,
+                JoinerTlsMode::Tls => &tls[1],
+                JoinerTlsMode::OtherCa => &untrusted,
+                JoinerTlsMode::OtherCaTrustingCluster => &trusts_cluster,
             };
             expect_same_correlation_id(&member, start(1, security, case.variable), case.code);
         }

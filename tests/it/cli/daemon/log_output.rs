@@ -10,19 +10,19 @@ use crate::support::{free_ports, wait_until};
 
 /// The ways in which a log cannot be written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum BrokenOutput {
+enum LogOutputFault {
     FullDisk,
     ClosedPipe,
     BlockedPipe,
 }
 
-const BROKEN_OUTPUTS: [BrokenOutput; 3] = [
-    BrokenOutput::FullDisk,
-    BrokenOutput::ClosedPipe,
-    BrokenOutput::BlockedPipe,
+const BROKEN_OUTPUTS: [LogOutputFault; 3] = [
+    LogOutputFault::FullDisk,
+    LogOutputFault::ClosedPipe,
+    LogOutputFault::BlockedPipe,
 ];
 
-impl BrokenOutput {
+impl LogOutputFault {
     /// Returns an output of this kind. It also returns the reader of a blocked pipe, because the
     /// pipe must stay open.
     fn open(self) -> (Stdio, Option<PipeReader>) {
@@ -44,7 +44,7 @@ impl BrokenOutput {
 /// Starts a command, and waits until the node at `admin` is ready and `is_as_expected` returns
 /// true. Then it ends the command, and returns the output that its reader can read after that.
 fn run_with_broken_output(
-    log: BrokenOutput,
+    log: LogOutputFault,
     command: &mut Command,
     admin: u16,
     is_as_expected: fn(&str) -> bool,
@@ -94,7 +94,7 @@ fn daemon_keeps_running_when_log_output_is_unwritable() {
         let admin = fixture.admin_port(0);
         let is_expected = match log {
             // Lines that wait for a reader are not lost.
-            BrokenOutput::BlockedPipe => {
+            LogOutputFault::BlockedPipe => {
                 |metrics: &str| metrics.contains("phalanx_log_lines_lost_total 0")
             }
             _ => |metrics: &str| {
@@ -106,7 +106,7 @@ fn daemon_keeps_running_when_log_output_is_unwritable() {
         };
         let text = run_with_broken_output(log, command.arg("broker"), admin, is_expected);
         let is_logged = text.contains("broker started") && text.contains("left the cluster");
-        assert_eq!(is_logged, log == BrokenOutput::BlockedPipe, "{text}");
+        assert_eq!(is_logged, log == LogOutputFault::BlockedPipe, "{text}");
     }
 }
 
@@ -120,7 +120,7 @@ fn local_cluster_survives_unwritable_output() {
         command.args(["local", "--nodes", "2", "--base-port", &base.to_string()]);
         // The command exits if its standard output is closed.
         let (stdout, _reader) = match log {
-            BrokenOutput::ClosedPipe => (Stdio::null(), None),
+            LogOutputFault::ClosedPipe => (Stdio::null(), None),
             log => log.open(),
         };
         let has_converged = |metrics: &str| metrics.contains("phalanx_members{state=\"alive\"} 2");

@@ -2,7 +2,7 @@
 //! and environment variables.
 
 use crate::cli::fixture::{BrokerFixture, BrokerSecurity};
-use crate::tls::openssl_recipes::{NodeCertFiles, OpensslRecipe, RootLocation};
+use crate::tls::openssl_recipes::{NodeCertFiles, OpensslRecipe, RootCertLocation};
 
 /// The commands are from Zeebe's documentation, and every question is answered with Enter. Paths
 /// are relative to the working directory.
@@ -36,7 +36,7 @@ fn cluster_forms_with_zeebe_openssl_recipe() {
 /// The commands are from Cribl's blog, for a leader and two workers that share a certificate.
 #[test]
 fn cluster_forms_with_cribl_openssl_recipe() {
-    for root in [RootLocation::InChainFile, RootLocation::Separate] {
+    for root in [RootCertLocation::InChainFile, RootCertLocation::Separate] {
         let Some(recipe) = OpensslRecipe::leader_and_worker(root) else {
             return;
         };

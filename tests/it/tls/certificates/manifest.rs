@@ -25,7 +25,7 @@ struct CorpusManifest {
 pub(crate) struct CertCase {
     pub(crate) name: String,
     group: String,
-    pub(crate) kind: CaseKind,
+    pub(crate) kind: CertCaseKind,
     presents: Option<String>,
     pub(crate) chain: Option<String>,
     key: Option<String>,
@@ -55,7 +55,7 @@ struct ManifestIdentity {
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum CaseKind {
+pub(crate) enum CertCaseKind {
     Handshake,
     Load,
     Verify,

@@ -25,7 +25,7 @@ use tempfile::NamedTempFile;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use handshake::{CertPresenter, HandshakeOutcome, handshake};
-use manifest::{CaseKind, CertCase, CertCorpus, ExpectedResult};
+use manifest::{CertCase, CertCaseKind, CertCorpus, ExpectedResult};
 
 #[tokio::test]
 async fn certificate_corpus_matches_expected_results() {
@@ -33,13 +33,13 @@ async fn certificate_corpus_matches_expected_results() {
         println!("SKIPPED: openssl is not installed, so the certificate table has not been run");
         return;
     };
-    let mut counts = CaseCounts::default();
+    let mut counts = CertCaseCounts::default();
     let mut wrong = Vec::new();
     for case in corpus.cases() {
         let outcome = match case.kind {
-            CaseKind::Handshake => run_handshake(&corpus, case, &mut counts).await,
-            CaseKind::Load => run_load(&corpus, case, &mut counts),
-            CaseKind::Verify => run_verify(&corpus, case, &mut counts),
+            CertCaseKind::Handshake => run_handshake(&corpus, case, &mut counts).await,
+            CertCaseKind::Load => run_load(&corpus, case, &mut counts),
+            CertCaseKind::Verify => run_verify(&corpus, case, &mut counts),
         };
         if let Err(found) = outcome {
             wrong.push(format!("{}: {found} ({})", case.name, case.why));
@@ -80,7 +80,7 @@ async fn tls_session_resumption_is_disabled() {
 
 /// The numbers of cases, by the way in which they ran.
 #[derive(Debug, Default)]
-struct CaseCounts {
+struct CertCaseCounts {
     handshakes: usize,
     /// The connections for these cases, in both roles, with nodes and with plain files.
     connections: usize,
@@ -92,13 +92,13 @@ struct CaseCounts {
     commands: usize,
 }
 
-impl CaseCounts {
+impl CertCaseCounts {
     const fn total(&self) -> usize {
         self.handshakes + self.loads + self.verified_alone
     }
 }
 
-impl std::fmt::Display for CaseCounts {
+impl std::fmt::Display for CertCaseCounts {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
@@ -118,7 +118,7 @@ impl std::fmt::Display for CaseCounts {
 async fn run_handshake(
     corpus: &CertCorpus,
     case: &CertCase,
-    counts: &mut CaseCounts,
+    counts: &mut CertCaseCounts,
 ) -> Result<(), String> {
     let verifier = load_verifier(corpus, case)?;
     counts.handshakes += 1;
@@ -246,7 +246,11 @@ fn two_nodes_of_one_ca() -> (TlsContext, TlsContext) {
     (node("one"), node("two"))
 }
 
-fn run_load(corpus: &CertCorpus, case: &CertCase, counts: &mut CaseCounts) -> Result<(), String> {
+fn run_load(
+    corpus: &CertCorpus,
+    case: &CertCase,
+    counts: &mut CertCaseCounts,
+) -> Result<(), String> {
     counts.loads += 1;
     if let Some(expected) = case.count {
         let file = corpus.read(case.chain.as_deref().unwrap_or_else(|| &case.trust[0]));
@@ -284,7 +288,11 @@ fn check_load_error_text(error: &CertLoadError) -> Result<(), String> {
     }
 }
 
-fn run_verify(corpus: &CertCorpus, case: &CertCase, counts: &mut CaseCounts) -> Result<(), String> {
+fn run_verify(
+    corpus: &CertCorpus,
+    case: &CertCase,
+    counts: &mut CertCaseCounts,
+) -> Result<(), String> {
     counts.verified_alone += 1;
     let verifier = verifier_trusting(&corpus.read_all(&case.trust));
     let chain: Vec<CertificateDer<'_>> =

@@ -22,7 +22,7 @@ fn listener(budget: &Arc<MemoryBudget>) -> (ChannelEnd, DuplexStream) {
         io: Box::new(io),
         buffered: Vec::new(),
         preamble: Vec::new(),
-        side: Side::Listener,
+        side: ConnectionSide::Listener,
         quic: None,
         budget: Some(Arc::clone(budget)),
     };
@@ -34,7 +34,13 @@ fn honest(budget: &Arc<MemoryBudget>) -> (ChannelEnd, ChannelEnd) {
     let (listener, io) = listener(budget);
     let options = SessionOptions::default();
     (
-        end(Box::new(io), Side::Dialer, options, Vec::new(), &[]),
+        end(
+            Box::new(io),
+            ConnectionSide::Dialer,
+            options,
+            Vec::new(),
+            &[],
+        ),
         listener,
     )
 }
@@ -313,7 +319,7 @@ async fn mutual_requests_do_not_deadlock_at_memory_limit() {
                 io: Box::new(io),
                 buffered: Vec::new(),
                 preamble: Vec::new(),
-                side: Side::Dialer,
+                side: ConnectionSide::Dialer,
                 quic: None,
                 budget: Some(Arc::clone(near)),
             };

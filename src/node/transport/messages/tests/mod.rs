@@ -19,13 +19,13 @@ use phalanx_time::Timestamp;
 const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Passes requests and streams to the test. Some subjects have a fixed reply.
-struct TestInbox {
+struct TestHandler {
     calls: mpsc::UnboundedSender<IncomingCall>,
     streams: mpsc::UnboundedSender<OfferedStream>,
     subjects: Mutex<Vec<String>>,
 }
 
-impl Inbox for TestInbox {
+impl IncomingHandler for TestHandler {
     fn call(&self, call: IncomingCall) {
         let subject = call.subject().to_owned();
         self.subjects.lock().unwrap().push(subject.clone());
@@ -68,7 +68,7 @@ impl Inbox for TestInbox {
 /// One end of a connection under test.
 struct ChannelEnd {
     channel: MessageChannel,
-    inbox: Arc<TestInbox>,
+    inbox: Arc<TestHandler>,
     calls: mpsc::UnboundedReceiver<IncomingCall>,
     streams: mpsc::UnboundedReceiver<OfferedStream>,
     task: JoinHandle<ChannelClosed>,
@@ -76,7 +76,7 @@ struct ChannelEnd {
 
 fn end(
     io: BoxedStream,
-    side: Side,
+    side: ConnectionSide,
     options: SessionOptions,
     buffered: Vec<u8>,
     preamble: &[u8],
@@ -95,13 +95,13 @@ fn end(
 fn start(opened: MessageIo, options: SessionOptions) -> ChannelEnd {
     let (calls_in, calls) = mpsc::unbounded_channel();
     let (streams_in, streams) = mpsc::unbounded_channel();
-    let inbox = Arc::new(TestInbox {
+    let inbox = Arc::new(TestHandler {
         calls: calls_in,
         streams: streams_in,
         subjects: Mutex::default(),
     });
     let runtime = Arc::new(crate::transport::tcp::SocketOptions::default());
-    let (channel, task) = open(opened, options, Arc::<TestInbox>::clone(&inbox), runtime);
+    let (channel, task) = open(opened, options, Arc::<TestHandler>::clone(&inbox), runtime);
     ChannelEnd {
         channel,
         inbox,
@@ -114,8 +114,20 @@ fn start(opened: MessageIo, options: SessionOptions) -> ChannelEnd {
 fn piped(options: SessionOptions) -> (ChannelEnd, ChannelEnd) {
     let (dialer, listener) = tokio::io::duplex(8 * 1024);
     (
-        end(Box::new(dialer), Side::Dialer, options, Vec::new(), &[]),
-        end(Box::new(listener), Side::Listener, options, Vec::new(), &[]),
+        end(
+            Box::new(dialer),
+            ConnectionSide::Dialer,
+            options,
+            Vec::new(),
+            &[],
+        ),
+        end(
+            Box::new(listener),
+            ConnectionSide::Listener,
+            options,
+            Vec::new(),
+            &[],
+        ),
     )
 }
 
@@ -126,14 +138,14 @@ async fn over_tcp(options: SessionOptions) -> (ChannelEnd, ChannelEnd) {
     (
         end(
             Box::new(dialer.unwrap()),
-            Side::Dialer,
+            ConnectionSide::Dialer,
             options,
             Vec::new(),
             &[],
         ),
         end(
             Box::new(accepted.unwrap().0),
-            Side::Listener,
+            ConnectionSide::Listener,
             options,
             Vec::new(),
             &[],
@@ -238,7 +250,7 @@ async fn session_parses_bytes_left_over_from_handshake() {
     let (near, _far) = tokio::io::duplex(1024);
     let near = end(
         Box::new(near),
-        Side::Listener,
+        ConnectionSide::Listener,
         SessionOptions::default(),
         vec![0xff; 12],
         b"ready",
@@ -255,7 +267,7 @@ async fn session_sends_pending_handshake_bytes_first() {
     let (near, mut far) = tokio::io::duplex(1024);
     let near = end(
         Box::new(near),
-        Side::Listener,
+        ConnectionSide::Listener,
         SessionOptions::default(),
         vec![0xff; 12],
         b"ready",
@@ -366,7 +378,13 @@ async fn silent_peer_fails_calls_as_not_sent() {
         ..SessionOptions::default()
     };
     let (near, _far) = tokio::io::duplex(64);
-    let near = end(Box::new(near), Side::Dialer, options, Vec::new(), &[]);
+    let near = end(
+        Box::new(near),
+        ConnectionSide::Dialer,
+        options,
+        Vec::new(),
+        &[],
+    );
     let short = Duration::from_millis(10);
     let delivery = DeliveryStatus::NotSent;
     let timed_out = near.channel.request("x", pattern(10), short).await;
@@ -428,12 +446,18 @@ async fn heartbeat_timeout_fires_despite_busy_callers() {
         ..SessionOptions::default()
     };
     let mut settings = SendBuffer::default();
-    let mut peer = MessageSession::new(Timestamp::ZERO, Side::Listener, options);
+    let mut peer = MessageSession::new(Timestamp::ZERO, ConnectionSide::Listener, options);
     peer.poll_transmit(Timestamp::ZERO, &mut settings, 1);
     let mut slices = [IoSlice::new(&[])];
     settings.fill(&mut slices);
     let (io, mut silent) = tokio::io::duplex(8 * 1024);
-    let mut near = end(Box::new(io), Side::Dialer, options, slices[0].to_vec(), &[]);
+    let mut near = end(
+        Box::new(io),
+        ConnectionSide::Dialer,
+        options,
+        slices[0].to_vec(),
+        &[],
+    );
     tokio::spawn(async move { tokio::io::copy(&mut silent, &mut tokio::io::sink()).await });
     let channel = near.channel.clone();
     let calling = async {
@@ -454,8 +478,20 @@ async fn bulk_stream_barely_delays_request_on_slow_link() {
     let (near, mut out) = tokio::io::duplex(8 * 1024);
     let (far, mut back) = tokio::io::duplex(8 * 1024);
     let options = SessionOptions::default();
-    let dialer = end(Box::new(near), Side::Dialer, options, Vec::new(), &[]);
-    let mut listener = end(Box::new(far), Side::Listener, options, Vec::new(), &[]);
+    let dialer = end(
+        Box::new(near),
+        ConnectionSide::Dialer,
+        options,
+        Vec::new(),
+        &[],
+    );
+    let mut listener = end(
+        Box::new(far),
+        ConnectionSide::Listener,
+        options,
+        Vec::new(),
+        &[],
+    );
     let carried = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&carried);
     // In one direction, it carries 1 KiB in 2 ms. In the other direction, it carries everything at

@@ -1,4 +1,4 @@
-//! [`Content`] is one version of a member's metadata. It logs the version in which each key last
+//! [`VerifiedMetadata`] is one version of a member's metadata. It logs the version in which each key last
 //! changed, so it can compute a delta for a base that this node has never had itself.
 
 use std::collections::BTreeMap;
@@ -6,11 +6,13 @@ use std::sync::Arc;
 
 use super::MemberMetadata;
 use phalanx_gossip::member::{Metadata, MetadataDigest};
-use phalanx_gossip::wire::metadata::{DELTA_CHANGES_MAX, KeyChange, MetadataDelta, SaltedMetadata};
+use phalanx_gossip::wire::metadata::{
+    DELTA_CHANGES_MAX, MetadataDelta, MetadataKeyChange, SaltedMetadata,
+};
 
 /// Metadata that matches a commitment of its owner.
 #[derive(Debug)]
-pub(super) struct Content {
+pub(super) struct VerifiedMetadata {
     pub(super) metadata: MemberMetadata,
     pub(super) digest: MetadataDigest,
     salt: [u8; 32],
@@ -19,7 +21,7 @@ pub(super) struct Content {
     base_min: u64,
 }
 
-impl Content {
+impl VerifiedMetadata {
     /// Commits to metadata with a salt. The log is empty.
     pub(super) fn new(metadata: MemberMetadata, salt: [u8; 32]) -> Self {
         Self {
@@ -78,7 +80,7 @@ impl Content {
     /// `record` must commit to this content.
     pub(super) fn delta(&self, base: u64, record: &[u8]) -> MetadataDelta {
         let MemberMetadata { version, entries } = &self.metadata;
-        let change = |key: &str, version: u64| KeyChange {
+        let change = |key: &str, version: u64| MetadataKeyChange {
             key: key.to_owned(),
             version,
             value: entries.get(key).map(<[u8]>::to_vec),
@@ -108,25 +110,25 @@ mod tests {
     use super::*;
 
     /// Returns the content after one change.
-    fn change(previous: Content, key: &str, value: Option<&str>) -> Content {
+    fn change(previous: VerifiedMetadata, key: &str, value: Option<&str>) -> VerifiedMetadata {
         let mut entries = Metadata::clone(&previous.metadata.entries);
         entries.update([(key, value)]).unwrap();
         let metadata = MemberMetadata {
             version: previous.metadata.version + 1,
             entries: Arc::new(entries),
         };
-        let mut content = Content::new(metadata, [previous.salt[0].wrapping_add(1); 32]);
+        let mut content = VerifiedMetadata::new(metadata, [previous.salt[0].wrapping_add(1); 32]);
         content.succeed(previous);
         content
     }
 
-    fn first() -> Content {
+    fn first() -> VerifiedMetadata {
         let mut entries = Metadata::default();
         entries.insert("a", "1").unwrap();
         entries.insert("b", "1").unwrap();
         let entries = Arc::new(entries);
         let version = 1;
-        Content::new(MemberMetadata { version, entries }, [0; 32])
+        VerifiedMetadata::new(MemberMetadata { version, entries }, [0; 32])
     }
 
     fn keys(delta: &MetadataDelta) -> Vec<&str> {
@@ -137,12 +139,13 @@ mod tests {
     fn relay_serves_base_that_it_skipped() {
         let second = || change(first(), "a", Some("2"));
         let owner = change(change(second(), "a", Some("1")), "b", None);
-        let mut relay = Content::from_delta(Some(&first()), &owner.delta(1, &[]), 4).unwrap();
+        let mut relay =
+            VerifiedMetadata::from_delta(Some(&first()), &owner.delta(1, &[]), 4).unwrap();
         relay.succeed(first());
         assert_eq!(keys(&relay.delta(3, &[])), ["b"]);
         let delta = relay.delta(2, &[]);
         assert_eq!(keys(&delta), ["a", "b"]);
-        let rebuilt = Content::from_delta(Some(&second()), &delta, 4).unwrap();
+        let rebuilt = VerifiedMetadata::from_delta(Some(&second()), &delta, 4).unwrap();
         assert_eq!(rebuilt.digest, owner.digest);
     }
 

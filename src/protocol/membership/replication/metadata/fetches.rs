@@ -13,7 +13,7 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::seq::IteratorRandom;
 
-use crate::membership::connections::{ContentDigest, ContentKind, PeerConnections};
+use crate::membership::connections::{ContentDigest, FetchableKind, PeerConnections};
 use crate::membership::context::MembershipContext;
 use crate::membership::replication::fetcher::{ContentFetcher, FetchPolicy};
 use phalanx_gossip::member::{Generation, Incarnation, MemberId, MetadataVersion};
@@ -37,14 +37,14 @@ const TREE_FANOUT: usize = 4;
 #[derive(Debug)]
 pub(super) struct MetadataFetches {
     pub(super) fetcher: ContentFetcher,
-    by_key: BTreeMap<ContentDigest, Fetch>,
+    by_key: BTreeMap<ContentDigest, MetadataFetch>,
     /// No fetch stalls before this time.
     next_stall: Option<Timestamp>,
 }
 
 /// The fetch of one member's metadata.
 #[derive(Debug)]
-pub(super) struct Fetch {
+pub(super) struct MetadataFetch {
     pub(super) owner: MemberId,
     pub(super) generation: Generation,
     /// Content is accepted only with a record of at least this incarnation.
@@ -68,7 +68,7 @@ pub(super) fn fetch_key(id: &str) -> ContentDigest {
     *hash.first_chunk().expect("32 bytes hold 16")
 }
 
-impl Fetch {
+impl MetadataFetch {
     /// Describes the fetch for a member's record. `known` is the incarnation and the version of the
     /// content that this node has.
     pub(super) fn new(member: &Member, known: Option<(Incarnation, u64)>) -> Self {
@@ -92,7 +92,7 @@ impl MetadataFetches {
     pub(super) const fn new() -> Self {
         Self {
             fetcher: ContentFetcher::new(
-                ContentKind::Metadata,
+                FetchableKind::Metadata,
                 WANTED_METADATA_MAX,
                 FetchPolicy::SenderOnly,
             ),
@@ -101,7 +101,7 @@ impl MetadataFetches {
         }
     }
 
-    pub(super) fn get(&self, key: &ContentDigest) -> Option<&Fetch> {
+    pub(super) fn get(&self, key: &ContentDigest) -> Option<&MetadataFetch> {
         self.by_key.get(key)
     }
 
@@ -115,7 +115,7 @@ impl MetadataFetches {
         &mut self,
         context: &mut MembershipContext<'_>,
         connections: &PeerConnections,
-        mut fetch: Fetch,
+        mut fetch: MetadataFetch,
         sender: MemberId,
         is_broadcast: bool,
     ) {
@@ -172,7 +172,7 @@ impl MetadataFetches {
         if self.next_stall.take_if(|at| *at <= now).is_none() {
             return;
         }
-        let is_stalled = |fetch: &Fetch| fetch.stalls_at.is_some_and(|at| at <= now);
+        let is_stalled = |fetch: &MetadataFetch| fetch.stalls_at.is_some_and(|at| at <= now);
         let stalled = self.by_key.iter().filter(|(_, fetch)| is_stalled(fetch));
         let stalled: BTreeSet<_> = stalled.map(|(key, _)| *key).collect();
         let missing = self.fetcher.record_miss(stalled);

@@ -29,20 +29,20 @@ use rand::seq::IteratorRandom;
 use serde::Serialize;
 
 use crate::admission::LinkId;
-use crate::membership::connections::{ContentDigest, ContentKind, PeerConnections, paginate};
+use crate::membership::connections::{ContentDigest, FetchableKind, PeerConnections, paginate};
 use crate::membership::context::MembershipContext;
-use crate::membership::identities::{Identities, RecordSource};
+use crate::membership::identities::{IdentityVerifier, RecordSource};
 use crate::membership::local_member::LocalNode;
 use crate::membership::output::Event;
-use content::Content;
-use fetches::{Fetch, MetadataFetches, fetch_key};
+use content::VerifiedMetadata;
+use fetches::{MetadataFetch, MetadataFetches, fetch_key};
 use phalanx_gossip::member::{
     Generation, Incarnation, METADATA_LEN_MAX, MemberId, MemberRecord, Metadata, MetadataDigest,
     MetadataVersion,
 };
 use phalanx_gossip::swim::Member;
 use phalanx_gossip::wire::frame::{Frame, PAGE_LEN_MAX};
-use phalanx_gossip::wire::metadata::{DeltaRequest, MetadataDelta, SaltedMetadata};
+use phalanx_gossip::wire::metadata::{MetadataDelta, MetadataDeltaRequest, SaltedMetadata};
 use phalanx_gossip::wire::update::{RecordRef, decode_record};
 use phalanx_time::Timestamp;
 
@@ -63,18 +63,18 @@ pub(in crate::membership) struct MetadataStore {
     /// The newest metadata of this node. It may not be published yet.
     local: MemberMetadata,
     /// The content to which this node's record commits.
-    published: Option<Content>,
+    published: Option<VerifiedMetadata>,
     /// The earliest time for the next record with new metadata.
     publish_at: Timestamp,
-    by_member: BTreeMap<MemberId, Replica>,
+    by_member: BTreeMap<MemberId, MetadataReplica>,
     by_digest: BTreeMap<MetadataDigest, MemberId>,
     fetches: MetadataFetches,
 }
 
 /// The metadata of another member.
 #[derive(Debug)]
-struct Replica {
-    content: Content,
+struct MetadataReplica {
+    content: VerifiedMetadata,
     /// A record of the owner that commits to the content.
     record: Arc<[u8]>,
     generation: Generation,
@@ -109,7 +109,7 @@ impl MetadataStore {
         Some(&self.visible(id)?.content.metadata)
     }
 
-    fn visible(&self, id: &MemberId) -> Option<&Replica> {
+    fn visible(&self, id: &MemberId) -> Option<&MetadataReplica> {
         self.by_member.get(id).filter(|replica| replica.is_visible)
     }
 
@@ -168,7 +168,7 @@ impl MetadataStore {
         if !self.has_unpublished() || context.now < self.publish_at {
             return;
         }
-        let mut content = Content::new(self.local.clone(), context.secrets.nonce());
+        let mut content = VerifiedMetadata::new(self.local.clone(), context.secrets.nonce());
         if let Some(previous) = self.published.take() {
             content.succeed(previous);
         }
@@ -205,7 +205,11 @@ impl MetadataStore {
     }
 
     /// Compares a member's replica with its record in the view. Returns the fetch that is needed.
-    fn reconcile(&mut self, context: &mut MembershipContext<'_>, id: &MemberId) -> Option<Fetch> {
+    fn reconcile(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        id: &MemberId,
+    ) -> Option<MetadataFetch> {
         let member = context.swim.member(id.as_str());
         let member = member.filter(|member| member.state().is_live())?;
         let record = member.record();
@@ -226,7 +230,7 @@ impl MetadataStore {
         if record.metadata.digest.is_some() {
             let known = self.visible(id);
             let known = known.map(|it| (it.incarnation, it.content.metadata.version));
-            return Some(Fetch::new(member, known));
+            return Some(MetadataFetch::new(member, known));
         }
         self.fetches.stop(id);
         let removed = self.remove(id)?;
@@ -249,7 +253,7 @@ impl MetadataStore {
         self.remove(id);
     }
 
-    fn remove(&mut self, id: &MemberId) -> Option<Replica> {
+    fn remove(&mut self, id: &MemberId) -> Option<MetadataReplica> {
         let replica = self.by_member.remove(id)?;
         if self.by_digest.get(&replica.content.digest) == Some(id) {
             self.by_digest.remove(&replica.content.digest);
@@ -264,7 +268,7 @@ impl MetadataStore {
         connections: &PeerConnections,
         id: &MemberId,
         record: &RecordRef<'_>,
-        mut content: Content,
+        mut content: VerifiedMetadata,
     ) {
         let previous = self.remove(id);
         let entries = previous.as_ref().map(|it| &it.content.metadata.entries);
@@ -285,7 +289,7 @@ impl MetadataStore {
         }
         let by_digest = self.by_digest.entry(content.digest);
         by_digest.or_insert_with(|| id.clone());
-        let replica = Replica {
+        let replica = MetadataReplica {
             content,
             record: record.encoded.into(),
             generation: record.generation,
@@ -334,11 +338,11 @@ impl MetadataStore {
         }
         let fetches = keys.iter().filter_map(|key| self.fetches.get(key));
         // A joiner needs all entries of all members, and has their records already.
-        let is_first = |fetch: &Fetch| fetch.base == 0 && fetch.attempts == 0;
+        let is_first = |fetch: &MetadataFetch| fetch.base == 0 && fetch.attempts == 0;
         let frame = if fetches.clone().all(is_first) {
             Frame::WantMetadata(fetches.filter_map(|fetch| fetch.stamp.digest).collect())
         } else {
-            let request = |fetch: &Fetch| DeltaRequest {
+            let request = |fetch: &MetadataFetch| MetadataDeltaRequest {
                 id: fetch.owner.to_string(),
                 generation: fetch.generation.get(),
                 incarnation_min: fetch.incarnation_min,
@@ -359,10 +363,10 @@ impl MetadataStore {
         entries: Vec<SaltedMetadata>,
         last: bool,
     ) -> Option<()> {
-        connections.request(link, ContentKind::Metadata)?;
+        connections.request(link, FetchableKind::Metadata)?;
         for salted in entries {
             let digest = Some(salted.digest());
-            let request = connections.request(link, ContentKind::Metadata)?;
+            let request = connections.request(link, FetchableKind::Metadata)?;
             let found = request.digests.iter().find_map(|key| {
                 let fetch = self.fetches.get(key)?;
                 (fetch.stamp.digest == digest).then_some((*key, fetch))
@@ -376,7 +380,7 @@ impl MetadataStore {
                 entries: Arc::new(salted.decode().ok()?),
             };
             // Deltas need the canonical encoding, so a commitment to another one is invalid.
-            let content = Content::new(metadata, salted.salt());
+            let content = VerifiedMetadata::new(metadata, salted.salt());
             if Some(content.digest) != digest {
                 return None;
             }
@@ -396,17 +400,17 @@ impl MetadataStore {
         &mut self,
         context: &mut MembershipContext<'_>,
         connections: &mut PeerConnections,
-        identities: &mut Identities,
+        identities: &mut IdentityVerifier,
         link: LinkId,
         deltas: Vec<MetadataDelta>,
         last: bool,
     ) -> Option<()> {
-        connections.request(link, ContentKind::Metadata)?;
+        connections.request(link, FetchableKind::Metadata)?;
         let mut unusable = BTreeSet::new();
         let is_valid = deltas.iter().try_for_each(|delta| {
             let record = decode_record(&delta.record).ok()?;
             let key = fetch_key(record.id);
-            let request = connections.request(link, ContentKind::Metadata)?;
+            let request = connections.request(link, FetchableKind::Metadata)?;
             request.digests.take(&key)?;
             request.deadline = context.deadline();
             match self.verify(context, identities, &key, &record, delta) {
@@ -424,11 +428,11 @@ impl MetadataStore {
     fn verify(
         &mut self,
         context: &MembershipContext<'_>,
-        identities: &mut Identities,
+        identities: &mut IdentityVerifier,
         key: &ContentDigest,
         record: &RecordRef<'_>,
         delta: &MetadataDelta,
-    ) -> Option<(MemberId, Content)> {
+    ) -> Option<(MemberId, VerifiedMetadata)> {
         let fetch = self.fetches.get(key)?;
         let id = fetch.owner.clone();
         let is_newer =
@@ -437,7 +441,7 @@ impl MetadataStore {
             return None;
         }
         let base = self.visible(&id).map(|replica| &replica.content);
-        let content = Content::from_delta(base, delta, record.metadata.version);
+        let content = VerifiedMetadata::from_delta(base, delta, record.metadata.version);
         let content = content.filter(|content| stamp(content) == record.metadata);
         if content.is_none() {
             self.fetches.drop_base(key);
@@ -456,7 +460,7 @@ impl MetadataStore {
         last: bool,
     ) {
         if last {
-            missing.extend(connections.finish_request(link, ContentKind::Metadata));
+            missing.extend(connections.finish_request(link, FetchableKind::Metadata));
         }
         let missing = self.fetches.fetcher.record_miss(missing);
         self.fetches.retry(context, connections, missing, true);
@@ -502,7 +506,7 @@ impl MetadataStore {
                 let own = self.published.as_ref().filter(|own| own.digest == *digest);
                 own.or_else(|| Some(&self.visible(self.by_digest.get(digest)?)?.content))
             })
-            .map(Content::salted);
+            .map(VerifiedMetadata::salted);
         const { assert!(METADATA_LEN_MAX < PAGE_LEN_MAX) };
         let frame = |entries, last| Frame::Metadata { entries, last };
         for frame in paginate(contents.collect(), SaltedMetadata::encoded_len, frame) {
@@ -515,7 +519,7 @@ impl MetadataStore {
         &self,
         context: &mut MembershipContext<'_>,
         link: LinkId,
-        requests: &[DeltaRequest],
+        requests: &[MetadataDeltaRequest],
     ) {
         let mut seen = BTreeSet::new();
         let deltas = requests
@@ -531,7 +535,7 @@ impl MetadataStore {
     fn delta(
         &self,
         context: &MembershipContext<'_>,
-        request: &DeltaRequest,
+        request: &MetadataDeltaRequest,
     ) -> Option<MetadataDelta> {
         let id = MemberId::new(&request.id).ok()?;
         let (content, member, stored) = if id == self.own_id {
@@ -555,7 +559,7 @@ impl MetadataStore {
 }
 
 /// Returns the version and the commitment that a record has for this content.
-const fn stamp(content: &Content) -> MetadataVersion {
+const fn stamp(content: &VerifiedMetadata) -> MetadataVersion {
     MetadataVersion {
         version: content.metadata.version,
         digest: Some(content.digest),

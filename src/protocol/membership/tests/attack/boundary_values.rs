@@ -15,7 +15,7 @@ use phalanx_gossip::member::{
 };
 use phalanx_gossip::swim::INCARNATION_JUMP_MAX;
 use phalanx_gossip::wire::frame::{
-    DETAIL_LEN_MAX, FRAME_LEN_MAX, PageEntry, PeerCheckFailure, WireAccusationKind, WireKey,
+    DETAIL_LEN_MAX, FRAME_LEN_MAX, PeerCheckFailure, SyncPageEntry, WireAccusationKind, WireKey,
     WireKeyring,
 };
 use phalanx_gossip::wire::hash::id_hash;
@@ -261,8 +261,8 @@ impl BoundaryValues {
         self.sign(&record)
     }
 
-    pub(super) fn page_entry(&mut self) -> PageEntry {
-        PageEntry {
+    pub(super) fn page_entry(&mut self) -> SyncPageEntry {
+        SyncPageEntry {
             record: self.record(),
             accusation: self.pick(&[
                 None,

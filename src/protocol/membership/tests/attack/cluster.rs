@@ -9,11 +9,11 @@ use std::time::Duration;
 use rustls::pki_types::CertificateDer;
 
 use super::ALLOCATOR;
-use crate::membership::connections::PeerJob;
+use crate::membership::connections::PendingPeerRequest;
 use crate::membership::tests::NOW;
 use crate::membership::*;
 use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, FrameHeader, PAGE_LEN_MAX};
-use phalanx_gossip::wire::hello::Side;
+use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_trust::{IdentitySignature, PeerClaims, TlsContext, TlsPem};
 
 /// The honest node that runs from the beginning to the end.
@@ -104,7 +104,7 @@ impl AttackCluster {
         options.voters = vec![options.local.id.clone()];
         let mut seed = [low; 32];
         seed[0] = high;
-        let node = Membership::new(self.now, options, Seed::new(seed));
+        let node = Membership::new(self.now, options, RngSeed::new(seed));
         if n == self.nodes.len() {
             self.nodes.push(node);
         } else {
@@ -140,7 +140,7 @@ impl AttackCluster {
             if let Some((link, _)) = links.min() {
                 return link;
             }
-            self.start_job(PeerJob::Probe(0));
+            self.start_job(PendingPeerRequest::Probe(0));
             if !self.nodes[VICTIM].connections().is_connected(&attacker) {
                 self.restart(ATTACKER, VICTIM);
             }
@@ -149,7 +149,7 @@ impl AttackCluster {
     }
 
     /// Makes the victim begin a job with the attacker.
-    pub(super) fn start_job(&mut self, job: PeerJob) {
+    pub(super) fn start_job(&mut self, job: PendingPeerRequest) {
         let attacker = self.id(ATTACKER);
         let victim = &mut self.nodes[VICTIM];
         victim.now = self.now;
@@ -232,8 +232,8 @@ impl AttackCluster {
         loop {
             let output = self.nodes[n].poll_output();
             match &output {
-                Output::Wait(_) => break,
-                Output::Send(link, frame) if n != ATTACKER => {
+                MembershipOutput::Wait(_) => break,
+                MembershipOutput::Send(link, frame) if n != ATTACKER => {
                     let len = frame.encode().unwrap().len();
                     assert!(len <= SENT_LEN_MAX, "{} has {len} bytes", frame.name());
                     // A node forwards each new update, however many there are.
@@ -241,11 +241,11 @@ impl AttackCluster {
                         reply_len += len;
                     }
                 }
-                Output::Transmit { payload, .. } => {
+                MembershipOutput::Transmit { payload, .. } => {
                     assert!(payload.len() <= self.nodes[n].options.params.datagram_len_max);
                 }
                 // The texts of an event contain values from the peer, such as dates.
-                Output::Event(event) => {
+                MembershipOutput::Event(event) => {
                     std::hint::black_box(event.details());
                 }
                 _ => {}
@@ -260,34 +260,36 @@ impl AttackCluster {
         }
     }
 
-    fn perform(&mut self, n: usize, output: Output) {
+    fn perform(&mut self, n: usize, output: MembershipOutput) {
         let now = self.now;
         match output {
-            Output::CheckPort { check, addr } => {
+            MembershipOutput::CheckPort { check, addr } => {
                 let state = self
                     .find(addr)
                     .map_or(PortState::Refused, |_| PortState::Open);
                 self.nodes[n].handle_port(now, check, state);
             }
-            Output::Close(link) => self.close(n, link),
-            Output::VerifyChain { id, .. } => self.nodes[n].handle_chain_verified(now, id, None),
-            Output::Open { link, addr, .. } => self.open(n, link, addr),
-            Output::Resolve(contact) => {
+            MembershipOutput::Close(link) => self.close(n, link),
+            MembershipOutput::VerifyChain { id, .. } => {
+                self.nodes[n].handle_chain_verified(now, id, None)
+            }
+            MembershipOutput::Open { link, addr, .. } => self.open(n, link, addr),
+            MembershipOutput::Resolve(contact) => {
                 let addrs: Vec<_> = contact.to_string().parse().into_iter().collect();
                 self.nodes[n].handle_resolved(now, &contact, &addrs);
             }
-            Output::Send(link, frame) => self.forward(n, link, frame),
-            Output::SignIdentity(fields) => {
+            MembershipOutput::Send(link, frame) => self.forward(n, link, frame),
+            MembershipOutput::SignIdentity(fields) => {
                 let signed_identity = self.sign(fields);
                 self.nodes[n].handle_signed(now, signed_identity);
             }
-            Output::Transmit { to, payload } => {
+            MembershipOutput::Transmit { to, payload } => {
                 if let Some(to) = self.find(to) {
                     let input = QueuedInput::Datagram(self.addr(n), payload);
                     self.queue.push_back((to, LinkId(0), input));
                 }
             }
-            Output::VerifyIdentity {
+            MembershipOutput::VerifyIdentity {
                 id,
                 signed_identity,
             } => {
@@ -334,14 +336,14 @@ impl AttackCluster {
         self.links.insert((to, accepted), (n, link));
         let source = SocketAddr::new(self.addr(n).ip(), 40_000);
         for (node, link, side, peer) in [
-            (to, accepted, Side::Listener, source),
-            (n, link, Side::Dialer, addr),
+            (to, accepted, ConnectionSide::Listener, source),
+            (n, link, ConnectionSide::Dialer, addr),
         ] {
             let leaf = self.nodes[n].options.certificate.map(|own| own.leaf);
             let channel = leaf.map_or(LinkSecurity::Plain, |leaf| LinkSecurity::Tls {
                 exporter: [self.serial.to_be_bytes()[1]; 32],
-                peer_leaf: (side == Side::Dialer).then_some(leaf),
-                our_leaf: (side == Side::Listener).then_some(leaf),
+                peer_leaf: (side == ConnectionSide::Dialer).then_some(leaf),
+                our_leaf: (side == ConnectionSide::Listener).then_some(leaf),
             });
             let opened = LinkChange::Opened(OpenedLink {
                 side,

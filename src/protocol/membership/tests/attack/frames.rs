@@ -8,7 +8,7 @@ use rand::RngExt;
 use super::boundary_values::BoundaryValues;
 use super::cluster::{ATTACKER, AttackCluster, JOINER, VICTIM};
 use crate::admission::UNAUTHENTICATED_LEN_MAX;
-use crate::membership::connections::{DIGEST_ENTRIES_MAX, PeerJob, paginate};
+use crate::membership::connections::{DIGEST_ENTRIES_MAX, PendingPeerRequest, paginate};
 use crate::membership::{PENDING_RECORDS_MAX, UNVALIDATED_PER_KEY_MAX};
 use phalanx_gossip::member::{
     ClusterOrigin, IdentityDigest, Incarnation, METADATA_ENTRIES_MAX, METADATA_KEY_LEN_MAX,
@@ -18,7 +18,7 @@ use phalanx_gossip::swim::RELAYS_MAX;
 use phalanx_gossip::wire::datagram::{self, TAG_LEN};
 use phalanx_gossip::wire::frame::{
     DigestEntry, FRAME_HEADER_LEN, FRAME_LEN_MAX, FRAME_MAGIC, FRAME_VERSION, Frame, FrameHeader,
-    PEER_CHECKS_MAX, PageEntry, PeerCheck, WANTED_IDENTITIES_MAX, WANTED_MEMBERS_MAX,
+    PEER_CHECKS_MAX, PeerCheck, SyncPageEntry, WANTED_IDENTITIES_MAX, WANTED_MEMBERS_MAX,
     WANTED_METADATA_MAX,
 };
 use phalanx_gossip::wire::hello::{
@@ -26,7 +26,7 @@ use phalanx_gossip::wire::hello::{
 };
 use phalanx_gossip::wire::message::{GossipMessage, MessageKind, ProbeOrigin, encode_message};
 use phalanx_gossip::wire::metadata::{
-    DELTA_CHANGES_MAX, DeltaRequest, KeyChange, MetadataDelta, SaltedMetadata,
+    DELTA_CHANGES_MAX, MetadataDelta, MetadataDeltaRequest, MetadataKeyChange, SaltedMetadata,
 };
 use phalanx_gossip::wire::update::decode_record;
 
@@ -73,7 +73,7 @@ pub(super) fn attack_with_frame(
         | Frame::WantMetadataDelta(_) => cluster.send(forge(example.clone(), &mut values)),
         Frame::Digest { .. } | Frame::Keys(_) | Frame::Same => {
             replace(cluster, &["Digest", "Same"], example, values);
-            cluster.start_job(PeerJob::Sync);
+            cluster.start_job(PendingPeerRequest::Sync);
         }
         Frame::PeerCheckReport { .. } => {
             replace(cluster, &["PeerCheckReport"], example, values);
@@ -112,7 +112,7 @@ pub(super) fn attack_with_frame(
         Frame::ProbeAck { .. } => {
             let probe = values.number(0);
             replace(cluster, &["ProbeAck"], example, values);
-            cluster.start_job(PeerJob::Probe(probe));
+            cluster.start_job(PendingPeerRequest::Probe(probe));
         }
         Frame::DryRunJoin { .. } => {
             replace(cluster, &["JoinRequest"], example, values);
@@ -302,14 +302,14 @@ pub(super) fn forge(mut frame: Frame, values: &mut BoundaryValues) -> Vec<Frame>
         Frame::WantMetadataDelta(requests) => {
             let known = |it: &mut BoundaryValues| {
                 let member = it.member();
-                DeltaRequest {
+                MetadataDeltaRequest {
                     id: member.id.to_string(),
                     generation: member.generation.get(),
                     incarnation_min: Incarnation::new(it.small_number(0)),
                     base: it.number(member.metadata.version),
                 }
             };
-            let unknown = |it: &mut BoundaryValues| DeltaRequest {
+            let unknown = |it: &mut BoundaryValues| MetadataDeltaRequest {
                 id: it.id().to_string(),
                 ..known(it)
             };
@@ -408,7 +408,7 @@ fn forge_delta(delta: &mut MetadataDelta, values: &mut BoundaryValues) {
     let len = values.size(&[METADATA_LEN_MAX]) / count.max(1);
     let value = values.flip().then(|| vec![0; len]);
     for n in delta.changes.len()..count {
-        delta.changes.push(KeyChange {
+        delta.changes.push(MetadataKeyChange {
             key: format!("{n:0width$}"),
             version: values.number(delta.base),
             value: value.clone(),
@@ -486,7 +486,7 @@ fn offer(
     reply: Frame,
     mut values: BoundaryValues,
 ) {
-    let entries = vec![PageEntry {
+    let entries = vec![SyncPageEntry {
         record: values.sign(record),
         accusation: None,
     }];

@@ -6,8 +6,10 @@ use super::boundary_values::BoundaryValues;
 use super::cluster::{ATTACKER, AttackCluster, JOINER, VICTIM};
 use super::frames::change_metadata;
 use phalanx_gossip::member::{MemberRecord, Metadata, MetadataVersion};
-use phalanx_gossip::wire::frame::{Frame, PageEntry, WANTED_METADATA_MAX};
-use phalanx_gossip::wire::metadata::{DeltaRequest, KeyChange, MetadataDelta, SaltedMetadata};
+use phalanx_gossip::wire::frame::{Frame, SyncPageEntry, WANTED_METADATA_MAX};
+use phalanx_gossip::wire::metadata::{
+    MetadataDelta, MetadataDeltaRequest, MetadataKeyChange, SaltedMetadata,
+};
 
 /// The joiner changes its metadata. The victim gets the record from the attacker, and asks it for
 /// the delta. `reply` gets the record before the change. The victim must never show anything but
@@ -29,7 +31,7 @@ fn reply_as_relay(reply: impl FnOnce(&AttackCluster, Vec<u8>) -> Vec<MetadataDel
         let (deltas, last) = (deltas.clone(), true);
         (original.name() == "MetadataDelta").then(|| vec![Frame::MetadataDelta { deltas, last }])
     }));
-    let entries = vec![PageEntry {
+    let entries = vec![SyncPageEntry {
         record: cluster.nodes[JOINER].local().encoded().to_vec(),
         accusation: None,
     }];
@@ -52,7 +54,7 @@ fn reply_as_relay(reply: impl FnOnce(&AttackCluster, Vec<u8>) -> Vec<MetadataDel
 
 /// Returns a delta that sets a forged value.
 fn forged_delta(record: Vec<u8>) -> MetadataDelta {
-    let change = KeyChange {
+    let change = MetadataKeyChange {
         key: "time".to_owned(),
         version: 2,
         value: Some(b"forged".to_vec()),
@@ -115,7 +117,7 @@ fn unsolicited_delta_closes_connection() {
 fn repeated_delta_request_is_answered_once() {
     let mut cluster = AttackCluster::new(true);
     let record = cluster.nodes[VICTIM].local().record();
-    let request = DeltaRequest {
+    let request = MetadataDeltaRequest {
         id: record.id.to_string(),
         generation: record.generation.get(),
         incarnation_min: record.incarnation,

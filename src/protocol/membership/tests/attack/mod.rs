@@ -21,7 +21,7 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 
-use crate::membership::connections::{DIGEST_ENTRIES_MAX, PeerJob, pages};
+use crate::membership::connections::{DIGEST_ENTRIES_MAX, PendingPeerRequest, pages};
 use boundary_values::{BoundaryValues, ROUNDS, seal_metadata};
 use cluster::{ATTACKER, AttackCluster, JOINER, VICTIM};
 use frames::{
@@ -29,7 +29,7 @@ use frames::{
 };
 use phalanx_gossip::member::METADATA_LEN_MAX;
 use phalanx_gossip::swim::MEMBERS_MAX;
-use phalanx_gossip::wire::frame::{DigestEntry, Frame, PageEntry, WANTED_METADATA_MAX};
+use phalanx_gossip::wire::frame::{DigestEntry, Frame, SyncPageEntry, WANTED_METADATA_MAX};
 use phalanx_gossip::wire::hash::id_hash;
 use phalanx_gossip::wire::message::MessageKind;
 
@@ -148,7 +148,7 @@ fn member_flood_keeps_memory_bounded() {
             cluster.member_link();
             cluster.is_victim_muted = true;
             let mut values = BoundaryValues::new(&cluster, 0, 0);
-            let entry = |_| PageEntry {
+            let entry = |_| SyncPageEntry {
                 record: values.sybil_record(),
                 accusation: None,
             };
@@ -160,7 +160,7 @@ fn member_flood_keeps_memory_bounded() {
 
             let ids = victim.members().map(|it| id_hash(it.id().as_str()));
             let want = Frame::Want(ids.take(HASHES_MAX).collect());
-            cluster.start_job(PeerJob::Sync);
+            cluster.start_job(PendingPeerRequest::Sync);
             cluster.send(digest_frames(unknown_entries(DIGEST_ENTRIES_MAX)));
             let sync = examples().into_iter().find(|it| it.name() == "Sync");
             cluster.send(vec![want, sync.unwrap()]);
@@ -183,7 +183,7 @@ fn reply_to_sync(tls: bool, entries: impl FnOnce(&AttackCluster) -> Vec<DigestEn
     let mut cluster = AttackCluster::new(tls);
     let link = cluster.member_link();
     cluster.is_victim_muted = true;
-    cluster.start_job(PeerJob::Sync);
+    cluster.start_job(PendingPeerRequest::Sync);
     cluster.send(digest_frames(entries(&cluster)));
     assert!(cluster.accepted.contains("Digest"));
     cluster.nodes[VICTIM].connections().peer(link).is_some()
@@ -240,7 +240,7 @@ fn duplicate_stale_records_in_sync_get_one_reply() {
     let mut outdated = values.members[0].0.clone();
     outdated.generation = Default::default();
     outdated.metadata = Default::default();
-    let entry = PageEntry {
+    let entry = SyncPageEntry {
         record: values.sign(&outdated),
         accusation: None,
     };

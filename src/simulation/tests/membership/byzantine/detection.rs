@@ -5,9 +5,9 @@
 use std::time::Duration;
 
 use crate::engine::input::NodeInput;
-use crate::engine::world::World;
+use crate::engine::world::SimWorld;
 use crate::model::traffic::PacketKind;
-use crate::tests::fault_injection::{Interference, accuses, accuses_recipient};
+use crate::tests::fault_injection::{FaultHook, accuses, accuses_recipient};
 use crate::tests::membership::tls::{STEP, formed};
 use crate::{Network, NodeId, plain_options};
 use phalanx_gossip::member::{MemberId, MemberState};
@@ -30,7 +30,7 @@ struct DetectionAttack {
     /// One round of the attack. It receives the member that will die.
     round: fn(&mut ByzantineNode<'_>, &MemberId),
     /// The changes to its responses to other members.
-    interference: &'static [Interference],
+    interference: &'static [FaultHook],
     /// True if its connections are lost once a second.
     resets: bool,
 }
@@ -65,22 +65,22 @@ const ATTACKS: [DetectionAttack; 10] = [
     },
     DetectionAttack {
         name: "acks no ping",
-        interference: &[Interference::Output(drop_acks)],
+        interference: &[FaultHook::Output(drop_acks)],
         ..NONE
     },
     DetectionAttack {
         name: "is silent as a relay",
-        interference: &[Interference::Input(ignore_ping_reqs)],
+        interference: &[FaultHook::Input(ignore_ping_reqs)],
         ..NONE
     },
     DetectionAttack {
         name: "says nothing of the dead",
-        interference: &[Interference::Output(drop_accusations)],
+        interference: &[FaultHook::Output(drop_accusations)],
         ..NONE
     },
     DetectionAttack {
         name: "forges acks for the dead",
-        interference: &[Interference::Input(forge_indirect_acks)],
+        interference: &[FaultHook::Input(forge_indirect_acks)],
         ..NONE
     },
     DetectionAttack {
@@ -96,8 +96,8 @@ const ATTACKS: [DetectionAttack; 10] = [
             attacker.flood_ping_reqs();
         },
         interference: &[
-            Interference::Output(drop_acks),
-            Interference::Input(forge_indirect_acks),
+            FaultHook::Output(drop_acks),
+            FaultHook::Input(forge_indirect_acks),
         ],
         ..NONE
     },
@@ -107,18 +107,24 @@ fn is_attacker(node: NodeId) -> bool {
     node.index() == ATTACKER
 }
 
-fn drop_acks(_: &mut World, node: NodeId, output: Output) -> Option<Output> {
+fn drop_acks(_: &mut SimWorld, node: NodeId, output: MembershipOutput) -> Option<MembershipOutput> {
     let is_ack = match &output {
-        Output::Transmit { payload, .. } => PacketKind::of_datagram(payload) == PacketKind::Ack,
+        MembershipOutput::Transmit { payload, .. } => {
+            PacketKind::of_datagram(payload) == PacketKind::Ack
+        }
         _ => false,
     };
     (!(is_attacker(node) && is_ack)).then_some(output)
 }
 
-fn drop_accusations(_: &mut World, node: NodeId, output: Output) -> Option<Output> {
+fn drop_accusations(
+    _: &mut SimWorld,
+    node: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
     let does_accuse = match &output {
         // Its pings to the dead member have the accusation too, and they hide nothing.
-        Output::Transmit { payload, .. } => {
+        MembershipOutput::Transmit { payload, .. } => {
             let body = datagram::parse(payload).ok()?.body;
             accuses(body, None) && !accuses_recipient(payload)
         }
@@ -127,7 +133,7 @@ fn drop_accusations(_: &mut World, node: NodeId, output: Output) -> Option<Outpu
     (!(is_attacker(node) && does_accuse)).then_some(output)
 }
 
-fn ignore_ping_reqs(_: &mut World, node: NodeId, input: NodeInput) -> Option<NodeInput> {
+fn ignore_ping_reqs(_: &mut SimWorld, node: NodeId, input: NodeInput) -> Option<NodeInput> {
     let is_request = match &input {
         NodeInput::Datagram { payload, .. } => parse_ping_req(payload).is_some(),
         _ => false,
@@ -136,7 +142,7 @@ fn ignore_ping_reqs(_: &mut World, node: NodeId, input: NodeInput) -> Option<Nod
 }
 
 /// Forges an ack as soon as a member requests an indirect probe.
-fn forge_indirect_acks(world: &mut World, node: NodeId, input: NodeInput) -> Option<NodeInput> {
+fn forge_indirect_acks(world: &mut SimWorld, node: NodeId, input: NodeInput) -> Option<NodeInput> {
     if let NodeInput::Datagram { payload, .. } = &input
         && is_attacker(node)
         && let Some((requester, probe)) = parse_ping_req(payload)

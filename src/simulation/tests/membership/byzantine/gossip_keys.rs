@@ -125,7 +125,7 @@ impl KeyAttack {
     }
 }
 
-fn status(network: &Network, node: NodeId) -> KeyStatus {
+fn status(network: &Network, node: NodeId) -> GossipKeyStatus {
     network.membership(node).unwrap().keys().status().unwrap()
 }
 

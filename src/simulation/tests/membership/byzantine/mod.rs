@@ -17,7 +17,7 @@ use phalanx_gossip::member::{
     MetadataDigest, MetadataVersion, Role,
 };
 use phalanx_gossip::wire::datagram::{DatagramHeader, DatagramScope, KeyId, encode_header};
-use phalanx_gossip::wire::frame::{Frame, PageEntry, WireAccusationKind};
+use phalanx_gossip::wire::frame::{Frame, SyncPageEntry, WireAccusationKind};
 use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity};
 use phalanx_gossip::wire::message::{GossipMessage, encode_message};
 use phalanx_gossip::wire::metadata::SaltedMetadata;
@@ -26,7 +26,7 @@ use phalanx_gossip::wire::update::{
     AccusationKind, AccusationRef, decode_record, encode_accusation, encode_record, record_body,
     record_statement,
 };
-use phalanx_protocol::crypto::{SecretGenerator, Seed};
+use phalanx_protocol::crypto::{RngSeed, SecretGenerator};
 use phalanx_protocol::membership::*;
 
 const SEED: u64 = 11;
@@ -102,9 +102,9 @@ impl ByzantineFixture {
         &mut self,
         record: &[u8],
         accusation: Option<WireAccusationKind>,
-    ) -> Option<Option<PageEntry>> {
+    ) -> Option<Option<SyncPageEntry>> {
         let attacker = self.id(self.attacker);
-        let entry = PageEntry {
+        let entry = SyncPageEntry {
             record: record.to_vec(),
             accusation,
         };
@@ -362,7 +362,7 @@ fn claim_owner_id(fixture: &ByzantineFixture, later: i64) -> (SignedIdentity, Ve
     let generation = known.generation.get().checked_add_signed(later).unwrap();
     let generation = Generation::new(generation);
     let trust = TestCa::new(1).trust(2, 0);
-    let gossip = SecretGenerator::new(Seed::new([9; 32])).gossip_key_pair();
+    let gossip = SecretGenerator::new(RngSeed::new([9; 32])).gossip_key_pair();
     let options = plain_options(2);
     let fields = IdentityClaims {
         cluster: options.cluster.clone(),
@@ -391,7 +391,7 @@ fn claim_owner_id(fixture: &ByzantineFixture, later: i64) -> (SignedIdentity, Ve
 }
 
 /// The way in which a generation ends.
-type StopNode = fn(&mut Network, NodeId);
+type StopNodeFn = fn(&mut Network, NodeId);
 
 /// Gives the victims the identity, as if they had fetched it.
 fn verify_at_victims(fixture: &mut ByzantineFixture, identity: &SignedIdentity) {
@@ -421,7 +421,7 @@ fn attacker_key_cannot_claim_member_id() {
 #[test]
 fn member_id_is_released_after_grace_period() {
     let wait = 2 * plain_options(0).params.failure_timeout;
-    let rows: [(StopNode, MemberState, Duration, bool); 4] = [
+    let rows: [(StopNodeFn, MemberState, Duration, bool); 4] = [
         (Network::crash, MemberState::Dead, wait * 9 / 10, false),
         (Network::crash, MemberState::Dead, wait, true),
         (Network::leave, MemberState::Left, wait * 9 / 10, false),

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::{ByzantineFixture, StopNode, accusation, claim_owner_id, verify_at_victims};
+use super::{ByzantineFixture, StopNodeFn, accusation, claim_owner_id, verify_at_victims};
 use crate::engine::input::{NodeInput, ScheduledEvent};
-use crate::engine::world::World;
+use crate::engine::world::SimWorld;
 use crate::model::traffic::PacketKind;
-use crate::tests::fault_injection::Interference;
+use crate::tests::fault_injection::FaultHook;
 use crate::tests::membership::tls::{STEP, TestCa, add_nodes, cluster, formed};
 use crate::tests::secs;
 use crate::{Network, NodeId, plain_options};
@@ -19,7 +19,7 @@ use phalanx_gossip::wire::datagram::{self, Datagram};
 use phalanx_gossip::wire::message::{GossipBody, GossipMessage, encode_message};
 use phalanx_gossip::wire::update::AccusationKind;
 use phalanx_protocol::membership::{
-    ByzantineNode, Member, Membership, Output, SybilMember, UNVALIDATED_PER_KEY_MAX,
+    ByzantineNode, Member, Membership, MembershipOutput, SybilMember, UNVALIDATED_PER_KEY_MAX,
 };
 use phalanx_trust::TlsContext;
 
@@ -170,8 +170,8 @@ thread_local! {
 }
 
 /// Acks every ping to a Sybil member, whatever its address.
-const ACK_AS_SYBILS: Interference = Interference::Output(|world: &mut World, prober, output| {
-    if let Output::Transmit { to, payload } = &output
+const ACK_AS_SYBILS: FaultHook = FaultHook::Output(|world: &mut SimWorld, prober, output| {
+    if let MembershipOutput::Transmit { to, payload } = &output
         && let Some(payload) = sybil_ack(world, payload)
     {
         let ack = NodeInput::Datagram {
@@ -186,7 +186,7 @@ const ACK_AS_SYBILS: Interference = Interference::Output(|world: &mut World, pro
     Some(output)
 });
 
-fn sybil_ack(world: &mut World, ping: &[u8]) -> Option<Vec<u8>> {
+fn sybil_ack(world: &mut SimWorld, ping: &[u8]) -> Option<Vec<u8>> {
     let Datagram { header, body, .. } = datagram::parse(ping).ok()?;
     let (_, number) = header.recipient.split_once("nobody-")?;
     let GossipMessage::Ping { probe, .. } = GossipBody::decode(body).ok()?.message else {
@@ -281,10 +281,12 @@ thread_local! {
 }
 
 /// Counts the outputs of each node's state machine, by address.
-const COUNT_TRAFFIC: Interference = Interference::Output(|_: &mut World, node, output| {
+const COUNT_TRAFFIC: FaultHook = FaultHook::Output(|_: &mut SimWorld, node, output| {
     let sent = match &output {
-        Output::Transmit { to, payload } => Some((*to, payload.len(), 1, 0)),
-        Output::CheckPort { addr, .. } | Output::Open { addr, .. } => Some((*addr, 0, 0, 1)),
+        MembershipOutput::Transmit { to, payload } => Some((*to, payload.len(), 1, 0)),
+        MembershipOutput::CheckPort { addr, .. } | MembershipOutput::Open { addr, .. } => {
+            Some((*addr, 0, 0, 1))
+        }
         _ => None,
     };
     if let Some((addr, bytes, datagrams, dials)) = sent {
@@ -405,7 +407,7 @@ fn attacker_cannot_steal_live_id_by_forging_removal() {
 /// The member has crashed or left, and will start again. Its id still belongs to it.
 #[test]
 fn attacker_cannot_steal_restarting_id_by_forging_removal() {
-    let endings: [(StopNode, MemberState); 2] = [
+    let endings: [(StopNodeFn, MemberState); 2] = [
         (Network::crash, MemberState::Dead),
         (Network::leave, MemberState::Left),
     ];
