@@ -98,7 +98,7 @@ impl EncodedPayload {
             PayloadEncoding::Snappy => codec::unsnappy(&self.bytes, self.len as usize),
             // This end has not announced that it supports them.
             #[cfg(not(feature = "compression"))]
-            Encoding::Gzip | Encoding::Snappy => Err(Unreadable),
+            PayloadEncoding::Gzip | PayloadEncoding::Snappy => Err(DecompressError),
         }
     }
 

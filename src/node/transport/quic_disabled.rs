@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_trust::Trust;
+use phalanx_trust::TlsContext;
 
 use super::LinkError;
-use super::handshake::Secured;
-use super::messages::{Carried, Inlet};
-use super::pending_handshakes::Place;
+use super::handshake::SecuredStream;
+use super::messages::{FrameSink, QuicFrameReceiver};
+use super::pending_handshakes::HandshakePermit;
 use super::tcp::{BindError, SocketOptions};
 
 /// No endpoint.
@@ -25,20 +25,20 @@ pub struct QuicEndpoint(Infallible);
 pub struct IncomingQuic {
     /// The address of the client.
     pub peer: SocketAddr,
-    never: Endpoint,
+    never: QuicEndpoint,
 }
 
 /// No connection.
 #[derive(Clone, Debug)]
 pub struct QuicConnection(Infallible);
 
-impl Endpoint {
+impl QuicEndpoint {
     /// Fails, because this program was built without the feature `quic`.
     ///
     /// # Errors
     ///
     /// [`BindError`], always.
-    pub fn bind(addr: SocketAddr, _: &SocketOptions, _: &Trust) -> Result<Self, BindError> {
+    pub fn bind(addr: SocketAddr, _: &SocketOptions, _: &TlsContext) -> Result<Self, BindError> {
         let text = "this program was built without the feature `quic` of phalanx";
         Err(BindError {
             protocol: "UDP (QUIC)",
@@ -61,7 +61,7 @@ impl Endpoint {
 
     /// There is no endpoint.
     #[expect(clippy::unused_async, reason = "the real one waits")]
-    pub async fn accept(&self) -> Option<(Knock, Place)> {
+    pub async fn accept(&self) -> Option<(IncomingQuic, HandshakePermit)> {
         match self.0 {}
     }
 
@@ -75,9 +75,9 @@ impl Endpoint {
         &self,
         _: SocketAddr,
         _: &[String],
-        _: &Trust,
+        _: &TlsContext,
         _: Duration,
-    ) -> Result<Secured, LinkError> {
+    ) -> Result<SecuredStream, LinkError> {
         match self.0 {}
     }
 
@@ -88,22 +88,22 @@ impl Endpoint {
     }
 }
 
-impl Knock {
+impl IncomingQuic {
     /// There is no dialer.
     ///
     /// # Errors
     ///
     /// None.
     #[expect(clippy::unused_async, reason = "the real one waits")]
-    pub async fn accept(self, _: &Trust, _: Duration) -> Result<Secured, LinkError> {
+    pub async fn accept(self, _: &TlsContext, _: Duration) -> Result<SecuredStream, LinkError> {
         match self.never.0 {}
     }
 }
 
-impl Connection {
+impl QuicConnection {
     /// There is no connection.
     #[expect(clippy::unused_async, reason = "the real one waits")]
-    pub async fn carry(&self, _: ConnectionSide, _: Carried, _: Inlet) -> Infallible {
+    pub async fn carry(&self, _: ConnectionSide, _: QuicFrameReceiver, _: FrameSink) -> Infallible {
         match self.0 {}
     }
 

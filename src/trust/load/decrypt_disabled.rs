@@ -5,11 +5,11 @@ use zeroize::Zeroizing;
 use super::error::CertLoadErrorKind;
 
 pub(crate) fn pkcs8(_: &[u8], _: &str) -> Result<Zeroizing<Vec<u8>>, CertLoadErrorKind> {
-    Err(refused())
+    Err(missing_feature())
 }
 
 pub(crate) fn pkcs12(_: &[u8], _: &str) -> Result<Zeroizing<Vec<u8>>, CertLoadErrorKind> {
-    Err(refused())
+    Err(missing_feature())
 }
 
 fn missing_feature() -> CertLoadErrorKind {

@@ -187,7 +187,7 @@ fn leads_to_root(
 }
 
 #[cfg(not(feature = "system-roots"))]
-fn load_native_roots() -> Result<Vec<Certificate>, CertLoadErrorKind> {
+fn load_native_roots() -> Result<Vec<ParsedCertificate>, CertLoadErrorKind> {
     let detail = "this build of phalanx lacks the feature `system-roots`".to_owned();
     Err(CertLoadErrorKind::NoSystemRoots { detail })
 }
