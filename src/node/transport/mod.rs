@@ -5,6 +5,7 @@
 //! |---|---|
 //! | [`tcp`] | TCP and UDP on the same port number, accepting and dialing |
 //! | [`udp`] | the datagram socket, whose errors never stop the node |
+//! | `socket_options` | buffer sizes and dual stack, for both |
 //! | `system` | the operating system as the runtime of a node |
 //! | `advertise` | name resolution, and the choice of the advertised address |
 //! | [`tls`] | protocol sniffing, the TLS handshakes, and the [`RefusalCode`] of each error |
@@ -37,6 +38,7 @@ pub mod quic;
 pub mod quic;
 pub(crate) mod quic_fallback;
 pub mod signed_identity;
+mod socket_options;
 mod system;
 pub mod tcp;
 pub mod tls;

@@ -7,11 +7,12 @@ use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
-use serde::Deserialize;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use super::pending_handshakes::{HandshakePermit, PendingHandshakes};
+pub use super::socket_options::SocketOptions;
+use super::socket_options::set_dual_stack;
 use super::udp::GossipSocket;
 use crate::runtime::traits::{AsyncTcpListener, BoxedTcpStream, NodeRuntime};
 
@@ -30,34 +31,6 @@ const SEGMENT_LEN_MAX: u32 = 1_220;
 const UNSENT_LEN_MAX: u32 = 64 * 1024;
 /// The number of attempts to find a port that is free for both TCP and UDP.
 const PORT_TRIES_MAX: usize = 64;
-
-/// The options of every socket.
-///
-/// Build it with `..SocketOptions::default()`, because later versions add fields.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct SocketOptions {
-    /// `SO_SNDBUF` in bytes, or `None` for the default of the system. Linux doubles the value, and
-    /// limits it to `net.core.wmem_max`.
-    pub send_buffer: Option<usize>,
-    /// `SO_RCVBUF` in bytes, or `None` for the default of the system. Linux doubles the value, and
-    /// limits it to `net.core.rmem_max`.
-    pub receive_buffer: Option<usize>,
-}
-
-impl SocketOptions {
-    /// Sets the buffers. This must happen before the socket connects or listens, because the window
-    /// scale is agreed at that time.
-    pub(crate) fn apply(&self, socket: &Socket) -> io::Result<()> {
-        if let Some(len) = self.send_buffer {
-            socket.set_send_buffer_size(len)?;
-        }
-        if let Some(len) = self.receive_buffer {
-            socket.set_recv_buffer_size(len)?;
-        }
-        Ok(())
-    }
-}
 
 /// The error of a port that could not be opened.
 #[derive(thiserror::Error)]
@@ -245,14 +218,6 @@ fn can_reach(source: IpAddr, target: IpAddr) -> bool {
     !source.is_unspecified()
         && source.is_ipv4() == target.is_ipv4()
         && source.is_loopback() == target.is_loopback()
-}
-
-/// Makes a socket at `[::]` accept IPv4 too, whatever the system's default is.
-pub(crate) fn set_dual_stack(socket: &Socket, addr: SocketAddr) -> io::Result<()> {
-    match addr {
-        SocketAddr::V6(v6) => socket.set_only_v6(!v6.ip().is_unspecified()),
-        SocketAddr::V4(_) => Ok(()),
-    }
 }
 
 /// Returns the remedy if `error` reports that a system resource is exhausted.

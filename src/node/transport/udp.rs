@@ -18,7 +18,7 @@ use tokio::io::ReadBuf;
 use tokio::net::UdpSocket;
 
 use super::canonical;
-use super::tcp::{SocketOptions, set_dual_stack};
+use super::socket_options::{SocketOptions, set_dual_stack};
 use crate::runtime::traits::{AsyncUdpSocket, NodeRuntime};
 
 /// The longest payload of UDP over IPv4. A buffer for received datagrams has this length.

@@ -41,7 +41,8 @@ use tokio::time::timeout;
 
 use super::handshake::{SecuredStream, attach_correlation, with_handshake_timeout};
 use super::pending_handshakes::{HandshakePermit, PendingHandshakes};
-use super::tcp::{self, BindError, PENDING_HANDSHAKES_MAX, SocketOptions};
+use super::socket_options::set_dual_stack;
+use super::tcp::{BindError, PENDING_HANDSHAKES_MAX, SocketOptions};
 use super::tls::session::TlsSession;
 use super::tls::{EXPORTER_LABEL, alert_code, certificate_code};
 use super::{LinkError, canonical};
@@ -426,7 +427,7 @@ fn transport_config(stream_window: u32) -> TransportConfig {
 
 fn bind(addr: SocketAddr, options: &SocketOptions) -> io::Result<std::net::UdpSocket> {
     let socket = Socket::new(Domain::for_address(addr), Type::DGRAM, Some(Protocol::UDP))?;
-    tcp::set_dual_stack(&socket, addr)?;
+    set_dual_stack(&socket, addr)?;
     options.apply(&socket)?;
     socket.bind(&addr.into())?;
     Ok(socket.into())

@@ -7,7 +7,7 @@ use tokio::task::JoinHandle;
 
 use super::*;
 use crate::transport::handshake;
-use crate::transport::{TransportSecurity, link};
+use crate::transport::{TransportSecurity, link, tcp};
 use phalanx_gossip::wire::frame::{FRAME_MAGIC, Frame};
 use phalanx_time::Timestamp;
 use phalanx_trust::{ClientAuth, TlsPem};
