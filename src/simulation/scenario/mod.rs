@@ -11,7 +11,7 @@
 //! | `spec::units`, `spec::selector`, `spec::timed` | the syntax of numbers with units, sets of nodes, and mappings with a time |
 //! | `spec::scenario`, `spec::link`, `spec::certificate`, `spec::fault`, `spec::chaos`, `spec::timeline`, `spec::expectations` | the keys of a file |
 //! | `spec::validate`, `spec::settings` | checks of a whole file, and the settings of each node |
-//! | `execution::plan`, `execution::expand` | the timeline at fixed times, for one seed |
+//! | `execution::plan`, `execution::expand`, `execution::action` | the timeline at fixed times, for one seed |
 //! | `execution::run`, `execution::evaluate` | the run, and the evaluation |
 //! | `execution::sim_runner` | the runner on the virtual network |
 //! | `execution::shrink` | the search for a smaller scenario that fails in the same way |
@@ -32,8 +32,9 @@ use std::{fmt, fs, io};
 use serde_json::{Value as Json, json};
 use serde_saphyr::{Error as YamlError, UserMessageFormatter};
 
+pub use execution::action::FaultAction;
 pub use execution::evaluate::RunOutcome;
-pub use execution::plan::{FaultAction, FaultSpan, PlanStep, RunPlan, TimelineSpan};
+pub use execution::plan::{FaultSpan, PlanStep, RunPlan, TimelineSpan};
 pub use execution::run::run;
 pub use execution::shrink::{ShrinkResult, shrink};
 pub use execution::sim_runner::SimRunner;

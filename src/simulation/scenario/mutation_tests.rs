@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::docs_tests::scenarios;
-use super::execution::plan::FaultAction;
+use super::execution::action::FaultAction;
 use super::spec::certificate::CertificateSpec;
 use super::{DurationSpec, LoadedScenario, ScenarioCase, ScenarioCost, SimRunner, run};
 use crate::tests::fault_injection::{

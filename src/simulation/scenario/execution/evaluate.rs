@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::plan::{FaultAction, PlanStep};
+use super::action::FaultAction;
+use super::plan::PlanStep;
 use super::sim_runner::{GossipKeyState, ObservedEvent, SimRunner};
 use crate::model::rng::SimRng;
 use crate::scenario::spec::expectations::{

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::plan::{FaultAction, start_each};
+use super::action::FaultAction;
 use crate::model::rng::SimRng;
 use crate::scenario::spec::certificate::CertificateChange;
 use crate::scenario::spec::fault::{
@@ -19,6 +19,25 @@ use crate::{
 
 /// Actions, each with its delay.
 pub(crate) type DelayedActions = Vec<(Duration, FaultAction)>;
+
+/// Starts nodes one after the other.
+pub(crate) fn start_each(
+    nodes: &[NodeId],
+    start: &StartSchedule,
+    rng: &mut SimRng,
+) -> DelayedActions {
+    if start.every.0.is_zero() && start.jitter.0.is_zero() {
+        return vec![(start.at.0, FaultAction::Start(nodes.to_vec()))];
+    }
+    nodes
+        .iter()
+        .zip(0..)
+        .map(|(node, number)| {
+            let at = start.at.0 + start.every.0 * number + rng.up_to(start.jitter.0);
+            (at, FaultAction::Start(vec![*node]))
+        })
+        .collect()
+}
 
 /// Returns the actions that begin a fault. `sets` has the nodes of each set in the fault. Rules of
 /// the network get numbers from `rule` on.

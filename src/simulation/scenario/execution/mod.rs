@@ -1,6 +1,7 @@
 //! Expands a scenario into a plan, runs it and evaluates its expectations. A failing scenario can
 //! be shrunk to a smaller one.
 
+pub(super) mod action;
 pub(super) mod evaluate;
 mod expand;
 pub(super) mod plan;

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::plan::{FaultAction, PlanStep};
+use super::action::FaultAction;
+use super::plan::PlanStep;
 use crate::model::rng::SimRng;
 use crate::scenario::spec::certificate::{CaRegistry, CertificateSpec};
 use crate::scenario::spec::selector::{NodeSelector, NodeSpec, NodeTable, node_number};
