@@ -7,7 +7,7 @@
 //! | `world` | `SimWorld`: all parts, and the event loop |
 //! | `event_queue`, `input` | the scheduled events, the virtual time, and the inputs of nodes |
 //! | `hosts`, `process`, `clock`, `tls` | hosts, with their processes, clocks and credentials |
-//! | `udp`, `tcp`, `tcp_table`, `port_check`, `net_context` | the transport models |
+//! | `udp`, `tcp`, `port_check`, `net_context` | the transport models |
 //! | `views`, `invariants` | the views that nodes have reported, and their checks |
 
 pub(crate) mod clock;
@@ -21,7 +21,6 @@ pub(crate) mod options;
 mod port_check;
 mod process;
 pub(crate) mod tcp;
-pub(crate) mod tcp_table;
 pub(crate) mod tls;
 pub(crate) mod udp;
 mod views;

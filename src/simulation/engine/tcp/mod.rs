@@ -20,13 +20,14 @@
 //! a [`TcpEvent`] if the process at an end must learn something.
 
 mod handshake;
+pub(crate) mod table;
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use self::table::{TcpConnections, TcpState};
 use super::input::{DriverResponse, NodeInput, ScheduledEvent, TcpEvent, TcpSegment};
 use super::options::NetworkOptions;
-use super::tcp_table::{TcpConnections, TcpState};
 use super::tls::{HostCredentials, records_len};
 use crate::engine::net_context::NetContext;
 use crate::model::fabric::{RETRANSMIT_TIMEOUT, SYN_RETRANSMIT_TIMEOUT};

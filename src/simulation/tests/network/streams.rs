@@ -1,7 +1,7 @@
 //! The behaviour of connections when they carry bytes, are cut, or end.
 
 use crate::engine::input::{ScheduledEvent, TcpSegment};
-use crate::engine::tcp_table::TcpState;
+use crate::engine::tcp::table::TcpState;
 use crate::model::tcp::TcpEndpointId;
 use crate::model::traffic::PacketKind;
 use crate::tests::*;

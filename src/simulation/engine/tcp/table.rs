@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::input::TcpSegment;
+use crate::engine::input::TcpSegment;
 use crate::model::nodes::NodeId;
 use crate::model::tcp::{TcpConnectionId, TcpEndpointId, TcpFlow, TcpTable};
 use phalanx_protocol::admission::LinkId;
@@ -12,7 +12,7 @@ use phalanx_protocol::admission::LinkId;
 pub(crate) struct TcpConnections {
     table: TcpTable<TcpEndpoint>,
     /// The connections of each node's process, by link id.
-    link_tables: Vec<ProcessLinks>,
+    process_links: Vec<ProcessLinks>,
 }
 
 #[derive(Debug, Default)]
@@ -56,7 +56,7 @@ impl TcpConnections {
             TcpEndpoint::new(dialer, listener, Some(link), exporter),
             TcpEndpoint::new(listener, dialer, None, exporter),
         );
-        let table = self.link_table_mut(dialer);
+        let table = self.process_links_mut(dialer);
         table.ends.insert(link, TcpEndpointId::dialer(id));
         id
     }
@@ -71,7 +71,7 @@ impl TcpConnections {
             return None;
         }
         let link = known.unwrap_or_else(|| {
-            let table = self.link_table_mut(node);
+            let table = self.process_links_mut(node);
             let link = LinkId::accepted(table.accepted);
             table.accepted += 1;
             table.ends.insert(link, end);
@@ -107,7 +107,7 @@ impl TcpConnections {
 
     /// Returns the ends of a process that has ended, in dial order, and clears their link ids.
     pub(crate) fn end_process(&mut self, node: NodeId) -> Vec<TcpEndpointId> {
-        *self.link_table_mut(node) = ProcessLinks::default();
+        *self.process_links_mut(node) = ProcessLinks::default();
         self.ends_of(node)
     }
 
@@ -122,7 +122,7 @@ impl TcpConnections {
         let endpoint = self.end(end)?;
         let node = endpoint.node;
         let link = endpoint.link?;
-        self.link_table_mut(node).ends.remove(&link);
+        self.process_links_mut(node).ends.remove(&link);
         Some(link)
     }
 
@@ -136,7 +136,11 @@ impl TcpConnections {
 
     /// Returns the end to which a process gives this link id.
     pub(crate) fn find(&self, node: NodeId, link: LinkId) -> Option<TcpEndpointId> {
-        self.link_tables.get(node.index())?.ends.get(&link).copied()
+        self.process_links
+            .get(node.index())?
+            .ends
+            .get(&link)
+            .copied()
     }
 
     /// Returns the node that sends to this end, and the node that holds it.
@@ -156,12 +160,12 @@ impl TcpConnections {
             .remove_if_closed(id, |end| end.state == TcpState::Closed)
     }
 
-    fn link_table_mut(&mut self, node: NodeId) -> &mut ProcessLinks {
-        if self.link_tables.len() <= node.index() {
-            self.link_tables
+    fn process_links_mut(&mut self, node: NodeId) -> &mut ProcessLinks {
+        if self.process_links.len() <= node.index() {
+            self.process_links
                 .resize_with(node.index() + 1, ProcessLinks::default);
         }
-        &mut self.link_tables[node.index()]
+        &mut self.process_links[node.index()]
     }
 }
 
