@@ -1,9 +1,10 @@
 //! [`QuorumPublisher`]: publishes the quorum status to handles, and logs its changes.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use phalanx_gossip::member::MemberId;
@@ -55,8 +56,7 @@ impl QuorumPublisher {
         let Some(mismatch) = quorum.mismatches().next() else {
             return;
         };
-        let warned_at = self.mismatch_warned_at.lock();
-        let mut warned_at = warned_at.unwrap_or_else(PoisonError::into_inner);
+        let mut warned_at = self.mismatch_warned_at.lock();
         if warned_at.is_some_and(|at| now < at + MISMATCH_WARNING_INTERVAL) {
             return;
         }
