@@ -58,7 +58,7 @@ pub(crate) struct SimWorld {
     /// Draws the time that signatures and verifications take.
     signing: SimRng,
     #[cfg(test)]
-    pub(crate) interference: crate::tests::fault_injection::ActiveFaultHooks,
+    pub(crate) fault_hooks: crate::tests::fault_injection::ActiveFaultHooks,
 }
 
 impl SimWorld {
@@ -74,7 +74,7 @@ impl SimWorld {
             checker: InvariantChecker::default(),
             signing: SimRng::new(seed, "signing"),
             #[cfg(test)]
-            interference: crate::tests::fault_injection::ActiveFaultHooks::default(),
+            fault_hooks: crate::tests::fault_injection::ActiveFaultHooks::default(),
             options,
         }
     }
@@ -225,7 +225,7 @@ impl SimWorld {
     /// Every input from the network passes through this function.
     pub(crate) fn handle_input(&mut self, node: NodeId, input: NodeInput) {
         #[cfg(test)]
-        let Some(input) = self.interfere_with_input(node, input) else {
+        let Some(input) = self.apply_input_hooks(node, input) else {
             return;
         };
         let (checker, context) = self.checker_context();
@@ -346,7 +346,7 @@ impl SimWorld {
         let process = self.hosts.process_mut(node)?;
         let output = process.membership.poll_output();
         #[cfg(test)]
-        let output = self.interfere_with_output(node, output);
+        let output = self.apply_output_hooks(node, output);
         Some(output)
     }
 

@@ -391,14 +391,14 @@ fn mutation_error(loaded: &LoadedScenario, mutation: InjectedBug) -> Option<Stri
     let name = &loaded.scenario.name;
     let detected = (1..=SEEDS).find_map(|seed| {
         let mut case = loaded.case(seed);
-        let interference = match mutation {
-            InjectedBug::Io(interference) => interference,
+        let fault_hooks = match mutation {
+            InjectedBug::Io(fault_hooks) => fault_hooks,
             InjectedBug::Case(change) => {
                 change(&mut case);
                 &[]
             }
         };
-        let runner = SimRunner::new(&case).with_interference(interference);
+        let runner = SimRunner::new(&case).with_fault_hooks(fault_hooks);
         run(&case, &mut runner.unchecked()).failure
     });
     let Some(detected) = detected else {

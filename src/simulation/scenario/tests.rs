@@ -72,7 +72,7 @@ fn scenario_checks_liveness_after_last_fault() {
         ),
         (&[Output(change_metadata_forever)], "L9 views_stay_stable"),
     ] {
-        let mut runner = SimRunner::new(&case).with_interference(faults);
+        let mut runner = SimRunner::new(&case).with_fault_hooks(faults);
         let failure = run(&case, &mut runner).failure;
         assert_eq!(failure.unwrap().rule, expected);
     }

@@ -2,11 +2,11 @@
 //! only.
 //!
 //! An invariant or a scenario that never fails proves nothing. Therefore each of them is run once
-//! with a fault that it must notice. An interference causes this fault from outside. It sees the
+//! with a fault that it must notice. A hook causes this fault from outside. It sees the
 //! inputs and outputs of the state machine, and can drop, change, add or repeat them. The state
 //! machine itself is the one that is shipped.
 //!
-//! [`Network::interfere`] activates a list of interferences for all nodes. Each sees the result of
+//! [`Network::add_fault_hooks`] activates a list of hooks for all nodes. Each sees the result of
 //! the one before. The functions below are those that several tests need.
 
 use std::collections::BTreeSet;
@@ -31,7 +31,7 @@ use phalanx_protocol::membership::{Event, Membership, MembershipOutput};
 const UNREACHABLE_ADDR: SocketAddr =
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 26_502);
 
-/// One way to interfere.
+/// A function that changes the inputs or outputs of the state machines.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum FaultHook {
     /// Breaks the state machine from inside. This is for faults that no change from outside can
@@ -46,7 +46,7 @@ pub(crate) enum FaultHook {
     FreezeWhen(fn(&Membership) -> bool),
 }
 
-/// The active interferences, and their state.
+/// The active hooks, and their state.
 #[derive(Debug, Default)]
 pub(crate) struct ActiveFaultHooks {
     list: Vec<FaultHook>,
@@ -55,21 +55,21 @@ pub(crate) struct ActiveFaultHooks {
 }
 
 impl Network {
-    /// Interferes with all nodes from now on, in addition to the active interferences.
-    pub(crate) fn interfere(&mut self, list: &[FaultHook]) {
-        self.world.interference.list.extend(list);
+    /// Applies these hooks to all nodes from now on, in addition to the active hooks.
+    pub(crate) fn add_fault_hooks(&mut self, list: &[FaultHook]) {
+        self.world.fault_hooks.list.extend(list);
     }
 }
 
 impl SimWorld {
     /// Returns the changed input for a node, or `None` if it is dropped.
-    pub(crate) fn interfere_with_input(
+    pub(crate) fn apply_input_hooks(
         &mut self,
         node: NodeId,
         mut input: NodeInput,
     ) -> Option<NodeInput> {
-        for index in 0..self.interference.list.len() {
-            input = match self.interference.list[index] {
+        for index in 0..self.fault_hooks.list.len() {
+            input = match self.fault_hooks.list[index] {
                 FaultHook::Input(change) => change(self, node, input)?,
                 FaultHook::FreezeWhen(when) if self.membership(node).is_some_and(when) => {
                     return None;
@@ -82,7 +82,7 @@ impl SimWorld {
 
     /// Returns the changed output of a node's state machine, or the next output if this one is
     /// dropped.
-    pub(crate) fn interfere_with_output(
+    pub(crate) fn apply_output_hooks(
         &mut self,
         node: NodeId,
         mut output: MembershipOutput,
@@ -103,8 +103,8 @@ impl SimWorld {
         node: NodeId,
         mut output: MembershipOutput,
     ) -> Option<MembershipOutput> {
-        for index in 0..self.interference.list.len() {
-            output = match (self.interference.list[index], output) {
+        for index in 0..self.fault_hooks.list.len() {
+            output = match (self.fault_hooks.list[index], output) {
                 (FaultHook::Core(switch), output) => {
                     let process = self.hosts.process_mut(node)?;
                     process.membership.inject_fault(switch);
@@ -376,7 +376,7 @@ pub(crate) fn disable_redial(
     let mut members = process.membership.members();
     let is_live = members.any(|entry| entry.state().is_live() && entry.record().addr == addr);
     let is_first = world
-        .interference
+        .fault_hooks
         .dialed
         .insert((node, process_number, addr));
     let addr = if is_live || is_first && !had_peers {

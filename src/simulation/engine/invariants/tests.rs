@@ -231,7 +231,7 @@ fn short_pause(network: &mut Network) -> Result<(), InvariantViolation> {
 
 fn first_violation(faults: &[FaultHook], workload: FaultWorkload) -> Option<InvariantViolation> {
     let mut network = Network::new(NetworkOptions::default(), 11);
-    network.interfere(faults);
+    network.add_fault_hooks(faults);
     workload(&mut network).err()
 }
 

@@ -65,11 +65,11 @@ impl SimRunner {
 
     /// Adds faults between the state machines and the network.
     #[cfg(test)]
-    pub(crate) fn with_interference(
+    pub(crate) fn with_fault_hooks(
         mut self,
         list: &[crate::tests::fault_injection::FaultHook],
     ) -> Self {
-        self.network.interfere(list);
+        self.network.add_fault_hooks(list);
         self
     }
 

@@ -353,7 +353,7 @@ fn objecting_peers_delay_certificate_switch_at_most_ten_minutes() {
     for count in [4, 9] {
         let trust = |number: u32| authority.trust(number.min(3), 0);
         let (mut network, nodes) = cluster(count, 37, trust, |_| {});
-        network.interfere(&[FaultHook::Input(distrust_all_chains)]);
+        network.add_fault_hooks(&[FaultHook::Input(distrust_all_chains)]);
         network.renew_certificate(nodes[0], authority.trust(0, 1), DEFAULT_TRUST_OVERLAP);
         network.run_for(secs(60)).unwrap();
         let waiting = |network: &Network| {

@@ -30,7 +30,7 @@ struct DetectionAttack {
     /// One round of the attack. It receives the member that will die.
     round: fn(&mut ByzantineNode<'_>, &MemberId),
     /// The changes to its responses to other members.
-    interference: &'static [FaultHook],
+    fault_hooks: &'static [FaultHook],
     /// True if its connections are lost once a second.
     resets: bool,
 }
@@ -38,7 +38,7 @@ struct DetectionAttack {
 const NONE: DetectionAttack = DetectionAttack {
     name: "does nothing",
     round: |_, _| {},
-    interference: &[],
+    fault_hooks: &[],
     resets: false,
 };
 
@@ -65,22 +65,22 @@ const ATTACKS: [DetectionAttack; 10] = [
     },
     DetectionAttack {
         name: "acks no ping",
-        interference: &[FaultHook::Output(drop_acks)],
+        fault_hooks: &[FaultHook::Output(drop_acks)],
         ..NONE
     },
     DetectionAttack {
         name: "is silent as a relay",
-        interference: &[FaultHook::Input(ignore_ping_reqs)],
+        fault_hooks: &[FaultHook::Input(ignore_ping_reqs)],
         ..NONE
     },
     DetectionAttack {
         name: "says nothing of the dead",
-        interference: &[FaultHook::Output(drop_accusations)],
+        fault_hooks: &[FaultHook::Output(drop_accusations)],
         ..NONE
     },
     DetectionAttack {
         name: "forges acks for the dead",
-        interference: &[FaultHook::Input(forge_indirect_acks)],
+        fault_hooks: &[FaultHook::Input(forge_indirect_acks)],
         ..NONE
     },
     DetectionAttack {
@@ -95,7 +95,7 @@ const ATTACKS: [DetectionAttack; 10] = [
             attacker.force_refutation(victim);
             attacker.flood_ping_reqs();
         },
-        interference: &[
+        fault_hooks: &[
             FaultHook::Output(drop_acks),
             FaultHook::Input(forge_indirect_acks),
         ],
@@ -187,7 +187,7 @@ fn detection_time(
     network
         .run_for(Duration::from_millis(5_000 + seed * 370))
         .unwrap();
-    network.interfere(attack.interference);
+    network.add_fault_hooks(attack.fault_hooks);
     let victim = *nodes.last().unwrap();
     let attacker = nodes[ATTACKER];
     let round = |network: &mut Network, number: u32| {

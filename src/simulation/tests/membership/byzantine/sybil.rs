@@ -215,7 +215,7 @@ fn acking_sybils_do_not_hide_failures() {
     let detect = |lose: fn(&mut Network, NodeId), sybil_count: u32, runs| {
         let took = |seed| {
             let mut sybil_attack = SybilAttack::new(seed);
-            sybil_attack.network.interfere(&[ACK_AS_SYBILS]);
+            sybil_attack.network.add_fault_hooks(&[ACK_AS_SYBILS]);
             sybil_attack.create_sybils(sybil_count, |_| unused_addr(1));
             ACKING_SYBILS.set(Some((sybil_attack.attacker, sybil_attack.sybils.clone())));
             sybil_attack.continue_for(15);
@@ -318,7 +318,7 @@ fn assert_not_flooded(attacker: NodeId, third_party: SocketAddr) {
 fn sybil_addresses_cannot_flood_third_party() {
     let third_party = unused_addr(1);
     let mut sybil_attack = SybilAttack::new(2);
-    sybil_attack.network.interfere(&[COUNT_TRAFFIC]);
+    sybil_attack.network.add_fault_hooks(&[COUNT_TRAFFIC]);
     sybil_attack.create_sybils(100, |_| third_party);
     for _ in 0..60 {
         sybil_attack.continue_for(1);
