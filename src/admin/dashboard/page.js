@@ -125,18 +125,18 @@ byId("unlock").addEventListener("submit", (event) => {
 
 byId("filter").addEventListener("input", () => drawTimeline(events));
 
-byId("examine").addEventListener("click", async ({ target }) => {
+byId("check-pairs").addEventListener("click", async ({ target }) => {
   target.disabled = true;
-  setText("examined", "Testing …");
+  setText("check-result", "Testing …");
   try {
     view.peerChecks = { pairs: await getJson("doctor", DOCTOR) };
     const failed = view.peerChecks.pairs.filter(({ ok }) => !ok).length;
     const of = plural(view.peerChecks.pairs.length, "pair");
-    setText("examined", `${failed ? `${failed} of ${of} failed` : `All ${of} are fine`}, ${clock(Date.now())}`);
+    setText("check-result", `${failed ? `${failed} of ${of} failed` : `All ${of} are fine`}, ${clock(Date.now())}`);
     drawAll();
   } catch (error) {
     if (error.status === 401) lock();
-    setText("examined", capital(error.message));
+    setText("check-result", capital(error.message));
   }
   target.disabled = false;
 });

@@ -191,7 +191,7 @@ impl DatagramForger {
             3 => record.lifecycle = Lifecycle::Left,
             4 => record.addr.set_port(9),
             5 => record.generation = record.generation.next(),
-            6 => record.id = MemberId::new("stranger").unwrap(),
+            6 => record.id = MemberId::new("outsider").unwrap(),
             _ => {
                 record.metadata = MetadataVersion {
                     version: 7,

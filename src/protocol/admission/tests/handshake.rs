@@ -71,7 +71,7 @@ fn handshake_reports_peer_identity() {
 }
 
 #[test]
-fn non_member_connection_is_told_to_join_first() {
+fn non_member_connection_must_join_first() {
     for mut world in AdmissionNetwork::both(2) {
         world.dial_member(1, 0);
         assert_eq!(world.dial_failures(1), [RefusalCode::JoinFirst]);
@@ -513,7 +513,7 @@ fn incoming_handshake_waits_until_own_identity_is_signed() {
 }
 
 #[test]
-fn closing_connection_sends_refusal_or_goodbye_frame() {
+fn closing_connection_sends_refusal_or_bye_frame() {
     for mut world in AdmissionNetwork::both(2) {
         world.add_member(0, 1);
         let link = world.dial_member(1, 0);

@@ -57,7 +57,7 @@ fn join_sends_expected_frame_sequence() {
         (0, "Identity"),
         (1, "Ready"),
         (1, "JoinRequest"),
-        (0, "Hello"), // the dial-back; both introductions are known by now
+        (0, "Hello"), // the dial-back; both signed identities are known by now
         (1, "Hello"),
         (0, "Ready"),
         (0, "Bye"), // the dial-back is over

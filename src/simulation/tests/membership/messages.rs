@@ -55,7 +55,7 @@ fn messaging_connect_rejects_non_members_and_excess_connections() {
             .command(nodes[0], |core, now| core.connect(now, &id))
             .unwrap()
     };
-    let unknown = MemberId::new("stranger").unwrap();
+    let unknown = MemberId::new("outsider").unwrap();
     for nobody in [unknown, id(0)] {
         let refused = try_connect(&mut network, nobody);
         assert_eq!(refused, Err(ConnectError::NotAMember));

@@ -76,8 +76,8 @@ pub(crate) fn visit(page: &BrowserPage, fixture: &BrokerFixture) {
 
 fn assert_connectivity_check(page: &BrowserPage) {
     assert_eq!(cells(page, "verifies"), [""; 0]);
-    page.run("document.getElementById('examine').click()");
-    page.wait_for("#examined", "All 6 pairs are fine");
+    page.run("document.getElementById('check-pairs').click()");
+    page.wait_for("#check-result", "All 6 pairs are fine");
     assert_eq!(cells(page, "sees"), ["0 sees 1", "0 sees 2"]);
     let verified = cells(page, "verifies");
     assert_eq!(verified.len(), 4, "{verified:?}");
