@@ -2,7 +2,7 @@ version: 1
 name: restart-cut-off
 about: >
   A node restarts while its only contact point does not answer it. Without TLS, it cannot prove that it is the
-  missing member. So it stays alone until its contact point answers again.
+  missing member. So it stays alone until its contact point responds again.
 cost: quick
 duration: 100s
 nodes:

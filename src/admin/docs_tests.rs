@@ -54,7 +54,7 @@ fn openapi_document_matches_routes_and_types() {
 #[test]
 fn http_reference_lists_every_route() {
     let document: Value = serde_json::from_str(api::OPENAPI_DOCUMENT).unwrap();
-    let mut table = String::from("\n| path | answers |\n|---|---|\n");
+    let mut table = String::from("\n| path | response |\n|---|---|\n");
     for (path, operations) in document["paths"].as_object().unwrap() {
         for (method, operation) in operations.as_object().unwrap() {
             let method = match method.as_str() {

@@ -203,7 +203,7 @@ impl AdminServer {
         let is_remote = |(_, addr): &(_, SocketAddr)| !addr.ip().to_canonical().is_loopback();
         if certificate.is_none() && api.as_ref().is_some_and(is_remote) {
             tracing::warn!(
-                "the management port has no certificate, so others can read its token and answers on the network. Set \
+                "the management port has no certificate, so others can read its token and responses on the network. Set \
                  management.server.ssl.certificate, or set management.server.address to 127.0.0.1"
             );
         }

@@ -62,7 +62,7 @@ macro_rules! events {
 }
 
 events! {
-    /// A node of another cluster answers at the address of a member. This node no longer looks for
+    /// A node of another cluster responds at the address of a member. This node no longer looks for
     /// the member there.
     AddressTaken {
         /// The address.
@@ -72,7 +72,7 @@ events! {
         /// The cluster that has it now, if its name is the same.
         by: Option<ClusterOrigin>,
     },
-    /// No contact point answers. The node is alone in its cluster for now, and keeps trying.
+    /// No contact point responds. The node is alone in its cluster for now, and keeps trying.
     Alone,
     /// A member's certificate has expired. The member gets no connection until it has a new one.
     CertificateExpired(MemberRecord),
@@ -123,7 +123,7 @@ events! {
     MemberJoined(MemberRecord),
     /// A member left the cluster.
     MemberLeft(MemberRecord),
-    /// A suspected member answered. It is alive.
+    /// A suspected member responded. It is alive.
     MemberRefuted(MemberRecord),
     /// A flapping member has responded for ten minutes without a break.
     MemberStable(MemberRecord),
@@ -180,9 +180,9 @@ events! {
         /// True if this node has TLS.
         has_tls: bool,
     },
-    /// A member answers over UDP again.
+    /// A member responds over UDP again.
     UdpReachable(MemberId),
-    /// A member answers over TCP but not over UDP.
+    /// A member responds over TCP but not over UDP.
     UdpUnreachable(MemberId),
 }
 
@@ -266,7 +266,7 @@ impl Event {
             // One of the nodes that start together is the first. The node warns if this lasts.
             Self::Alone => texts(
                 Info,
-                "no contact point answers; this node is alone in its cluster and keeps trying. `phalanx doctor` tests each contact point",
+                "no contact point responds; this node is alone in its cluster and keeps trying. `phalanx doctor` tests each contact point",
                 "this node reaches no contact point",
             ),
             Self::CertificateExpired(record) => texts(
@@ -442,14 +442,14 @@ texts(
             },
             Self::UdpReachable(id) => texts(
                 Info,
-                "a member answers over UDP again",
-                format!("member {id} answers over UDP again"),
+                "a member responds over UDP again",
+                format!("member {id} responds over UDP again"),
             )
             .with_member(id),
             Self::UdpUnreachable(id) => texts(
                 Warning,
-                "a member answers over TCP but not over UDP; check for a firewall",
-                format!("member {id} answers over TCP but not over UDP"),
+                "a member responds over TCP but not over UDP; check for a firewall",
+                format!("member {id} responds over TCP but not over UDP"),
             )
             .with_member(id),
         }

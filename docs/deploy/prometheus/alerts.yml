@@ -20,8 +20,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "no node answers Prometheus"
-          description: "No node of the cluster has answered a scrape for five minutes."
+          summary: "no node responds to Prometheus"
+          description: "No node of the cluster has responded to a scrape for five minutes."
           action: "Check whether the nodes run. Then check whether Prometheus has the token (or metricsPublic is set), and whether the certificate of the management port names the target."
       - alert: PhalanxMemberDead
         expr: >-
@@ -31,7 +31,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $value }} members of {{ $labels.job }} are dead"
-          description: "They do not answer, and they have not left."
+          description: "They do not respond, and they have not left."
           action: "phalanx members shows which. Start them again. If a member will not come back, run phalanx forget ID."
       - alert: PhalanxMemberFlapping
         expr: >-
@@ -41,7 +41,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value }} members of {{ $labels.job }} are flapping"
-          description: "They have died and returned repeatedly, although their processes kept running. Each counts as alive while it answers."
+          description: "They have died and returned repeatedly, although their processes kept running. Each counts as alive while it responds."
           action: "phalanx members shows which. Look for packet loss and bad links to them, and for processes that hang."
       - alert: PhalanxMembersMissing
         expr: >-
@@ -82,7 +82,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is cut off from the majority"
           description: "For a minute, this node has had no quorum. Programs that need a quorum have stopped there."
-          action: "phalanx members --admin URL shows how many voters answer, and which members are dead. Start those that do not run. Allow TCP and UDP on the cluster port between all nodes."
+          action: "phalanx members --admin URL shows how many voters respond, and which members are dead. Start those that do not run. Allow TCP and UDP on the cluster port between all nodes."
       - alert: PhalanxVotersDiffer
         expr: >-
           phalanx_voter_mismatches > 0
@@ -111,7 +111,7 @@ groups:
           severity: warning
         annotations:
           summary: "datagrams between {{ $labels.instance }} and {{ $value }} members are lost"
-          description: "The members answer over TCP, but not over UDP. So failures are found later."
+          description: "The members respond over TCP, but not over UDP. So failures are found later."
           action: "Allow UDP on the cluster port in both directions. phalanx topology shows which members are affected."
       - alert: PhalanxProbesFail
         expr: >-
@@ -121,7 +121,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value | humanizePercentage }} of the probes of {{ $labels.instance }} get no ack"
-          description: "The members answered neither directly, nor through other members, nor over TCP."
+          description: "The members responded neither directly, nor through other members, nor over TCP."
           action: "phalanx topology shows round trip and loss for each member. If all are bad, check this node and its network. If one is bad, check that member."
       - alert: PhalanxFalseAlarms
         expr: >-

@@ -38,8 +38,8 @@ tests:
           - exp_labels:
               severity: critical
             exp_annotations:
-              summary: "no node answers Prometheus"
-              description: "No node of the cluster has answered a scrape for five minutes."
+              summary: "no node responds to Prometheus"
+              description: "No node of the cluster has responded to a scrape for five minutes."
               action: "Check whether the nodes run. Then check whether Prometheus has the token (or metricsPublic is set), and whether the certificate of the management port names the target."
   - name: PhalanxMemberDead
     interval: 1m
@@ -60,7 +60,7 @@ tests:
               job: "phalanx"
             exp_annotations:
               summary: "2 members of phalanx are dead"
-              description: "They do not answer, and they have not left."
+              description: "They do not respond, and they have not left."
               action: "phalanx members shows which. Start them again. If a member will not come back, run phalanx forget ID."
   - name: PhalanxMemberFlapping
     interval: 1m
@@ -79,7 +79,7 @@ tests:
               job: "phalanx"
             exp_annotations:
               summary: "1 members of phalanx are flapping"
-              description: "They have died and returned repeatedly, although their processes kept running. Each counts as alive while it answers."
+              description: "They have died and returned repeatedly, although their processes kept running. Each counts as alive while it responds."
               action: "phalanx members shows which. Look for packet loss and bad links to them, and for processes that hang."
   - name: PhalanxMembersMissing
     interval: 1m
@@ -193,7 +193,7 @@ tests:
               reason: "lost"
             exp_annotations:
               summary: "datagrams between a:9600 and 2 members are lost"
-              description: "The members answer over TCP, but not over UDP. So failures are found later."
+              description: "The members respond over TCP, but not over UDP. So failures are found later."
               action: "Allow UDP on the cluster port in both directions. phalanx topology shows which members are affected."
   - name: PhalanxProbesFail
     interval: 1m
@@ -215,7 +215,7 @@ tests:
               instance: "a:9600"
             exp_annotations:
               summary: "10% of the probes of a:9600 get no ack"
-              description: "The members answered neither directly, nor through other members, nor over TCP."
+              description: "The members responded neither directly, nor through other members, nor over TCP."
               action: "phalanx topology shows round trip and loss for each member. If all are bad, check this node and its network. If one is bad, check that member."
   - name: PhalanxFalseAlarms
     interval: 1m
@@ -399,7 +399,7 @@ tests:
             exp_annotations:
               summary: "a:9600 is cut off from the majority"
               description: "For a minute, this node has had no quorum. Programs that need a quorum have stopped there."
-              action: "phalanx members --admin URL shows how many voters answer, and which members are dead. Start those that do not run. Allow TCP and UDP on the cluster port between all nodes."
+              action: "phalanx members --admin URL shows how many voters respond, and which members are dead. Start those that do not run. Allow TCP and UDP on the cluster port between all nodes."
   - name: PhalanxVotersDiffer
     interval: 1m
     input_series:

@@ -35,7 +35,7 @@ pub(crate) async fn reconcile_loop(node: Node, raft: Raft, id: RaftNodeId) {
         match timeout(CHANGE_TIMEOUT, reconcile(&node, &raft)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => eprintln!("the voters stay as they are for now: {error}"),
-            Err(_) => eprintln!("the voters stay as they are for now: no answer in time"),
+            Err(_) => eprintln!("the voters stay as they are for now: no response in time"),
         }
     }
 }

@@ -24,8 +24,8 @@ function drawLink(problem) {
   document.body.classList.toggle("lost", isLost);
   byId("link").className = locked ? "" : isLost ? "lost" : "live";
   const since = lastResponse ? ` since ${clock(lastResponse)}; the page shows the state of that time` : "";
-  setText("link", locked ? "locked" : isLost ? `no answer${since} (${problem})` : `view of node ${view.topology.observer}${streaming ? "" : "; events are delayed"}`);
-  if (isLost && !lastResponse && !locked) setText("verdict", "The node does not answer");
+  setText("link", locked ? "locked" : isLost ? `no response${since} (${problem})` : `view of node ${view.topology.observer}${streaming ? "" : "; events are delayed"}`);
+  if (isLost && !lastResponse && !locked) setText("verdict", "The node does not respond");
 }
 
 async function poll() {

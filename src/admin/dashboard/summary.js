@@ -31,7 +31,7 @@ function problems(view) {
   for (const { id, state, since, flapping, udp_unreachable } of topology.members) {
     if (state === "dead") found.push(["act", `Member ${id} has been dead since ${clock(since)}.`, `To remove it: phalanx forget ${id}`]);
     if (flapping) found.push(["watch", `Member ${id} is flapping.`, "It dies and returns repeatedly. Check its network."]);
-    if (udp_unreachable) found.push(["watch", `Member ${id} answers over TCP but not over UDP.`, "Check for a firewall between the two nodes."]);
+    if (udp_unreachable) found.push(["watch", `Member ${id} responds over TCP but not over UDP.`, "Check for a firewall between the two nodes."]);
   }
   // Dead brokers have their own lines.
   const missing = topology.cluster_size - topology.members.filter(({ role, state }) => role === "broker" && state !== "left").length;
@@ -48,7 +48,7 @@ function problems(view) {
 }
 
 function headline(ready, alive, all, { status, responding, voters } = {}) {
-  if (status === "minority") return `This node is cut off: ${responding} of ${voters} voters answer.`;
+  if (status === "minority") return `This node is cut off: ${responding} of ${voters} voters respond.`;
   if (!ready) return "This node has not joined yet";
   if (alive < all) return `${alive} of ${all} members are alive`;
   return all === 1 ? "This node is alone in its cluster" : `All ${all} members are alive`;

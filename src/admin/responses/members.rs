@@ -44,7 +44,7 @@ pub struct MemberView {
     pub incarnation: u32,
     /// True if it uses UDP.
     pub udp: bool,
-    /// True if it answers over TCP, but datagrams between the two nodes are lost.
+    /// True if it responds over TCP, but datagrams between the two nodes are lost.
     pub udp_unreachable: bool,
     /// Only in `/members`: the cluster of the responding node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -211,7 +211,7 @@ impl From<QuorumCount> for QuorumView {
 }
 
 impl fmt::Display for QuorumView {
-    /// Prints text like `with the majority: 3 of 3 voters answer`.
+    /// Prints text like `with the majority: 3 of 3 voters respond`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let count = QuorumCount {
             status: self.status,

@@ -64,7 +64,7 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
 
 /// A request failed: the node did not respond, or responded with an error.
 #[derive(Debug, thiserror::Error)]
-#[error("{} {uri}: {cause}", if .cause.is_answer() { "answer from" } else { "no answer from" })]
+#[error("{} {uri}: {cause}", if .cause.is_response() { "response from" } else { "no response from" })]
 pub(crate) struct ClientError {
     uri: Uri,
     cause: ClientErrorKind,
@@ -82,7 +82,7 @@ enum ClientErrorKind {
 }
 
 impl ClientErrorKind {
-    const fn is_answer(&self) -> bool {
+    const fn is_response(&self) -> bool {
         matches!(self, Self::ErrorResponse(..))
     }
 }
@@ -264,7 +264,7 @@ async fn with_timeout<T>(
 ) -> Result<T, ClientError> {
     let response = timeout(limit, response).await.unwrap_or_else(|_| {
         Err(ClientErrorKind::NoResponse(format!(
-            "no answer within {limit:?}"
+            "no response within {limit:?}"
         )))
     });
     response.map_err(|cause| ClientError {
@@ -285,7 +285,7 @@ async fn fetch<T: DeserializeOwned>(
     let body = read_body(response).await?;
     decode(&body, format).map_err(|error| {
         let text = format!(
-            "the answer is not the expected JSON ({error}). Is this the management port of a node?"
+            "the response is not the expected JSON ({error}). Is this the management port of a node?"
         );
         ClientErrorKind::ErrorResponse(status, text)
     })

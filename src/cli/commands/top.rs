@@ -92,7 +92,7 @@ async fn watch(args: &TopArgs) -> Result<ExitStatus, ClientError> {
             Err(error) if args.count == Some(updates) => return Err(error),
             Err(error) => {
                 let lost = format!(
-                    "no answer since {}: {}",
+                    "no response since {}: {}",
                     UtcDateTime(last_response),
                     error.reason()
                 );

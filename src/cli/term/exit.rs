@@ -53,7 +53,7 @@ pub(crate) const EXIT_CODES: [(u8, &str); 6] = [
     (0, "success, or a node has left its cluster"),
     (
         1,
-        "a check or a simulation failed, or the node did not answer",
+        "a check or a simulation failed, or the node did not respond",
     ),
     (2, "wrong usage, configuration or scenario"),
     (

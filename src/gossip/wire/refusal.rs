@@ -98,9 +98,9 @@ codes! {
     CertificateRejected = 16 permanent,
     /// The TLS handshake failed for another reason.
     HandshakeFailed = 17 transient,
-    /// The other side did not answer during the handshake.
+    /// The other side did not respond during the handshake.
     HandshakeTimeout = 18 transient,
-    /// Nothing answers at the address.
+    /// Nothing responds at the address.
     Unreachable = 19 transient,
     /// The node has too much to do. Try again later.
     Busy = 20 transient,

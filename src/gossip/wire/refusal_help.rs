@@ -153,12 +153,12 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
             None,
         ),
         RefusalCode::HandshakeTimeout => (
-            "one end did not answer during the handshake",
+            "one end did not respond during the handshake",
             "check whether its process is stopped (`kill -CONT PID`) or overloaded, and check the network between the two",
             None,
         ),
         RefusalCode::Unreachable => (
-            "nothing answers at the address, or a firewall drops the packets",
+            "nothing responds at the address, or a firewall drops the packets",
             "start the node, or correct the address or the firewall. `nc -vz HOST PORT` tests the port",
             None,
         ),
@@ -198,7 +198,7 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
             None,
         ),
         RefusalCode::WrongMember => (
-            "another member answers at this address",
+            "another member responds at this address",
             "give each node its own address. `phalanx members` shows the addresses",
             None,
         ),

@@ -186,7 +186,7 @@ fn waiting_reason(waiting: &PendingCertificate) -> String {
         .map(|(id, fault)| format!("{id} ({})", fault.code))
         .collect();
     let cause = if distrusting.is_empty() {
-        "no member has answered".to_owned()
+        "no member has responded".to_owned()
     } else {
         format!("not trusted by member {}", distrusting.join(", "))
     };

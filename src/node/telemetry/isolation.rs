@@ -98,7 +98,7 @@ impl IsolationWarning {
             .map(|(name, _)| name.to_string())
             .collect();
         match (&unresolved[..], self.refusal) {
-            ([], None) => "no node of this cluster answers at initialContactPoints. `phalanx doctor` tests each of them".to_owned(),
+            ([], None) => "no node of this cluster responds at initialContactPoints. `phalanx doctor` tests each of them".to_owned(),
             ([], Some((addr, code))) => {
                 format!("{addr} refuses it ({code}): {}", code.help().line())
             }
@@ -174,7 +174,7 @@ mod tests {
         assert!(
             warning
                 .remedy(&names)
-                .contains("no node of this cluster answers")
+                .contains("no node of this cluster responds")
         );
         let addr = "127.0.0.1:26502".parse().unwrap();
         warning.record_refusal(addr, RefusalCode::SecurityMismatch);

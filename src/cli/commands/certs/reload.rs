@@ -47,7 +47,7 @@ async fn request_reload(
 
 fn human(reload: &ReloadView) -> String {
     let waits_for = match &reload.waiting_for[..] {
-        [] => "the answers of the members".to_owned(),
+        [] => "the responses of the members".to_owned(),
         members => members.join(", "),
     };
     let state = match (&reload.activates_by, reload.renewed) {

@@ -71,7 +71,7 @@ fn describe_pending(next: &NextCertificateView) -> String {
         .map(|one| format!("{} ({})", one.member, one.code))
         .collect();
     let cause = if distrusting.is_empty() {
-        "no member has answered yet".to_owned()
+        "no member has responded yet".to_owned()
     } else {
         format!(
             "not trusted by member {}. Install the new files there",

@@ -142,7 +142,7 @@ fn human(report: &DryRunReport) -> String {
             "the node is running and uses its ports, so this test uses another port. Nodes that connect back reach the running node"
         }
         true => {
-            "the ports are free. UDP was not tested, because members answer UDP from members only"
+            "the ports are free. UDP was not tested, because members respond to UDP from members only"
         }
         false => "the port is free. UDP is off",
     };

@@ -56,7 +56,7 @@ impl MemberStateMatrix {
                     Some(state) => state.to_string(),
                     None => "-".to_owned(),
                 },
-                None => "no answer".to_owned(),
+                None => "no response".to_owned(),
             });
             std::iter::once(observer.to_string())
                 .chain(states)
@@ -97,6 +97,6 @@ mod tests {
         assert!(suspecting.to_table().contains("suspect"));
         let unresponsive = MemberStateMatrix(vec![row(Alive, Alive), None]);
         assert_eq!(unresponsive.first_unconverged(), Some(1));
-        assert!(unresponsive.to_table().contains("no answer"));
+        assert!(unresponsive.to_table().contains("no response"));
     }
 }

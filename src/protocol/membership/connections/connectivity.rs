@@ -100,7 +100,7 @@ struct OutboundConnectivityCheck {
     chain: Option<Vec<Vec<u8>>>,
     members: BTreeSet<MemberId>,
     replies: BTreeMap<MemberId, ConnectivityCheckReply>,
-    /// The reasons why members did not answer.
+    /// The reasons why members did not respond.
     no_reply: BTreeMap<MemberId, RefusalCode>,
     deadline: Timestamp,
 }
@@ -268,7 +268,7 @@ impl ConnectivityCheck {
             .into_iter()
             .map(|id| {
                 let reply = outbound.replies.remove(&id).unwrap_or_else(|| {
-                    let detail = "it did not answer";
+                    let detail = "it did not respond";
                     Err(PeerCheckFailure::new(RefusalCode::HandshakeTimeout, detail))
                 });
                 (id, reply)
@@ -428,7 +428,7 @@ impl ConnectivityCheck {
             let Some(addr) = connections.dials.reserve_dial(context, &id) else {
                 let fault = PeerCheckFailure::new(
                     RefusalCode::Unreachable,
-                    "nothing has answered at its address so far",
+                    "nothing has responded at its address so far",
                 );
                 inbound.results.push(PeerCheck {
                     id: id.to_string(),

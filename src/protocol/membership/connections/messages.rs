@@ -37,7 +37,7 @@ pub enum ConnectError {
     #[error("the node has not joined the cluster, or has left it")]
     NotRunning,
     /// Its address is not validated, and the amplification limit for dials is exhausted.
-    #[error("nothing has answered at this member's address so far")]
+    #[error("nothing has responded at this member's address so far")]
     AddressNotValidated,
     /// There are [`MESSAGE_LINKS_MAX`] connections with it already.
     #[error("there are already {MESSAGE_LINKS_MAX} connections with this member")]

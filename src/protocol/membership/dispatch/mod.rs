@@ -460,7 +460,7 @@ impl MembershipComponents {
                     }
                     ConnectionWork::PeerCheck(request) => {
                         let fault =
-                            PeerCheckFailure::new(code, "the connection ended before it answered");
+                            PeerCheckFailure::new(code, "the connection ended before it responded");
                         self.connectivity.handle_no_reply(&peer, request, fault);
                     }
                     ConnectionWork::Fetch(FetchRequest { kind, digests, .. }) => match kind {

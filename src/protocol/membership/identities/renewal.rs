@@ -79,7 +79,7 @@ pub(in crate::membership) struct CertRenewal {
 pub(in crate::membership) enum ChainVerdict {
     /// It would not trust it.
     Rejected(PeerCheckFailure),
-    /// It did not answer, for this reason.
+    /// It did not respond, for this reason.
     NoReply(RefusalCode),
     /// It would trust it.
     Trusted,

@@ -85,7 +85,7 @@ pub struct JoinCoordinator {
     has_found_cluster: bool,
     /// The running joins of this node, and the reason for each.
     in_flight: BTreeMap<SocketAddr, JoinReason>,
-    /// The live members at whose address a node of another cluster answers.
+    /// The live members at whose address a node of another cluster responds.
     reused_addresses: BTreeMap<SocketAddr, MemberId>,
     is_ready: bool,
     /// True if the node is not ready until one of its contact points has led to a member or to

@@ -49,7 +49,7 @@ impl TlsMismatchTracker {
         is_mismatch
     }
 
-    /// Records that no contact point answers any more.
+    /// Records that no contact point responds any more.
     pub(super) const fn handle_unreachable(&mut self) {
         self.is_detected = false;
     }

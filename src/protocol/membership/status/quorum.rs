@@ -102,7 +102,7 @@ pub struct QuorumCount {
 }
 
 impl fmt::Display for QuorumCount {
-    /// Writes a text such as `with the majority: 3 of 3 voters answer`.
+    /// Writes a text such as `with the majority: 3 of 3 voters respond`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let status = match self.status {
             QuorumStatus::Majority => "with the majority",
@@ -112,7 +112,7 @@ impl fmt::Display for QuorumCount {
         let Self {
             responding, voters, ..
         } = self;
-        write!(f, "{status}: {responding} of {voters} voters answer")
+        write!(f, "{status}: {responding} of {voters} voters respond")
     }
 }
 

@@ -200,7 +200,7 @@ fn assert_no_external_requests(page: &BrowserPage, fixture: &BrokerFixture) {
 
 fn assert_disconnect_is_shown(page: &BrowserPage, brokers: Vec<BrokerProcess>) {
     drop(brokers);
-    page.wait_for("#link", "no answer since ");
+    page.wait_for("#link", "no response since ");
     page.wait_for("#link", "the page shows the state of that time");
     page.wait_for("#verdict", "2 of 3 members are alive");
 }
@@ -222,7 +222,7 @@ fn browser_dashboard_keeps_token_in_session_storage() {
     page.press(&format!("8d6bff1b2c0e4a7f94{ENTER}"));
     page.wait_for("#unlock-error", "This token is wrong.");
     page.press(&format!("{TOKEN}{ENTER}"));
-    page.wait_for("#verdict", "1 of 2 voters answer");
+    page.wait_for("#verdict", "1 of 2 voters respond");
     page.wait_for("#certificates", "This cluster has no TLS");
     let _other = fixture.start(1, &BrokerSecurity::Plain);
     page.wait_for("#timeline", "1 joined");

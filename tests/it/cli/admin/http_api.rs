@@ -231,7 +231,7 @@ fn admin_server_requires_token_over_tls() {
         let (code, out, err) = list_members(token);
         assert_eq!((code, out.as_str()), (Some(1), ""));
         assert!(
-            err.starts_with("error: answer from https://localhost:"),
+            err.starts_with("error: response from https://localhost:"),
             "{err}"
         );
         assert!(err.contains(expected_text), "{err}");

@@ -188,7 +188,7 @@ fn members_command_waits_for_expected_states() {
     };
     let (code, _, text) = run(&mut members(&[]));
     assert_eq!((code, text.lines().count()), (Some(1), 1), "{text}");
-    assert!(text.starts_with("error: no answer from http:"), "{text}");
+    assert!(text.starts_with("error: no response from http:"), "{text}");
     assert!(text.contains("Is the node running"), "{text}");
 
     // The command also waits for the node to respond.
@@ -198,7 +198,7 @@ fn members_command_waits_for_expected_states() {
     assert_eq!(waits.wait(TIMEOUT).code(), Some(0));
     let stdout = String::from_utf8(waits.stdout()).unwrap();
     assert_eq!(stdout.lines().count(), 5, "{stdout}");
-    assert!(stdout.contains(" of 2 voters answer\n"), "{stdout}");
+    assert!(stdout.contains(" of 2 voters respond\n"), "{stdout}");
     assert!(stdout.starts_with("zeebe-cluster, formed 20"), "{stdout}");
 
     let (_, json, _) = run(&mut members(&["--format", "json"]));

@@ -32,7 +32,7 @@ fn admin_address_comes_from_flag_or_env() {
     let (code, _, err) = run(phalanx(&by_variable).args(["forget", "0"]));
     assert_eq!(code, Some(1));
     assert!(
-        err.starts_with(&format!("error: answer from http://{address}/: ")),
+        err.starts_with(&format!("error: response from http://{address}/: ")),
         "{err}"
     );
 }
@@ -84,7 +84,7 @@ fn top_command_survives_node_restart() {
     wait_until("it reports the outage", TIMEOUT, || {
         let stderr = top.stderr();
         stderr
-            .contains("no answer since 20")
+            .contains("no response since 20")
             .then_some(())
             .ok_or(stderr)
     });
@@ -126,7 +126,7 @@ fn ready_command_fails_until_node_joins() {
     drop(outside);
     let (code, out, err) = ready(1);
     assert_eq!((code, out.as_str()), (Some(1), ""));
-    assert!(err.starts_with("error: no answer from "), "{err}");
+    assert!(err.starts_with("error: no response from "), "{err}");
 }
 
 #[test]
