@@ -89,9 +89,9 @@ impl ReloadableConfig {
         Arc::clone(&self.current.lock())
     }
 
-    /// Reads the file again, and applies certificates, their rules and contact points. The result lists all other new
-    /// settings, which need a restart. Without `overlap`, the node at once trusts only what the
-    /// certificate files list, like [`Node::reload_tls_without_overlap`].
+    /// Reads the file again, and applies certificates, their rules and contact points. The result
+    /// lists all other new settings, which need a restart. Without `overlap`, the node at once
+    /// trusts only what the certificate files list, like [`Node::reload_tls_without_overlap`].
     ///
     /// # Errors
     ///
@@ -194,8 +194,8 @@ fn contact_token(settings: &Settings) -> Option<&Secret> {
     contacts.find_map(|(contact, _)| contact.token.as_ref())
 }
 
-/// Returns whether a running node can change this TLS setting. A test compares this with the options
-/// that the setting changes.
+/// Returns whether a running node can change this TLS setting. A test compares this with the
+/// options that the setting changes.
 fn is_reloadable(key: &str) -> bool {
     let (_, name) = key.split_once(".security.").unwrap_or_default();
     RELOADABLE.iter().any(|reloaded| name.starts_with(reloaded))

@@ -66,9 +66,9 @@
 //! | `scenario` | scenarios in YAML: parsing, execution and shrinking |
 //! | `report` | the HTML report of a run |
 //!
-//! Start with `engine::world`. Its `SimWorld` pops each event from the queue, passes it to the state
-//! machine of its node, and executes the outputs. Every other part has private state, and borrows
-//! the parts that it needs for one call. No part calls the network or the world.
+//! Start with `engine::world`. Its `SimWorld` pops each event from the queue, passes it to the
+//! state machine of its node, and executes the outputs. Every other part has private state, and
+//! borrows the parts that it needs for one call. No part calls the network or the world.
 //!
 //! # Tests
 //!

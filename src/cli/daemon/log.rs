@@ -55,8 +55,8 @@ impl Logger {
         log
     }
 
-    /// Starts the log with the filter of `--log-level`, or else in the first of [`FILTER_VARS`] that
-    /// is set. If the filter is wrong, this returns an explanation, and nothing is logged.
+    /// Starts the log with the filter of `--log-level`, or else in the first of [`FILTER_VARS`]
+    /// that is set. If the filter is wrong, this returns an explanation, and nothing is logged.
     pub(crate) fn start(&self, flag: Option<&str>) -> Result<(), String> {
         let stream = self.stream.clone();
         let filtered = registry().with(filter(flag)?);

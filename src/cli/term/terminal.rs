@@ -122,7 +122,8 @@ impl KeyboardReader {
     /// Waits until `key` is pressed.
     pub(crate) async fn pressed(&self, key: u8) {
         let (sender, pressed) = oneshot::channel();
-        // A blocked read cannot be cancelled, so it has its own thread, which ends with the process.
+        // A blocked read cannot be cancelled, so it has its own thread, which ends with the
+        // process.
         thread::spawn(move || {
             let mut keys = io::stdin().lock().bytes().map_while(Result::ok);
             if keys.any(|it| it == key) {

@@ -651,7 +651,8 @@ impl MessageSession {
         let is_done =
             work.control.is_empty() && work.send_slots.is_empty() && !work.has_native_frames();
         let has_calls = !self.outbound.is_empty() || !self.inbound.is_empty();
-        // After its `GoAway`, the peer waits for no handler. An example is a queued one-way message.
+        // After its `GoAway`, the peer waits for no handler. An example is a queued one-way
+        // message.
         let is_peer_done = self.shutdown.is_go_away_received();
         is_done && (is_peer_done || !has_calls) && self.streams.all_finished(is_peer_done)
     }

@@ -61,8 +61,8 @@ impl Membership {
     }
 
     /// Finds out whether joins through these addresses would succeed, without joining.
-    /// [`MembershipOutput::DryRunFinished`] has each result. From now on, no other node can join through this
-    /// one.
+    /// [`MembershipOutput::DryRunFinished`] has each result. From now on, no other node can join
+    /// through this one.
     pub fn dry_run(&mut self, now: Timestamp, addrs: Vec<SocketAddr>) {
         self.now = now;
         self.parts.joining.dry_run(addrs);
@@ -134,9 +134,9 @@ impl Membership {
     /// same. The new offer replaces an earlier one. If the node presents this certificate already,
     /// nothing follows.
     ///
-    /// [`MembershipOutput::SignIdentity`] asks for a signed identity, which the key of the new certificate
-    /// must sign. After that, the node's record names the identity, with the next incarnation. Use
-    /// the new certificate in TLS only then. Without TLS, nothing happens.
+    /// [`MembershipOutput::SignIdentity`] asks for a signed identity, which the key of the new
+    /// certificate must sign. After that, the node's record names the identity, with the next
+    /// incarnation. Use the new certificate in TLS only then. Without TLS, nothing happens.
     pub fn offer_certificate(&mut self, now: Timestamp, offer: CertificateOffer) {
         self.now = now;
         if let Some(current) = self.options.certificate {
@@ -234,8 +234,8 @@ impl Membership {
         Ok(self.parts.metadata.local().version)
     }
 
-    /// Dials a live member for messages. [`MembershipOutput::HandOver`] or [`MembershipOutput::ConnectFailed`] follows,
-    /// with the returned id.
+    /// Dials a live member for messages. [`MembershipOutput::HandOver`] or
+    /// [`MembershipOutput::ConnectFailed`] follows, with the returned id.
     ///
     /// # Errors
     ///
@@ -263,8 +263,8 @@ impl Membership {
 
     /// Makes all live members connect to each other, including this node, to test whether they
     /// reach and trust each other. If there is a `chain`, all live members check instead whether
-    /// they would trust these certificates of this node. [`MembershipOutput::ConnectivityChecked`] has the
-    /// result, after twenty seconds at the latest.
+    /// they would trust these certificates of this node. [`MembershipOutput::ConnectivityChecked`]
+    /// has the result, after twenty seconds at the latest.
     ///
     /// # Errors
     ///

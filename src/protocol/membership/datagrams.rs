@@ -58,8 +58,8 @@ pub enum DatagramError {
         /// Its sequence number.
         sequence: u64,
     },
-    /// Its sender is not a member, or an update in it is invalid. See [`GossipBodyError`] for the rest of
-    /// the datagram.
+    /// Its sender is not a member, or an update in it is invalid. See [`GossipBodyError`] for the
+    /// rest of the datagram.
     #[error(transparent)]
     Body(#[from] GossipBodyError),
     /// The node does not accept datagrams yet, or no longer does.

@@ -412,8 +412,8 @@ impl Membership {
         self.run_to_quiescence();
     }
 
-    /// Handles the result of [`MembershipOutput::Resolve`]. Pass no addresses if the name could not be
-    /// resolved.
+    /// Handles the result of [`MembershipOutput::Resolve`]. Pass no addresses if the name could not
+    /// be resolved.
     pub fn handle_resolved(
         &mut self,
         now: Timestamp,
@@ -427,8 +427,8 @@ impl Membership {
         self.run_to_quiescence();
     }
 
-    /// Handles the result of [`MembershipOutput::VerifyChain`]. `fault` is `None` if this node would accept
-    /// the certificates.
+    /// Handles the result of [`MembershipOutput::VerifyChain`]. `fault` is `None` if this node
+    /// would accept the certificates.
     pub fn handle_chain_verified(
         &mut self,
         now: Timestamp,

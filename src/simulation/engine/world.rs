@@ -1,9 +1,9 @@
 //! [`SimWorld`]: all parts of the virtual network, and the loop that gives each event to its node.
 //!
-//! An event comes from the [`EventQueue`]. [`SimWorld::handle_input`] passes it to the state machine
-//! of its node. [`SimWorld::run_to_quiescence`] then polls the state machine for outputs, and
-//! [`SimWorld::handle_output`] executes each of them. For example, it sends, dials or signs. The step
-//! of the node ends when there are no more outputs.
+//! An event comes from the [`EventQueue`]. [`SimWorld::handle_input`] passes it to the state
+//! machine of its node. [`SimWorld::run_to_quiescence`] then polls the state machine for outputs,
+//! and [`SimWorld::handle_output`] executes each of them. For example, it sends, dials or signs.
+//! The step of the node ends when there are no more outputs.
 //!
 //! ```text
 //! EventQueue ──event──▶ handle_input ──input──▶ Membership ──output──▶ handle_output

@@ -217,7 +217,8 @@ impl<S> TcpFlow<S> {
     }
 
     /// Continues the flow after its path has opened. Returns the waiting segments, which must be
-    /// transmitted again. The backoff is at most as long as they have waited, and at most `timeout`.
+    /// transmitted again. The backoff is at most as long as they have waited, and at most
+    /// `timeout`.
     pub(crate) fn resume<Arrival>(
         &mut self,
         now: Timestamp,

@@ -2,9 +2,9 @@
 //! must hold.
 //!
 //! [`LoadedScenario::load`] reads a file and checks it. A [`ScenarioCase`] is a scenario with a
-//! seed. Its [`RunPlan`] has steps at fixed times. [`run`] executes the plan on a [`SimRunner`], and
-//! evaluates the expectations. `docs/reference/scenarios.md` describes the files, and `schema.json`
-//! is their JSON Schema.
+//! seed. Its [`RunPlan`] has steps at fixed times. [`run`] executes the plan on a [`SimRunner`],
+//! and evaluates the expectations. `docs/reference/scenarios.md` describes the files, and
+//! `schema.json` is their JSON Schema.
 //!
 //! | module | owns |
 //! |---|---|

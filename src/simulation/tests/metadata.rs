@@ -229,8 +229,8 @@ fn set_round_trip(network: &mut Network, round_trip: Duration) {
     }
 }
 
-/// Lets the owners publish the time after each `step`, for `duration`. Returns the age of the oldest
-/// copy that an observer had.
+/// Lets the owners publish the time after each `step`, for `duration`. Returns the age of the
+/// oldest copy that an observer had.
 fn oldest_copy(
     network: &mut Network,
     owners: &[NodeId],

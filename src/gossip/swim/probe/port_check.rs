@@ -28,9 +28,9 @@
 //! member may have delayed that record. In this case, this node checks the port again.
 //!
 //! A proxy beside this node that restarts also closes connections and refuses new ones. With UDP,
-//! the final check then reaches X. Without UDP it does not, so the proof needs a *witness*: a member
-//! that acks a probe frame which was sent after the connection closed. Only a port check after that
-//! ack counts.
+//! the final check then reaches X. Without UDP it does not, so the proof needs a *witness*: a
+//! member that acks a probe frame which was sent after the connection closed. Only a port check
+//! after that ack counts.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -154,7 +154,8 @@ impl QuicEndpoint {
     /// Lets new connections make use of a session's `stream_window`, in bytes.
     #[must_use]
     pub fn with_stream_window(mut self, stream_window: u32) -> Self {
-        // A session returns credit when a quarter of its window was read. The rest can be in flight.
+        // A session returns credit when a quarter of its window was read. The rest can be in
+        // flight.
         let window = (stream_window / 4 * 3).clamp(STREAM_WINDOW_MIN, WINDOW);
         self.transport = Arc::new(transport_config(window));
         self.server.transport_config(Arc::clone(&self.transport));
@@ -317,8 +318,8 @@ impl QuicConnection {
 }
 
 /// Returns the part of a send window that byte streams may fill. The rest is reserved for the
-/// [`QuicControlStream`]. It also keeps byte streams from exhausting a receive window of the same size,
-/// which quinn renews in steps of an eighth.
+/// [`QuicControlStream`]. It also keeps byte streams from exhausting a receive window of the same
+/// size, which quinn renews in steps of an eighth.
 const fn without_reserve(window: u32) -> u64 {
     window as u64 / 4 * 3
 }

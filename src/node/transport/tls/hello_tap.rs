@@ -27,7 +27,8 @@ impl SharedCorrelationId {
     }
 }
 
-/// A dialed stream. If its first written bytes are a ClientHello, it fills its [`SharedCorrelationId`].
+/// A dialed stream. If its first written bytes are a ClientHello, it fills its
+/// [`SharedCorrelationId`].
 #[derive(Debug)]
 pub(crate) struct ClientHelloTap<S> {
     stream: S,

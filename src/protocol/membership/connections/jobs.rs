@@ -1,5 +1,5 @@
-//! [`ConnectionWork`] is unfinished work on a connection. [`PendingPeerRequest`] is a job that waits for a
-//! connection.
+//! [`ConnectionWork`] is unfinished work on a connection. [`PendingPeerRequest`] is a job that
+//! waits for a connection.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -25,8 +25,8 @@
 //! number of waiting jobs is limited.
 //!
 //! Jobs use the connection that was used last. So a second connection stays idle, and the member
-//! has no unread data on it. If its process is killed, the kernel closes this connection with a FIN,
-//! even if it resets the other one.
+//! has no unread data on it. If its process is killed, the kernel closes this connection with a
+//! FIN, even if it resets the other one.
 
 pub(super) mod connectivity;
 mod dials;

@@ -1,5 +1,5 @@
-//! [`ClusterBootstrap`] does the rounds in which a node that is alone dials its contact points. It also
-//! decides whether the refusals in a round are permanent (`docs/reference/protocol.md`,
+//! [`ClusterBootstrap`] does the rounds in which a node that is alone dials its contact points. It
+//! also decides whether the refusals in a round are permanent (`docs/reference/protocol.md`,
 //! "Refusals").
 //!
 //! A round resolves every contact point again, and tries each address once. It ends when each

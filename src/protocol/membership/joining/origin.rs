@@ -1,4 +1,5 @@
-//! [`ClusterOriginTracker`] knows the cluster of this node, and tests whether a peer belongs to it too.
+//! [`ClusterOriginTracker`] knows the cluster of this node, and tests whether a peer belongs to it
+//! too.
 //!
 //! An address is not an identity, because another cluster may get the address of a dead member. For
 //! this reason, a node joins through an address that is not a contact point only if the peer

@@ -1,5 +1,5 @@
-//! [`TlsMismatchTracker`] recognizes contact points with the other TLS mode, so that only one of the two
-//! ends has TLS.
+//! [`TlsMismatchTracker`] recognizes contact points with the other TLS mode, so that only one of
+//! the two ends has TLS.
 //!
 //! No node accepts both modes. So a rolling update from one to the other divides the cluster for
 //! some time. Orchestrators update the next node only when the last one is ready. For this reason,

@@ -1,5 +1,5 @@
-//! [`GossipKeyManager`] spreads the gossip keys of the cluster, and makes new ones by schedule or on
-//! request (`docs/reference/protocol.md`, "Keys"). Without TLS, there are no gossip keys.
+//! [`GossipKeyManager`] spreads the gossip keys of the cluster, and makes new ones by schedule or
+//! on request (`docs/reference/protocol.md`, "Keys"). Without TLS, there are no gossip keys.
 //!
 //! Keys spread through syncs. When there is a new key, this node syncs with a few members
 //! immediately. It also syncs with a member that has a key that this node lacks. [`Keyring`]

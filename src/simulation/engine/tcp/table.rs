@@ -149,7 +149,8 @@ impl TcpConnections {
         Some((flow.from, flow.to))
     }
 
-    /// Returns the ends with segments that are not acknowledged and can still arrive, in dial order.
+    /// Returns the ends with segments that are not acknowledged and can still arrive, in dial
+    /// order.
     pub(crate) fn unacknowledged(&self) -> Vec<TcpEndpointId> {
         self.table
             .ends(|end| end.inbound.unacknowledged_since.is_some() && !end.inbound.is_blackholed)

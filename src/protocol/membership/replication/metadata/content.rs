@@ -1,5 +1,5 @@
-//! [`VerifiedMetadata`] is one version of a member's metadata. It logs the version in which each key last
-//! changed, so it can compute a delta for a base that this node has never had itself.
+//! [`VerifiedMetadata`] is one version of a member's metadata. It logs the version in which each
+//! key last changed, so it can compute a delta for a base that this node has never had itself.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

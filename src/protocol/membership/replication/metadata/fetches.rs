@@ -1,10 +1,10 @@
 //! [`MetadataFetches`] has the members whose metadata is missing or outdated, and chooses the peer
 //! to ask for each.
 //!
-//! A node first asks the sender of the record, so content spreads along the same tree as the record.
-//! If a record was broadcast, the members build a tree from their ids. In a large cluster, most
-//! members have no connection to that sender. They poll members to which they are connected, and
-//! the number of members with the content doubles in each round. The owner is the last resort.
+//! A node first asks the sender of the record, so content spreads along the same tree as the
+//! record. If a record was broadcast, the members build a tree from their ids. In a large cluster,
+//! most members have no connection to that sender. They poll members to which they are connected,
+//! and the number of members with the content doubles in each round. The owner is the last resort.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -423,8 +423,8 @@ impl MetadataStore {
         is_valid
     }
 
-    /// Returns the owner and the content of a delta, if it is newer than the replica and matches the
-    /// commitment that the owner has signed.
+    /// Returns the owner and the content of a delta, if it is newer than the replica and matches
+    /// the commitment that the owner has signed.
     fn verify(
         &mut self,
         context: &MembershipContext<'_>,
