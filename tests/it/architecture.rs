@@ -156,10 +156,6 @@ fn public_enums_are_non_exhaustive() {
     let mut count = 0;
     for package in PACKAGES {
         for (path, code) in sources(package) {
-            // This package has its own `Event`, which embedders do not see.
-            if package == "messages" && path.starts_with("session") {
-                continue;
-            }
             let mut is_open = false;
             for line in code.lines() {
                 if let Some(name) = line.strip_prefix("pub enum ").map(word)
