@@ -2,9 +2,9 @@
 //! only.
 //!
 //! An invariant or a scenario that never fails proves nothing. Therefore each of them is run once
-//! with a fault that it must notice. A hook causes this fault from outside. It sees the
-//! inputs and outputs of the state machine, and can drop, change, add or repeat them. The state
-//! machine itself is the one that is shipped.
+//! with a fault that it must notice. A hook causes this fault from outside. It sees the inputs and
+//! outputs of the state machine, and can drop, change, add or repeat them. The state machine itself
+//! is the one that is shipped.
 //!
 //! [`Network::add_fault_hooks`] activates a list of hooks for all nodes. Each sees the result of
 //! the one before. The functions below are those that several tests need.

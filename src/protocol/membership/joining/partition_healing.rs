@@ -2,7 +2,7 @@
 //! because they may be on the other side of a partition.
 //!
 //! If a partition lasts longer than the tombstones, no view contains the other side any more. But
-//! the [`DeadMemberAddresses`] still has addresses from there, because its entries do not expire.
+//! [`DeadMemberAddresses`] still has addresses from there, because its entries do not expire.
 //!
 //! Every 5 s ± 50 %, the node tries to join through two addresses:
 //!
