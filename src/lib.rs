@@ -101,8 +101,8 @@ pub use phalanx_node::transport::messages::ByteStream;
 #[doc(inline)]
 pub use phalanx_node::{
     EventStream, HandlerError, HandlerGuard, IncomingStream, IntoReply, LiveViewReceiver,
-    MessagingConfig, Messenger, Node, NodeBuilder, NodeConfig, NodeStopped, QuorumReceiver,
-    Request, StartError, StopReason, StreamItem, wall_clock,
+    MessagingConfig, Messenger, Node, NodeBuilder, NodeConfig, NodeStopped, Request, StartError,
+    StopReason, StreamItem, wall_clock,
 };
 #[doc(inline)]
 pub use phalanx_protocol::membership::{LiveMember, LiveView, QuorumStatus};
@@ -162,7 +162,7 @@ pub mod errors {
     use crate::{HandlerError, MessageError, NodeStopped, StartError};
 }
 
-/// Members, and connections to them.
+/// Members, connections to them, and the receiver of the quorum status.
 pub mod members {
     #[doc(inline)]
     pub use phalanx_gossip::event::{EventDetails, Severity};
@@ -175,7 +175,7 @@ pub mod members {
     #[doc(inline)]
     pub use phalanx_gossip::wire::correlation_id::CorrelationId;
     #[doc(inline)]
-    pub use phalanx_node::{ConnectionInfo, DrainResult};
+    pub use phalanx_node::{ConnectionInfo, DrainResult, QuorumReceiver};
     #[doc(inline)]
     pub use phalanx_protocol::membership::{MemberMetadata, RefusalStats};
 }
