@@ -14,3 +14,5 @@ timeline:
 expect:
   eventually:
     - {within: 1s, of: killed.start, seen: {who: n3, as: dead, by: n1..n2}}
+  finally:
+    - {after: 5s, views: truth}

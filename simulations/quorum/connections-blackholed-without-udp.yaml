@@ -18,3 +18,5 @@ expect:
     - {never: {who: all, as: dead}}
   eventually:
     - {within: 5s, of: failover.start, metadata: {who: n4, key: zone, value: east}}
+  finally:
+    - {after: 10s, views: truth}

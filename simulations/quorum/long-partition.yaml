@@ -15,3 +15,5 @@ expect:
     - {quorum: {who: n1..n3, as: majority}, from: 10s}
     - {quorum: {who: n4..n5, as: minority}, from: split.start + 4600ms, until: split.end}
     - {quorum: {who: all, as: majority}, from: split.end + 3s}
+  finally:
+    - {after: 10s, views: truth}

@@ -15,3 +15,5 @@ timeline:
 expect:
   always:
     - {quorum: {who: all, as: majority}, from: 10s}
+  finally:
+    - {after: 10s, views: truth}

@@ -14,3 +14,5 @@ timeline:
 expect:
   always:
     - {quorum: {who: all, as: majority}, from: cut.end + 1500ms}
+  finally:
+    - {after: 10s, views: truth}

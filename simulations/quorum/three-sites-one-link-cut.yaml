@@ -16,3 +16,5 @@ expect:
   always:
     - {never: {who: all, as: dead}}
     - {quorum: {who: all, as: majority}, from: 10s}
+  finally:
+    - {after: 5s, quorum: {who: all, as: majority}}
