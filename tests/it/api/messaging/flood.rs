@@ -76,7 +76,12 @@ async fn handshake_flood_disturbs_no_connection_or_probe() {
     assert_eq!(send_request(&two, "1", "echo", "y").await.unwrap(), "y");
     flood.shutdown().await;
 
-    assert_eq!(links(&nodes), before);
+    // The members may have opened further connections in the meantime, for example for a sync.
+    let after = links(&nodes);
+    assert!(
+        before.iter().all(|link| after.contains(link)),
+        "{before:?} became {after:?}"
+    );
     let failed = nodes.map(|node| AdminHandle::new(node).stats().membership.swim.probes_failed);
     assert_eq!(failed, [0, 0]);
 }
