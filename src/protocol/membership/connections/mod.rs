@@ -460,7 +460,12 @@ impl PeerConnections {
     }
 
     /// Returns the connection with a member that was used last and is not stalled.
-    fn find_link(&mut self, now: Timestamp, id: &MemberId, needs_dialed: bool) -> Option<LinkId> {
+    pub(super) fn find_link(
+        &mut self,
+        now: Timestamp,
+        id: &MemberId,
+        needs_dialed: bool,
+    ) -> Option<LinkId> {
         let (_, link) = self
             .member_links(id)
             .filter(|(_, link)| !self.is_stalled(*link) && (link.is_dialed() || !needs_dialed))

@@ -133,6 +133,11 @@ impl AttackCluster {
     pub(super) fn member_link(&mut self) -> LinkId {
         for _ in 0..5 {
             let attacker = self.id(ATTACKER);
+            // Responses must arrive on the connection on which the victim starts its jobs.
+            let connections = &mut self.nodes[VICTIM].parts.connections;
+            if let Some(link) = connections.find_link(self.now, &attacker, false) {
+                return link;
+            }
             let links = self.nodes[VICTIM]
                 .connections()
                 .members()
