@@ -144,7 +144,8 @@ events! {
         id: MemberId,
         /// The new version, or 0 if a new generation of the member has no metadata.
         version: u64,
-        /// The keys that were added, changed or removed since the previous event, in order.
+        /// The keys that were added, changed or removed since the previous event, in order. After a
+        /// restart of the member, these are all its previous and present keys.
         keys: Vec<String>,
     },
     /// This node is ready, because it has joined its cluster or found that it is alone.

@@ -407,6 +407,25 @@ fn atomic_update_is_reported_with_its_keys() {
     assert_eq!(events, [expected]);
 }
 
+/// An application that waits for a key could not read it when the member came back.
+#[test]
+fn restart_reports_unchanged_keys_too() {
+    let (mut network, nodes) = cluster(3, true);
+    set_metadata(&mut network, nodes[1], "role", Some("leader"));
+    network.run_for(secs(2)).unwrap();
+    network.take_events(nodes[0]);
+    network.restart(nodes[1]);
+    network.run_for(secs(20)).unwrap();
+    let events = network.take_events(nodes[0]).into_iter().map(|it| it.1);
+    let events: Vec<_> = events.filter(|it| it.name() == "MetadataChanged").collect();
+    let expected = Event::MetadataChanged {
+        id: MemberId::new("1").unwrap(),
+        version: 1,
+        keys: ["number", "role"].map(str::to_owned).into(),
+    };
+    assert_eq!(events, [expected]);
+}
+
 /// Deltas often arrive before their records, so the node verifies the signatures in them.
 #[cfg(feature = "scenarios")]
 #[test]

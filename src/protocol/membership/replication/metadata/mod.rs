@@ -80,7 +80,7 @@ struct MetadataReplica {
     generation: Generation,
     incarnation: Incarnation,
     /// False after a restart of the member, because it may have another role and other ports now.
-    /// The content stays only to find the keys that have changed.
+    /// The content stays only to report the keys that are gone.
     is_visible: bool,
 }
 
@@ -237,7 +237,7 @@ impl MetadataStore {
         context.report(Event::MetadataChanged {
             id: id.clone(),
             version: 0,
-            keys: Metadata::default().diff(&removed.content.metadata.entries),
+            keys: changed_keys(Some(&removed), &Metadata::default()),
         });
         None
     }
@@ -271,11 +271,7 @@ impl MetadataStore {
         mut content: VerifiedMetadata,
     ) {
         let previous = self.remove(id);
-        let entries = previous.as_ref().map(|it| &it.content.metadata.entries);
-        let keys = content
-            .metadata
-            .entries
-            .diff(&entries.cloned().unwrap_or_default());
+        let keys = changed_keys(previous.as_ref(), &content.metadata.entries);
         let previous = previous.filter(|previous| previous.is_visible);
         if previous.as_ref().map(|it| stamp(&it.content)) != Some(record.metadata) {
             context.report(Event::MetadataChanged {
@@ -555,6 +551,20 @@ impl MetadataStore {
                     && record.incarnation >= request.incarnation_min
             })?;
         Some(content.delta(request.base, record.encoded))
+    }
+}
+
+/// Returns the keys for an event. After a restart of their owner, all keys count as changed, because
+/// the application could not read them in between.
+fn changed_keys(previous: Option<&MetadataReplica>, entries: &Metadata) -> Vec<String> {
+    let before = previous.map(|it| &*it.content.metadata.entries);
+    match before {
+        Some(before) if previous.is_some_and(|it| it.is_visible) => entries.diff(before),
+        _ => {
+            let all = before.into_iter().chain([entries]).flat_map(Metadata::iter);
+            let keys: BTreeSet<_> = all.map(|(key, _)| key.to_owned()).collect();
+            keys.into_iter().collect()
+        }
     }
 }
 
