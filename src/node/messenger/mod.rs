@@ -351,7 +351,7 @@ impl Messenger {
     ///
     /// Each member gets the message as with [`Messenger::send`], on the connection that other
     /// messages use too. A slow member delays no other. The result yields the outcome for each
-    /// member. If you drop it, the messages are still sent.
+    /// member. If you drop it, the messages are still sent, unless this node stops first.
     ///
     /// ```no_run
     /// # async fn example(node: phalanx_node::Node) {
