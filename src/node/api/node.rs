@@ -373,10 +373,12 @@ impl Node {
 
     /// Replaces the contact points, each given as `host:port`. Use it for addresses from your own
     /// source of discovery. The node joins through them like through those at its start, and no
-    /// longer dials the previous ones. It keeps all its members.
+    /// longer dials the previous ones. It keeps all its members. Spaces around a contact point and
+    /// empty ones are ignored.
     ///
     /// It does not wait for the join. An unchanged list has no effect, nor has a call after the
-    /// node has stopped.
+    /// node has stopped. A node that has never known a member may stop if several contact points
+    /// refuse it permanently, as at its start.
     ///
     /// A contact point in another cluster merges the two, unless their names, ids, tokens or CAs
     /// differ. This call does not change which certificates the node trusts. So certificates of a
@@ -399,8 +401,12 @@ impl Node {
         &self,
         contacts: impl IntoIterator<Item: ToString>,
     ) -> Result<(), ContactPointError> {
-        let contacts = contacts.into_iter().map(|it| it.to_string().parse());
-        let contacts: Vec<ContactPoint> = contacts.collect::<Result<_, _>>()?;
+        let contacts: Vec<ContactPoint> = contacts
+            .into_iter()
+            .map(|contact| contact.to_string())
+            .filter(|contact| !contact.trim().is_empty())
+            .map(|contact| contact.trim().parse())
+            .collect::<Result<_, _>>()?;
         let set = move |core: &mut Membership, now| core.set_contact_points(now, &contacts);
         self.run_on_driver(set).await;
         Ok(())

@@ -46,6 +46,30 @@ fn removed_contact_point_is_never_dialed() {
 }
 
 #[test]
+fn removed_contact_point_cannot_answer_late() {
+    let (mut network, nodes) = unjoined(None);
+    network.pause(nodes[2]);
+    let slow: [ContactPoint; 1] = [plain_options(2).local.advertised.into()];
+    network.command(nodes[0], |core, now| core.set_contact_points(now, &slow));
+    network.run_for(TEN_MS).unwrap();
+    network.command(nodes[0], |core, now| core.set_contact_points(now, &[]));
+    network.resume(nodes[2]);
+    network.run_for(secs(20)).unwrap();
+    assert_eq!(nodes.map(|it| network.live_members_seen_by(it)), [1; 3]);
+}
+
+#[test]
+fn contact_point_is_retried_until_it_starts() {
+    let (mut network, nodes) = unjoined(None);
+    network.crash(nodes[2]);
+    set_contact_points(&mut network, nodes[0], &[1]);
+    set_contact_points(&mut network, nodes[0], &[1, 2]);
+    network.start(nodes[2]);
+    network.run_for(secs(30)).unwrap();
+    assert_eq!(nodes.map(|it| network.live_members_seen_by(it)), [3; 3]);
+}
+
+#[test]
 fn contact_point_of_other_cluster_changes_nothing() {
     let (mut network, nodes) = unjoined(Some("other"));
     for contact in [2, 1, 2] {

@@ -181,6 +181,12 @@ impl JoinCoordinator {
         self.has_replaced_contacts |= !self.bootstrap.points().is_empty();
         self.bootstrap.set(context.now, contacts);
         self.healer.retain_contacts(contacts);
+        // A running join at a removed contact point must not merge two clusters any more.
+        for (addr, reason) in &mut self.in_flight {
+            if matches!(reason, JoinReason::Contact) && self.healer.contact_at(*addr).is_none() {
+                *reason = JoinReason::PreviousContact;
+            }
+        }
         if contacts.is_empty() {
             self.has_found_cluster = true;
             self.awaits_contact = false;
