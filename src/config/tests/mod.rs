@@ -485,6 +485,7 @@ fn each_setting_affects_loaded_node_config() {
         ".nodeId",
         ".nodeIdProvider.type",
         ".zone",
+        ".cluster.metadata",
         ".ssl.enabled",
         ".ssl.clientAuth",
     ];
