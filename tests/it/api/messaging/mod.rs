@@ -69,6 +69,8 @@ over_all_transports!(
     request_burst_respects_handler_concurrency_limit,
     full_queue_applies_backpressure_without_loss,
 );
+#[cfg(feature = "compression")]
+over_all_transports!(peers_may_use_different_compression);
 
 async fn messages_flow_regardless_of_dial_direction(fixture: NodeFixture) {
     let [one, two, three] = fixture.trio().await;
@@ -246,13 +248,11 @@ async fn full_queue_applies_backpressure_without_loss(fixture: NodeFixture) {
 
 /// Each end can read compressed data of the other, whatever compression it uses itself.
 #[cfg(feature = "compression")]
-#[tokio::test]
-async fn peers_may_use_different_compression() {
+async fn peers_may_use_different_compression(fixture: NodeFixture) {
     use phalanx::MessageError;
     use phalanx_messages::Compression;
     let all = [Compression::None, Compression::Gzip, Compression::Snappy];
     for (ours, theirs) in all.into_iter().zip(all.into_iter().cycle().skip(1)) {
-        let fixture = NodeFixture::tls();
         let options = |compression| MessagingConfig {
             compression,
             ..MessagingConfig::default()
