@@ -50,10 +50,7 @@ fn native_connection(bytes: &[u8]) {
     for (header, frame) in frames(bytes) {
         let is_native = matches!(
             frame,
-            SessionFrame::Data(_)
-                | SessionFrame::Fin
-                | SessionFrame::Reset(_)
-                | SessionFrame::Stop(_)
+            SessionFrame::Data(_) | SessionFrame::Fin | SessionFrame::Reset(_)
         );
         match native.get(&header.id) {
             Some(id) if is_native => session.handle_native_frame(now, *id, frame),

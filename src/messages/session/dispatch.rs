@@ -154,10 +154,7 @@ impl MessageSession {
             SessionFrame::Opened => self.streams.handle_opened(id, work),
             SessionFrame::Rejected(failure) => self.streams.handle_rejected(id, failure, work),
             // Otherwise, the stream could end here and still use memory in the transport.
-            SessionFrame::Data(_)
-            | SessionFrame::Fin
-            | SessionFrame::Reset(_)
-            | SessionFrame::Stop(_)
+            SessionFrame::Data(_) | SessionFrame::Fin | SessionFrame::Reset(_)
                 if work.native_frames.is_some() =>
             {
                 Err(ProtocolViolationError::Unexpected(

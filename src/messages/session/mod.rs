@@ -148,7 +148,7 @@ impl MessageSession {
     /// that the transport has flushed for this end.
     pub fn handle_native_frame(&mut self, now: Timestamp, id: StreamId, frame: SessionFrame) {
         if self.close_reason.is_none() {
-            // The transport produces `Window` and some `Fin` frames without the peer.
+            // The transport produces `Window` frames without the peer.
             if matches!(frame, SessionFrame::Data(_)) {
                 self.heartbeat.record_received(now);
             }

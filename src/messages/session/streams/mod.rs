@@ -341,7 +341,7 @@ impl StreamTable {
             && stream.inbound.stop()
         {
             if stream.is_known_to_peer() {
-                work.send_on_stream(id, SessionFrame::Stop(code));
+                work.send_control(id, SessionFrame::Stop(code));
             }
             self.remove_if_closed(id, work);
         }
@@ -408,7 +408,15 @@ impl StreamTable {
                 stream.end_inbound(id, StreamEndReason::Reset(code), work)?
             }
             SessionFrame::Stop(code) => {
-                if stream.outbound.abort(StreamError::Stopped(code)) {
+                let is_open = matches!(stream.opening, StreamOpenState::Open);
+                if work.native_frames.is_some() && !is_open {
+                    // The transport has no native stream that it could reset.
+                    return Err(ProtocolViolationError::Unexpected("Stop"));
+                }
+                // The transport must also drop the last bytes of a finished stream, because they
+                // no longer count against any limit.
+                let is_flushed = stream.outbound.is_flushed();
+                if stream.outbound.abort(StreamError::Stopped(code)) || !is_flushed {
                     work.send_on_stream(id, SessionFrame::Reset(0));
                 }
                 work.events.push_back(SessionEvent::Writable(StreamId(id)));

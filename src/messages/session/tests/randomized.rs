@@ -116,7 +116,6 @@ impl FakeQuicTransport {
                     let flushed = SessionFrame::Window(bytes.len().try_into().unwrap());
                     session.handle_native_frame(now, id, flushed);
                 }
-                SessionFrame::Stop(_) => self.receive(now, session, id, SessionFrame::Fin),
                 _ => {}
             }
             self.in_flight.push_back((id, frame));
@@ -132,7 +131,7 @@ impl FakeQuicTransport {
         frame: SessionFrame,
     ) {
         let is_receiving = self.is_receiving.get_mut(&id).unwrap();
-        if *is_receiving || matches!(frame, SessionFrame::Stop(_)) {
+        if *is_receiving {
             *is_receiving &= !matches!(frame, SessionFrame::Fin | SessionFrame::Reset(_));
             session.handle_native_frame(now, id, frame);
         }

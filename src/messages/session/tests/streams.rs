@@ -271,16 +271,57 @@ fn slow_transfer_outlasts_heartbeat_timeout() {
 
 #[test]
 fn flushed_native_bytes_are_no_heartbeat() {
-    let options = SessionOptions {
-        native_streams: true,
-        ..SessionOptions::default()
-    };
-    let mut pair = SessionPair::new(options);
+    let mut pair = native_pair();
     let id = opened(&mut pair);
     write(&mut pair.dialer, id, b"x");
     let session = &mut pair.dialer.session;
-    let lost_at = START + options.heartbeat_timeout;
+    let lost_at = START + session.options().heartbeat_timeout;
     session.handle_native_frame(lost_at, id, SessionFrame::Window(1));
     session.handle_timeout(lost_at);
     assert_eq!(session.close_reason().unwrap().cause, CloseCause::Lost);
+}
+
+fn native_pair() -> SessionPair {
+    SessionPair::new(SessionOptions {
+        native_streams: true,
+        ..SessionOptions::default()
+    })
+}
+
+fn last_native_frame(end: &mut TestEndpoint) -> Option<(StreamId, SessionFrame)> {
+    std::iter::from_fn(|| end.session.poll_native_frame()).last()
+}
+
+#[test]
+fn stop_resets_idle_native_stream() {
+    let mut pair = native_pair();
+    let id = opened(&mut pair);
+    pair.listener.session.stop(id, 8);
+    pair.deliver();
+    assert_eq!(pair.dialer.session.finish(id), Err(StreamError::Stopped(8)));
+    let reset = Some((id, SessionFrame::Reset(0)));
+    assert_eq!(last_native_frame(&mut pair.dialer), reset);
+}
+
+#[test]
+fn stop_discards_unflushed_bytes_of_finished_stream() {
+    let mut pair = native_pair();
+    let id = opened(&mut pair);
+    write(&mut pair.dialer, id, b"unflushed");
+    pair.dialer.session.finish(id).unwrap();
+    pair.listener.session.stop(id, 8);
+    pair.deliver();
+    let reset = Some((id, SessionFrame::Reset(0)));
+    assert_eq!(last_native_frame(&mut pair.dialer), reset);
+}
+
+#[test]
+fn stop_before_native_stream_opens_is_violation() {
+    let mut pair = native_pair();
+    let id = pair.dialer.session.open_stream(pair.now, "log", LATER);
+    pair.deliver();
+    pair.listener
+        .receive_frame(id.unwrap().number(), &SessionFrame::Stop(0));
+    let violation = ProtocolViolationError::Unexpected("Stop");
+    assert_eq!(pair.listener.violation(), Some(violation));
 }

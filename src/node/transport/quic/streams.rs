@@ -5,11 +5,15 @@
 //! | frame of the session | in QUIC |
 //! |---|---|
 //! | `Opened` | the end that opened the stream opens one of QUIC, which begins with a zero byte |
-//! | `Data`, `Fin`, `Reset`, `Stop` | the same |
+//! | `Data`, `Fin`, `Reset` | the same |
 //!
 //! The peer's credit comes on the first stream, as over TCP. This end always reads, so unread bytes
 //! wait in the session, where they count against its limits. A `Window` from the carrier tells the
 //! session how many bytes QUIC has taken.
+//!
+//! `Stop` also comes on the first stream. With QUIC's own signal, an idle writer would have to wait
+//! in `SendStream::stopped`. quinn does not free that waiter if the stream is reset, until the
+//! connection ends.
 //!
 //! Both ends see the streams of one opener in the order of `Opened`. Therefore the order identifies
 //! each stream. A number on the stream would not work, because QUIC drops it if the stream is reset
@@ -147,8 +151,6 @@ impl QuicByteStream {
             let first = self.recv.read_chunk(1, true).await;
             has_received = !matches!(first, Ok(Some(_))) && self.handle_chunk(first);
         }
-        let mut stopped = std::pin::pin!(self.send.stopped());
-        let mut is_stopped = false;
         while !(self.has_sent && has_received) {
             tokio::select! {
                 biased;
@@ -161,24 +163,12 @@ impl QuicByteStream {
                         let _ = self.send.reset(code.into());
                         self.has_sent = true;
                     }
-                    Some(SessionFrame::Stop(code)) if !has_received => {
-                        let _ = self.recv.stop(code.into());
-                        has_received = true;
-                        self.deliver(SessionFrame::Fin);
-                    }
                     _ => {}
                 },
                 written = self.send.write_chunks(self.waiting.make_contiguous()),
                     if !self.waiting.is_empty() => self.handle_written(written),
                 chunk = self.recv.read_chunk(usize::MAX, true),
                     if !has_received => has_received = self.handle_chunk(chunk),
-                // A writer without credit writes nothing, so no write would report this.
-                stop = &mut stopped, if !self.has_sent && !is_stopped => {
-                    is_stopped = true;
-                    if let Ok(Some(code)) = stop {
-                        self.deliver(SessionFrame::Stop(code_of(code)));
-                    }
-                }
             }
             if self.is_finishing && self.waiting.is_empty() && !self.has_sent {
                 let _ = self.send.finish();
