@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Type-checks the library, the binary, the tests, the examples and the benchmarks for other systems.
+# Type-checks all packages, with their tests, examples and benchmarks, for other systems.
 # Nothing is linked or run, so a target needs its standard library, but no C compiler.
 #
 #   tests/scripts/cross.sh [TARGET...]
@@ -30,10 +30,7 @@ END
 chmod +x "$TARGET_CC"
 
 for target in "${targets[@]}"; do
-    if [ ! -d "$(rustc --print target-libdir --target "$target")" ] && ! rustup target add "$target"; then
-        echo "skipped $target: its standard library is missing, and \`rustup target add\` failed"
-        continue
-    fi
-    cargo check --locked --all-targets --target "$target"
+    [ -d "$(rustc --print target-libdir --target "$target")" ] || rustup target add "$target"
+    cargo check --locked --workspace --all-targets --keep-going --target "$target"
     echo "checked $target"
 done
