@@ -6,5 +6,7 @@ mod mode_mismatch;
 mod openssl;
 mod openssl_recipes;
 mod revocation;
+// Each broker has its own loopback address.
+#[cfg(target_os = "linux")]
 mod rolling_migration;
 mod secrets;
