@@ -345,7 +345,8 @@ impl Node {
     /// changes or none. `None` removes a key. Returns the version of the metadata.
     ///
     /// ```no_run
-    /// # async fn example(node: phalanx_node::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
     /// let changes = [("role", Some("leader")), ("term", Some("7")), ("follows", None)];
     /// node.update_metadata(changes).await?;
     /// # Ok(())
@@ -385,7 +386,8 @@ impl Node {
     /// public CA for new hosts need an identity rule.
     ///
     /// ```no_run
-    /// # async fn example(node: phalanx_node::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
     /// node.set_contact_points(["10.0.0.5:26502", "db-2.internal:26502"]).await?;
     /// # Ok(())
     /// # }

@@ -91,6 +91,18 @@ impl Node {
 ///
 /// All methods return copies, so a program cannot block the node by keeping a result. A slow reader
 /// may miss a status, but never the newest one. The receiver does not keep the node running.
+///
+/// # Examples
+///
+/// ```no_run
+/// # use phalanx_node as phalanx;
+/// # async fn example(node: phalanx::Node) {
+/// let mut quorum = node.watch_quorum();
+/// while quorum.changed().await.is_ok() {
+///     println!("{:?}", quorum.borrow_and_update());
+/// }
+/// # }
+/// ```
 #[derive(Clone, Debug)]
 pub struct QuorumReceiver {
     latest: watch::Receiver<QuorumStatus>,

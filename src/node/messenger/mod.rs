@@ -319,11 +319,12 @@ impl Messenger {
     /// start immediately. Dropping the result cancels those that are still open.
     ///
     /// ```no_run
-    /// # async fn example(node: phalanx_node::Node) {
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node) {
     /// let mut replies = node.messenger().request_each(&*node.live(), "lookup", "apple");
     /// while let Some((member, reply)) = replies.next().await {
     ///     if let Ok(value) = reply {
-    ///         println!("{member} was first: {value:?}");
+    ///         println!("member {member} was first: {value:?}");
     ///         break;
     ///     }
     /// }
@@ -354,7 +355,8 @@ impl Messenger {
     /// member. If you drop it, the messages are still sent, unless this node stops first.
     ///
     /// ```no_run
-    /// # async fn example(node: phalanx_node::Node) {
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node) {
     /// let (live, messenger) = (node.live(), node.messenger());
     /// messenger.broadcast(&*live, "invalidate", "apple");
     ///

@@ -55,6 +55,11 @@ fn collect(directory: &Path, examples: &mut Vec<String>) {
             collect(&path, examples);
         } else if path.extension().is_some_and(|extension| extension == "rs") {
             let source = fs::read_to_string(&path).unwrap();
+            assert!(
+                !source.contains("/// # async fn example(node: phalanx_"),
+                "an example in {} lacks the hidden line",
+                path.display()
+            );
             for found in example.captures_iter(&source) {
                 let code = prefix.replace_all(&found[1], "");
                 examples.push(format!("// {}\n{code}", path.display()));
