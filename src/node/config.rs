@@ -375,6 +375,15 @@ pub fn membership_options(
     }
 }
 
+/// Returns the elements of a list that a program has split, without spaces and without empty ones.
+pub(crate) fn trimmed_elements(
+    list: impl IntoIterator<Item: ToString>,
+) -> impl Iterator<Item = String> {
+    list.into_iter()
+        .map(|element| element.to_string().trim().to_owned())
+        .filter(|element| !element.is_empty())
+}
+
 fn not_empty(text: &str) -> Result<(), ConfigFieldError> {
     if text.is_empty() {
         Err(ConfigFieldError::Empty)

@@ -8,6 +8,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 
 use super::events::EventStream;
+use crate::config::trimmed_elements;
 use crate::error::{NodeStopped, ReloadError, StopReason};
 use crate::messenger::Messenger;
 use crate::state::command::{DriverCommand, ReloadOutcome, ReloadRequest};
@@ -403,12 +404,8 @@ impl Node {
         &self,
         contacts: impl IntoIterator<Item: ToString>,
     ) -> Result<(), ContactPointError> {
-        let contacts: Vec<ContactPoint> = contacts
-            .into_iter()
-            .map(|contact| contact.to_string())
-            .filter(|contact| !contact.trim().is_empty())
-            .map(|contact| contact.trim().parse())
-            .collect::<Result<_, _>>()?;
+        let contacts = trimmed_elements(contacts).map(|contact| contact.parse());
+        let contacts: Vec<ContactPoint> = contacts.collect::<Result<_, _>>()?;
         let set = move |core: &mut Membership, now| core.set_contact_points(now, &contacts);
         self.run_on_driver(set).await;
         Ok(())

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::api::node::Node;
 #[cfg(doc)]
 use crate::config::DEFAULT_CLUSTER;
+use crate::config::trimmed_elements;
 use crate::config::{NodeConfig, NodeSecurity};
 use crate::error::{ConfigField, ConfigFieldError, StartError};
 use crate::messenger::MessagingConfig;
@@ -203,12 +204,7 @@ impl NodeBuilder {
     /// # }
     /// ```
     pub fn contact_points(self, contacts: impl IntoIterator<Item: ToString>) -> Self {
-        contacts
-            .into_iter()
-            .fold(self, |builder, contact| match contact.to_string().trim() {
-                "" => builder,
-                contact => builder.contact_point(contact),
-            })
+        trimmed_elements(contacts).fold(self, Self::contact_point)
     }
 
     /// Sets the ids of the members that decide where the majority is, at most seven. Give all nodes
@@ -468,6 +464,15 @@ mod tests {
             let config = builder.contact_points(text.split(',')).config().unwrap();
             assert_eq!(config.contact_points.len(), count, "{text:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn set_contact_points_ignores_empty_elements() {
+        let builder = NodeBuilder::new().member_id("1").bind("127.0.0.1:0");
+        let node = builder.start().await.unwrap();
+        node.set_contact_points(" ".split(',')).await.unwrap();
+        assert!(node.set_contact_points([" a "]).await.is_err());
+        node.abort().await;
     }
 
     #[test]
