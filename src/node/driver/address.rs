@@ -135,7 +135,7 @@ impl AddressWatcher {
             let before = (self.addr, self.status);
             self.check().await;
             if self.addr != before.0 {
-                tracing::info!(previous = %before.0, advertised = %self.addr, "the advertised address has changed");
+                tracing::info!(addr = %self.addr, previous = %before.0, "new advertised address");
             }
             if (self.addr, self.status) != before {
                 let changed = TaskResult::AddressChanged(self.addr, self.status);

@@ -74,7 +74,7 @@ impl CertReloader {
                     if hash == self.loaded {
                         changing = None;
                         if !std::mem::take(&mut last_error).is_empty() {
-                            tracing::info!("the certificate files have no error any more, and are those that the node uses");
+                            tracing::info!("the certificate files have no error any more, and are those in use");
                         }
                         let started = self.clock.now();
                         if started >= review_at {

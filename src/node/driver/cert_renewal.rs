@@ -58,7 +58,7 @@ impl Driver {
         let is_valid = |tls: TlsContext| (tls.not_before()..=tls.not_after()).contains(&wall_time);
         if self.shared.tls().is_none_or(is_valid) {
             tracing::info!(
-                "the clock of this machine was changed by {secs} s, so all certificates are verified again"
+                "the clock was changed by {secs} s, so all certificates are verified again"
             );
         } else {
             tracing::warn!(

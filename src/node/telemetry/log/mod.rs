@@ -140,9 +140,7 @@ impl NodeLog {
     /// of messages.
     pub(crate) fn woken_late(&mut self, now: Timestamp) {
         if self.allow(now, "woken late", RefusalCode::Unspecified) {
-            tracing::info!(
-                "the process was paused, so the node reads the waiting messages before it suspects others"
-            );
+            tracing::info!("the process was paused, so the node first reads the waiting messages");
         }
     }
 
