@@ -99,6 +99,7 @@ pub(super) fn build_config(
     validator.metadata(&mut node);
     validator.intervals(&mut node);
     validator.security(&node);
+    validator.quic_port(&node);
     node.cluster_size = node.cluster_size.max(node.ready_members);
     node.explicit_plaintext = !switch.bool() && !switch.source.is_default();
     if validator.setting(".dialBack").source.is_default() {
@@ -457,6 +458,16 @@ impl<'a> ConfigValidator<'a> {
                 );
                 self.error(setting, text, "set it, or use 127.0.0.1");
             }
+        }
+    }
+
+    /// Reports a QUIC port that gossip uses too, because the system would refuse the second socket.
+    fn quic_port(&mut self, node: &NodeConfig) {
+        let has_both = node.transport == Transport::Quic && node.udp;
+        let port = node.bind_port;
+        if has_both && port != 0 && node.quic_port == Some(port) {
+            let text = format!("gossip also has UDP port {port}");
+            self.error(self.setting(".quic.port"), text, "give each its own port");
         }
     }
 

@@ -4,6 +4,7 @@ use clap::{Subcommand, ValueEnum};
 use serde::Serialize;
 
 use crate::cli::client::block_on;
+use crate::cli::daemon::log;
 use crate::cli::daemon::start_failure::{from_admin_error, from_start_error};
 use crate::cli::settings::SettingArgs;
 use crate::cli::term::exit::ExitStatus;
@@ -163,9 +164,9 @@ pub(crate) fn check(
     }
 }
 
-/// Returns the errors with which the node and its management port would fail to start.
+/// Returns the errors with which the log, the node and its management port would fail to start.
 async fn start_errors(role: Role, loaded: &LoadedConfig) -> Vec<String> {
-    let mut errors = Vec::new();
+    let mut errors = Vec::from_iter(log::filter(None).err());
     if let Err(error) = loaded.node.check().await {
         errors.push(from_start_error(&error, role, &loaded.settings).text);
     }

@@ -148,7 +148,7 @@ impl Visit for LogFieldVisitor<'_> {
 }
 
 /// Reads which events are logged: a level, or `target=level`, with commas between.
-fn filter(flag: Option<&str>) -> Result<Targets, String> {
+pub(crate) fn filter(flag: Option<&str>) -> Result<Targets, String> {
     let set = |variable| env::var(variable).ok().filter(|filter| !filter.is_empty());
     let found = flag
         .map(|filter| ("--log-level", filter.to_owned()))

@@ -71,6 +71,7 @@ fn conflicting_settings_are_rejected() {
     );
     let contacts = "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS";
     let metrics = "MANAGEMENT_SERVER_METRICS_PORT=9600";
+    let quic = "ZEEBE_BROKER_NETWORK_TRANSPORT=quic ZEEBE_BROKER_NETWORK_QUIC_PORT";
     for (variables, error) in [
         // Without an error, TLS would be off although somebody asks for it.
         (
@@ -113,6 +114,11 @@ fn conflicting_settings_are_rejected() {
         ),
         // The ports of one node must differ.
         (metrics, "MANAGEMENT_SERVER_PORT"),
+        (
+            format!("{tls} {quic}=26502").as_str(),
+            "gossip also has UDP port 26502",
+        ),
+        (format!("{tls} {quic}=26503").as_str(), ""),
         ("MANAGEMENT_SERVER_PORT=26502", "INTERNALAPI_PORT"),
         (
             format!("{metrics} MANAGEMENT_SERVER_METRICS_ADDRESS=127.0.0.2").as_str(),

@@ -195,6 +195,7 @@ fn startup_errors_name_setting_and_remedy() {
 
     for &(exit, setting, value, words) in CASES {
         let variable = setting.to_uppercase().replace('.', "_");
+        let is_port_taken = value.ends_with("_PORT");
         let value = value
             .replace("TCP_PORT", &tcp_port)
             .replace("UDP_PORT", &udp_port.to_string());
@@ -217,6 +218,18 @@ fn startup_errors_name_setting_and_remedy() {
             .output()
             .unwrap();
         expect_line(&format!("{setting}={value}"), &output, exit, words);
+
+        if !is_awaited && !is_port_taken {
+            let check = phalanx(&variables)
+                .args(["config", "check"])
+                .current_dir(fixture.directory())
+                .output()
+                .unwrap();
+            let text = String::from_utf8_lossy(&check.stderr);
+            assert_eq!(check.status.code(), Some(2), "{setting}={value}: {text}");
+            let is_named = |line: &str| line.starts_with("error: ") && line.contains(&variable);
+            assert!(text.lines().any(is_named), "{setting}={value}: {text}");
+        }
     }
 }
 
