@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use serde::Deserialize;
 
 use phalanx_node::TokenSource;
-use phalanx_trust::TlsConfig;
+use phalanx_trust::{TlsConfig, not_null};
 
 /// The management port.
 ///
@@ -22,12 +22,14 @@ pub struct AdminConfig {
     /// rest.
     pub metrics: Option<MetricsPort>,
     /// The token that requests must have, if there is one.
+    #[serde(deserialize_with = "not_null")]
     pub token: Option<TokenSource>,
     /// A prefix such as `/phalanx` that is allowed before all paths.
     pub base_path: Option<String>,
     /// True if metrics need no token.
     pub metrics_public: bool,
     /// TLS 1.3 for every connection, or `None` for plain HTTP.
+    #[serde(deserialize_with = "not_null")]
     pub tls: Option<AdminTlsConfig>,
 }
 
@@ -91,6 +93,7 @@ pub struct AdminTlsConfig {
     pub trust: TlsConfig,
     /// The clients that can read metrics with a certificate instead of the token. Without this, no
     /// client is asked for a certificate.
+    #[serde(default, deserialize_with = "not_null")]
     pub clients: Option<ClientCertConfig>,
 }
 

@@ -24,7 +24,7 @@ use phalanx_protocol::membership::{
     CertExpiryPolicy, ContactPoint, LocalCertificate, LocalMemberConfig, MembershipOptions,
     VOTERS_MAX,
 };
-use phalanx_trust::{TlsConfig, TlsContext};
+use phalanx_trust::{TlsConfig, TlsContext, not_null};
 
 /// The default port of the cluster, for TCP and UDP.
 pub const DEFAULT_PORT: u16 = 26_502;
@@ -182,14 +182,6 @@ impl<'de> Deserialize<'de> for NodeSecurity {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Box::deserialize(deserializer).map(Self::Files)
     }
-}
-
-/// Reads a setting that may be absent, but not null. A template renders a missing value as null,
-/// and that must not switch a protection off.
-fn not_null<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
-    deserializer: D,
-) -> Result<Option<T>, D::Error> {
-    T::deserialize(deserializer).map(Some)
 }
 
 impl NodeConfig {

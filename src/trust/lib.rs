@@ -71,7 +71,7 @@ pub use load::secret::Secret;
 pub use store::ca_key_scan::{ExposedCaKey, find_exposed_ca_keys};
 pub use store::candidate_chain::CandidateChain;
 pub use store::options::{
-    ClientAuth, InlinePem, KeyPermissionPolicy, KeyStore, Passphrase, TlsConfig, TlsPem,
+    ClientAuth, InlinePem, KeyPermissionPolicy, KeyStore, Passphrase, TlsConfig, TlsPem, not_null,
 };
 pub use store::system_roots::SystemRoots;
 pub use store::warning::TlsWarning;

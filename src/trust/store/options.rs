@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
 use super::system_roots::SystemRoots;
 use super::warning::TlsWarning;
@@ -47,10 +47,12 @@ pub struct TlsConfig {
     /// The policy if others can read the file of the private key.
     pub key_permissions: KeyPermissionPolicy,
     /// A PEM file with further trusted certificates, or `None`.
+    #[serde(deserialize_with = "not_null")]
     pub trusted_certificates: Option<PathBuf>,
     /// A file with certificates that are refused, or `None`. All certificates that they have issued
     /// are refused too. Its entries are hashes of public keys, as `phalanx certs revoke` prints
     /// them, or certificates in PEM.
+    #[serde(deserialize_with = "not_null")]
     pub revoked_certificates: Option<PathBuf>,
     /// The setting for the CAs of the system.
     pub system_roots: SystemRoots,
@@ -63,6 +65,19 @@ pub struct TlsConfig {
     pub client_auth: ClientAuth,
     /// True if connections need a hybrid key exchange with ML-KEM.
     pub require_post_quantum: bool,
+}
+
+/// Reads a setting that may be absent, but not null. A template renders a missing value as null,
+/// and that must not switch a protection off.
+///
+/// # Errors
+///
+/// Those of `T`.
+#[doc(hidden)]
+pub fn not_null<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    deserializer: D,
+) -> Result<Option<T>, D::Error> {
+    T::deserialize(deserializer).map(Some)
 }
 
 /// Certificate chain and private key as texts for variables. Each is PEM, or PEM in base64.

@@ -56,6 +56,8 @@ fn invalid_config_fails_without_repeating_secrets() {
     for config in [
         json!({"securty": {}}),
         json!({"security": null}),
+        json!({"security": {"revoked_certificates": null}}),
+        json!({"security": {"trusted_certificates": null}}),
         json!({"security": {"identity": {"commonname": ["a"]}}}),
         json!({"security": {"passphrase": "271828"}}),
         json!({"security": {"key_store": {"password": 271_828}}}),
@@ -69,6 +71,20 @@ fn invalid_config_fails_without_repeating_secrets() {
         let error = from_value::<NodeConfig>(config.clone()).err();
         let error = error.unwrap_or_else(|| panic!("{config} is accepted"));
         assert!(!error.to_string().contains("271828"), "{error}");
+    }
+}
+
+#[cfg(feature = "daemon")]
+#[test]
+fn admin_config_rejects_null_protection() {
+    let read = from_value::<phalanx::admin::AdminConfig>;
+    assert!(read(json!({"tls": {"trust": {}}})).unwrap().tls.is_some());
+    for config in [
+        json!({"token": null}),
+        json!({"tls": null}),
+        json!({"tls": {"trust": {}, "clients": null}}),
+    ] {
+        assert!(read(config.clone()).is_err(), "{config} is accepted");
     }
 }
 
