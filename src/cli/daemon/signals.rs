@@ -1,8 +1,8 @@
 //! [`SignalListener`]: SIGINT and SIGTERM end a process, and SIGHUP makes it read its files again.
 
-use crate::cli::term::exit::CommandError;
-#[cfg(unix)]
-use crate::cli::term::exit::ExitStatus;
+use std::io;
+
+use crate::cli::term::exit::{CommandError, ExitStatus};
 
 /// The signals that this process receives. As soon as this value exists, no signal ends the process
 /// by itself.
@@ -13,18 +13,15 @@ pub(crate) struct SignalListener {
     interrupt: tokio::signal::unix::Signal,
     #[cfg(unix)]
     terminate: tokio::signal::unix::Signal,
+    #[cfg(windows)]
+    ctrl_c: tokio::signal::windows::CtrlC,
 }
 
 #[cfg(unix)]
 impl SignalListener {
     pub(crate) fn new() -> Result<Self, CommandError> {
         use tokio::signal::unix::{SignalKind, signal};
-        let listen = |kind| {
-            signal(kind).map_err(|error| {
-                let text = format!("cannot receive signals: {error}");
-                CommandError::new(ExitStatus::CannotStart, text)
-            })
-        };
+        let listen = |kind| signal(kind).map_err(listen_error);
         // Log rotation and other tools send these. tokio never removes a handler, so they are
         // ignored from now on.
         drop(listen(SignalKind::user_defined1())?);
@@ -46,19 +43,23 @@ impl SignalListener {
     }
 }
 
-#[cfg(not(unix))]
-impl Signals {
-    pub(crate) fn new() -> Result<Self, Failure> {
-        Ok(Self {})
+#[cfg(windows)]
+impl SignalListener {
+    pub(crate) fn new() -> Result<Self, CommandError> {
+        let ctrl_c = tokio::signal::windows::ctrl_c().map_err(listen_error)?;
+        Ok(Self { ctrl_c })
     }
 
     /// Returns the next signal. Cancel safe.
-    pub(crate) async fn next(&mut self) -> Asked {
-        match tokio::signal::ctrl_c().await {
-            Ok(()) => Asked::End("Ctrl-C"),
-            Err(_) => std::future::pending().await,
-        }
+    pub(crate) async fn next(&mut self) -> SignalAction {
+        self.ctrl_c.recv().await;
+        SignalAction::Shutdown("Ctrl-C")
     }
+}
+
+fn listen_error(error: io::Error) -> CommandError {
+    let text = format!("cannot receive signals: {error}");
+    CommandError::new(ExitStatus::CannotStart, text)
 }
 
 impl SignalListener {
@@ -78,5 +79,6 @@ pub(crate) enum SignalAction {
     /// End the process. The value is the name of the signal.
     Shutdown(&'static str),
     /// Read the configuration and the certificate files again (SIGHUP).
+    #[cfg_attr(windows, expect(dead_code, reason = "Windows has no SIGHUP"))]
     Reload,
 }

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use crate::api::node::Node;
 #[cfg(doc)]
 use crate::config::DEFAULT_CLUSTER;
-use crate::config::trimmed_elements;
-use crate::config::{NodeConfig, NodeSecurity};
+use crate::config::{NodeConfig, NodeSecurity, trimmed_elements};
 use crate::error::{ConfigField, ConfigFieldError, StartError};
 use crate::messenger::MessagingConfig;
 use crate::runtime::traits::NodeRuntime;
