@@ -34,6 +34,7 @@ use phalanx::{Node, TlsConfig};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
+#[cfg(unix)]
 use tokio::signal::unix::{SignalKind, signal};
 
 use network::PeerClientFactory;
@@ -153,14 +154,16 @@ async fn serve(options: &CliOptions<'_>) -> Result<(), BoxError> {
     let clients = TcpListener::bind(options["--client"]).await?;
     eprintln!("{id} serves clients at {}", clients.local_addr()?);
 
+    #[cfg(unix)]
     let mut terminated = signal(SignalKind::terminate())?;
-    let mut interrupted = signal(SignalKind::interrupt())?;
+    #[cfg(windows)]
+    let mut terminated = tokio::signal::windows::ctrl_close()?;
     tokio::select! {
         () = voters::reconcile_loop(node.clone(), raft.clone(), id) => {}
         () = leader_job::run(raft.clone(), id) => {}
         failed = service.serve_clients(clients) => failed?,
         _ = terminated.recv() => {}
-        _ = interrupted.recv() => {}
+        interrupted = tokio::signal::ctrl_c() => interrupted?,
     }
     // The others learn that this node does not come back by itself, and continue without its vote.
     let stop_reason = node.leave(Duration::from_secs(5)).await;
