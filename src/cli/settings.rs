@@ -12,19 +12,19 @@ pub(crate) struct SettingArgs {
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
     /// The member id: `nodeId` of a broker, which is a number, or `memberId` of a gateway.
-    #[arg(long, value_name = "ID", visible_alias = "node")]
+    #[arg(long, value_name = "ID", visible_alias = "node", value_parser = not_empty)]
     id: Option<String>,
     /// The address on which the node listens for other nodes: HOST, HOST:PORT or :PORT.
-    #[arg(long, value_name = "ADDRESS")]
+    #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
     bind: Option<String>,
     /// The address at which other nodes reach this one: HOST, HOST:PORT or :PORT.
-    #[arg(long, value_name = "ADDRESS")]
+    #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
     advertise: Option<String>,
     /// A contact point. May be repeated, or be a list with commas.
     #[arg(long, value_name = "HOST:PORT", visible_alias = "contact")]
     join: Vec<String>,
     /// The management port: -1 for none, 0 for a free one.
-    #[arg(long, value_name = "PORT", allow_negative_numbers = true)]
+    #[arg(long, value_name = "PORT", allow_negative_numbers = true, value_parser = not_empty)]
     management_port: Option<String>,
 }
 
@@ -78,6 +78,22 @@ impl SettingArgs {
             })
         })
         .collect()
+    }
+}
+
+/// Refuses an empty value, which mostly comes from a missing shell variable. It would select the
+/// default, such as the id 0 or all addresses, even if the file has a value.
+fn not_empty(text: &str) -> Result<String, &'static str> {
+    if text.trim().is_empty() {
+        return Err("it is empty; give a value, or omit the flag");
+    }
+    Ok(text.to_owned())
+}
+
+fn parse_address(text: &str) -> Result<String, &'static str> {
+    match split_address(Some(text)) {
+        (_, Some("")) => Err("the port after the colon is missing"),
+        _ => not_empty(text),
     }
 }
 

@@ -62,6 +62,23 @@ fn config_show_names_flag_as_source() {
 }
 
 #[test]
+fn empty_flag_does_not_select_default() {
+    for flag in [
+        "--id=",
+        "--bind=",
+        "--bind=a:",
+        "--advertise= ",
+        "--management-port=",
+    ] {
+        let (code, _, err) = run(phalanx(&[]).args(["config", "show", flag]));
+        assert_eq!(code, Some(2), "{flag}: {err}");
+    }
+    // The first node has no contact point, and `::` has no port.
+    let (code, _, err) = run(phalanx(&[]).args(["config", "show", "--join=", "--bind=::"]));
+    assert_eq!(code, Some(0), "{err}");
+}
+
+#[test]
 fn help_lists_everyday_commands_and_aliases() {
     let output = |line: &str| {
         let (code, out, err) = run(phalanx(&[]).args(line.split(' ')));
