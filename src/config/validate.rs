@@ -487,9 +487,14 @@ impl<'a> ConfigValidator<'a> {
             metrics.map(|metrics| (".metrics.port", &metrics.address, metrics.port)),
         ];
         let listeners: Vec<_> = listeners.into_iter().flatten().collect();
+        let ip_of = |host: &str| match host {
+            "localhost" => "127.0.0.1".to_owned(),
+            host => host.to_owned(),
+        };
         for (index, (suffix, address, port)) in listeners.iter().enumerate() {
             let is_same = |(_, other, other_port): &&(&str, &String, u16)| {
-                let is_shared = other == address || is_wildcard(other) || is_wildcard(address);
+                let is_shared =
+                    ip_of(other) == ip_of(address) || is_wildcard(other) || is_wildcard(address);
                 *port != 0 && port == other_port && is_shared
             };
             if let Some((other, ..)) = listeners[..index].iter().find(is_same) {

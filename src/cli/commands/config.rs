@@ -1,5 +1,7 @@
 //! `phalanx config`: shows and checks settings, and lists all variables.
 
+use std::net::ToSocketAddrs;
+
 use clap::{Subcommand, ValueEnum};
 use serde::Serialize;
 
@@ -13,7 +15,7 @@ use crate::cli::term::output::{
 };
 use phalanx_admin::AdminServer;
 use phalanx_config::schema::{self, SettingKey};
-use phalanx_config::{ConfigError, Diagnostic, DisplayValue, LoadedConfig, SettingEntry};
+use phalanx_config::{ConfigError, Diagnostic, DisplayValue, LoadedConfig, Setting, SettingEntry};
 use phalanx_gossip::member::Role;
 
 /// Arguments of `phalanx config`.
@@ -128,10 +130,14 @@ pub(crate) fn check(
             let errors = if *settings_only {
                 Vec::new()
             } else {
+                loaded.warnings.extend(unresolved_advertised_host(&loaded));
                 block_on(start_errors(input.section.into(), &loaded))
             };
             // An error names only the first file that is missing.
-            loaded.warnings.extend(loaded.missing_files());
+            let is_reported = |key: &SettingKey| errors.iter().any(|it| it.contains(&key.path));
+            let mut missing = loaded.missing_files();
+            missing.retain(|file| !file.setting.is_some_and(is_reported));
+            loaded.warnings.extend(missing);
             report_warnings(&loaded.warnings);
             for error in &errors {
                 eprintln!("error: {error}");
@@ -176,6 +182,22 @@ async fn start_errors(role: Role, loaded: &LoadedConfig) -> Vec<String> {
         errors.push(from_admin_error(&error, &loaded.settings).text);
     }
     errors
+}
+
+/// Returns a warning if the advertised host has no address. It is no error, because the node starts
+/// and waits for the address.
+fn unresolved_advertised_host(loaded: &LoadedConfig) -> Option<Diagnostic> {
+    let host = loaded.node.advertised_host.as_deref()?;
+    let error = (host, 0).to_socket_addrs().err()?;
+    let is_host = |it: &&Setting| it.key.path.ends_with(".advertisedHost") && it.is_set();
+    // The later setting is the more specific one, which overrides the other.
+    let setting = loaded.settings.iter().filter(is_host).last()?;
+    Some(Diagnostic {
+        source: setting.source.clone(),
+        setting: Some(setting.key),
+        text: format!("`{host}` has no address ({error}), so the node would wait for one"),
+        remedy: "correct the name or the DNS".to_owned(),
+    })
 }
 
 fn env(section: Option<Role>, format: OutputFormat) -> ExitStatus {

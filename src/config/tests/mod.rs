@@ -121,6 +121,10 @@ fn conflicting_settings_are_rejected() {
         (format!("{tls} {quic}=26503").as_str(), ""),
         ("MANAGEMENT_SERVER_PORT=26502", "INTERNALAPI_PORT"),
         (
+            "MANAGEMENT_SERVER_PORT=26502 ZEEBE_BROKER_NETWORK_HOST=localhost",
+            "INTERNALAPI_PORT",
+        ),
+        (
             format!("{metrics} MANAGEMENT_SERVER_METRICS_ADDRESS=127.0.0.2").as_str(),
             "",
         ),

@@ -128,8 +128,16 @@ fn config_check_finds_start_failures() {
             last.starts_with("error: ") && last.contains(variable),
             "{err}"
         );
+        assert!(
+            !err.contains(&format!("warning: environment variable {variable}")),
+            "{err}"
+        );
         assert_eq!(run(command.arg("--settings-only")).0, Some(0), "{variable}");
     }
+
+    let (code, _, err) = run(phalanx(&[]).args(["validate", "--advertise", "nobody.invalid"]));
+    assert_eq!(code, Some(0), "{err}");
+    assert!(err.contains("`nobody.invalid` has no address"), "{err}");
 
     let crl = fixture.directory().join("crl.pem");
     fs::write(
