@@ -115,9 +115,9 @@ fn config_check_finds_start_failures() {
     for (variable, value) in [
         (KEY, "missing.key"),
         (KEY, other.key.to_str().unwrap()),
-        ("ZEEBE_BROKER_CLUSTER_TOKENFILE", "missing"),
+        ("ZEEBE_BROKER_CLUSTER_TOKENFILE", "/missing/token"),
         ("ZEEBE_BROKER_NETWORK_HOST", "192.0.2.1"),
-        ("MANAGEMENT_SERVER_TOKENFILE", "missing"),
+        ("MANAGEMENT_SERVER_TOKENFILE", "/missing/token"),
     ] {
         let mut command = phalanx(&variables);
         command.env(variable, value).args(["config", "check"]);

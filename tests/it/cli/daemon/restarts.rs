@@ -30,12 +30,13 @@ fn killed_daemon_is_declared_dead_and_rejoins() {
         let suspected = seen_by_all(&others, victim, &["suspect", "dead"], killed);
         let dead = seen_by_all(&others, victim, &["dead"], killed);
         for other in others {
-            let log = other.process.stderr();
-            let line = |what: &str| {
-                let wanted = format!("member {what} member={victim} addr=127.0.0.1:");
-                log.lines().any(|line| line.contains(&wanted))
-            };
-            assert!(line("suspected") && line("died"), "{log}");
+            // Another thread writes the log, so it may be behind the view.
+            wait_until("the death is logged", TIMEOUT, || {
+                let log = other.process.stderr();
+                let has =
+                    |what| log.contains(&format!("member {what} member={victim} addr=127.0.0.1:"));
+                (has("suspected") && has("died")).then_some(()).ok_or(log)
+            });
         }
 
         let started = now();
@@ -103,7 +104,7 @@ fn second_signal_stops_daemon_immediately() {
     // The paused broker does not confirm that the other one leaves.
     brokers[1].signal("STOP");
     brokers[0].signal("TERM");
-    let leaving = "leaving the cluster; a second signal stops the process at once";
+    let leaving = "leaving the cluster; a second signal exits at once";
     wait_until("it is leaving", TIMEOUT, || {
         let log = brokers[0].process.stderr();
         log.contains(leaving).then_some(()).ok_or(log)
