@@ -49,10 +49,17 @@ impl SettingArgs {
         };
         let (host, port) = split_address(self.bind.as_deref());
         let (advertised_host, advertised_port) = split_address(self.advertise.as_deref());
+        // A broker's `internalApi.host` also overrides `network.advertisedHost`. So the flag resets
+        // it, and sets `network.host`.
+        let (host_prefix, reset) = match role {
+            Role::Broker => ("zeebe.broker.network", host.and(Some(""))),
+            Role::Gateway => (network, None),
+        };
         let contacts = (!self.join.is_empty()).then(|| self.join.join(","));
         [
             ("--id", cluster.as_str(), id, self.id.as_deref()),
-            ("--bind", network, "host", host),
+            ("--bind", host_prefix, "host", host),
+            ("--bind", network, "host", reset),
             ("--bind", network, "port", port),
             ("--advertise", network, "advertisedHost", advertised_host),
             ("--advertise", network, "advertisedPort", advertised_port),

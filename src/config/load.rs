@@ -125,7 +125,11 @@ fn resolve(
     let from_json = read_json(section, variables, &mut diagnostics);
     let from_environment = reader::overlay(from_json, from_variables);
     let from_flags = reader::read_flags(flags, section, &mut diagnostics);
-    let overrides = reader::overlay(from_flags, from_environment);
+    // Unlike a blank variable, a blank flag does not give way to the next source.
+    let has_flag = |raw: &RawSettingValue| from_flags.iter().any(|it| it.key.path == raw.key.path);
+    let mut overrides = from_environment;
+    overrides.retain(|raw| !has_flag(raw));
+    overrides.extend(from_flags);
     let settings = Settings::resolve(section, from_file, &overrides, &mut diagnostics);
     let tls_switch = settings.by_suffix(".security.enabled");
     tls_typos::report_typos(!tls_switch.source.is_default(), &mut diagnostics);

@@ -62,6 +62,33 @@ fn config_show_names_flag_as_source() {
 }
 
 #[test]
+fn bind_flag_keeps_advertised_host() {
+    let fixture = BrokerFixture::new(1);
+    let variables = [
+        (
+            "ZEEBE_BROKER_NETWORK_ADVERTISEDHOST",
+            "192.0.2.7".to_owned(),
+        ),
+        (
+            "ZEEBE_BROKER_NETWORK_INTERNALAPI_HOST",
+            "192.0.2.1".to_owned(),
+        ),
+    ];
+    let args = ["--bind", "127.0.0.1:0", "--management-port", "-1"];
+    let broker = fixture.start_with_args(0, &variables, &args);
+    let log = wait_until("it listens", TIMEOUT, || {
+        let log = broker.process.stderr();
+        log.contains("broker started")
+            .then(|| log.clone())
+            .ok_or(log)
+    });
+    assert!(
+        log.contains("bound=127.0.0.1:") && log.contains("advertised=192.0.2.7:"),
+        "{log}"
+    );
+}
+
+#[test]
 fn empty_flag_does_not_select_default() {
     for flag in [
         "--id=",
