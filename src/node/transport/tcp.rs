@@ -25,6 +25,7 @@ const BACKLOG: i32 = 1_024;
 /// The longest TCP segment, in bytes. With its headers it fits into 1,280 bytes. Every IPv6 network
 /// must carry such packets, and most tunnels do. On some paths, longer packets are lost without an
 /// error, and Linux does not detect that by default.
+#[cfg(target_os = "linux")]
 const SEGMENT_LEN_MAX: u32 = 1_220;
 /// The number of unsent bytes at which the system accepts no more.
 #[cfg(target_os = "linux")]

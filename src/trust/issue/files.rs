@@ -15,6 +15,7 @@ pub struct FileBatch(Vec<NewFile>);
 struct NewFile {
     path: PathBuf,
     text: Zeroizing<String>,
+    #[cfg_attr(not(unix), expect(dead_code, reason = "only Unix has modes"))]
     mode: u32,
 }
 

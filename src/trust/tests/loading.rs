@@ -1,8 +1,6 @@
 //! Loading of certificates. The tests check the presented certificates, the refusals at the start,
 //! and the errors.
 
-use std::fs;
-
 use super::*;
 
 /// The chain file may list other trusted certificates. The node sends only those that belong to its
@@ -117,6 +115,7 @@ fn load_rejects_unusable_own_certificate() {
 #[cfg(unix)]
 #[test]
 fn certificate_files_are_read_through_symlinks() {
+    use std::fs;
     use std::os::unix::fs::symlink;
 
     let directory = tempfile::tempdir().unwrap();
