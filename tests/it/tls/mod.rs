@@ -6,5 +6,6 @@ mod certificates;
 #[cfg(feature = "daemon")]
 mod handshake_sizes;
 pub(crate) mod openssl_recipes;
-#[cfg(feature = "daemon")]
+// It uses helpers of `certificates`.
+#[cfg(all(target_os = "linux", feature = "daemon"))]
 mod post_quantum;
