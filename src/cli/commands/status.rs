@@ -8,10 +8,10 @@ use crate::cli::term::exit::ExitStatus;
 use crate::cli::term::output::print_result;
 use phalanx_admin::{CertificatesView, TopologyView};
 use phalanx_gossip::member::{MemberState, Role};
+use phalanx_node::wall_clock;
 use phalanx_protocol::membership::QuorumStatus;
+use phalanx_time::UtcDateTime;
 
-/// A certificate with fewer days left is a problem. The dashboard and the alerts have this limit too.
-const DAYS_LEFT_MIN: u64 = 3;
 /// The maximum number of members whose problems are listed.
 const IDS_SHOWN: usize = 5;
 
@@ -138,11 +138,21 @@ fn certificate(certificates: Option<&CertificatesView>) -> StatusCheck {
             subject,
             not_after,
             days_left,
+            members,
             ..
-        }) => (
-            *days_left >= DAYS_LEFT_MIN,
-            format!("{subject}, until {not_after}, days left: {days_left}"),
-        ),
+        }) => {
+            let text = format!("{subject}, until {not_after}, days left: {days_left}");
+            let renew_by = members
+                .first()
+                .and_then(|own| UtcDateTime::parse(&own.renew_by));
+            match renew_by.filter(|at| *at <= wall_clock()) {
+                Some(at) => (
+                    false,
+                    format!("{text}; its renewal was due at {}", UtcDateTime(at)),
+                ),
+                None => (true, text),
+            }
+        }
         None => (true, "none, because TLS is off".to_owned()),
     };
     StatusCheck {

@@ -1,12 +1,16 @@
 //! Tests of `phalanx status`, and of the filters of `phalanx members`.
 
+use std::time::Duration;
+
+use phalanx_trust::DevCertificates;
 use serde_json::{Value, json};
 
 use crate::cli::admin::http_api::run;
 use crate::cli::fixture::{
     BrokerFixture, BrokerSecurity, TIMEOUT, all_but, phalanx, wait_for_view,
 };
-use crate::support::wait_until;
+use crate::support::{now, wait_until};
+use crate::tls::openssl_recipes::NodeCertFiles;
 
 /// Runs a command against a broker. Returns its exit code and its standard output.
 fn ask(fixture: &BrokerFixture, id: usize, line: &str) -> (Option<i32>, String) {
@@ -42,6 +46,23 @@ fn status_fails_while_member_is_dead() {
     let (code, out) = ask(&fixture, 0, "status -o json");
     let report: Value = serde_json::from_str(&out).unwrap();
     assert_eq!((code, &report["ok"]), (Some(1), &json!(false)));
+}
+
+#[test]
+fn status_fails_only_after_renew_by_time() {
+    let hour = Duration::from_secs(3_600);
+    for (age, code, words) in [(0, 0, "certificate  ok"), (20, 1, "its renewal was due")] {
+        let fixture = BrokerFixture::new(1);
+        let ca = DevCertificates::with_lifetime(24 * hour, now() - age * hour).unwrap();
+        let files = ca.write_node(fixture.directory(), "node").unwrap();
+        let security = BrokerSecurity::Tls(NodeCertFiles {
+            chain: files.certificate_chain,
+            key: files.private_key,
+            trusted: None,
+        });
+        let _broker = fixture.start(0, &security);
+        wait_for_status(&fixture, code, words);
+    }
 }
 
 #[test]
