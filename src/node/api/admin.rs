@@ -30,11 +30,14 @@ pub struct AdminHandle<'a>(&'a Node);
 
 impl Node {
     /// Returns whether the node is ready. See [`Node::joined`]. It is not ready while its
-    /// certificate is expired.
+    /// certificate is expired, or while the machine has lost the advertised address.
     #[must_use]
     pub fn is_ready(&self) -> bool {
-        let has_joined = self.shared.core().joining().is_ready();
-        has_joined && !AdminHandle::new(self).is_certificate_expired()
+        let is_member = {
+            let core = self.shared.core();
+            core.joining().is_ready() && core.joining().has_usable_address()
+        };
+        is_member && !AdminHandle::new(self).is_certificate_expired()
     }
 }
 

@@ -13,7 +13,7 @@ use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
 use super::tasks::TaskResult;
@@ -22,6 +22,7 @@ use crate::error::{ConfigField, ConfigFieldError, StartError};
 use crate::runtime::clock::NodeClock;
 use crate::telemetry::isolation::DNS_GRACE_PERIOD;
 use crate::transport::advertise::{self, is_local_ip};
+use crate::transport::tcp::ClusterListener;
 use phalanx_protocol::membership::{AddressStatus, ContactPoint};
 use phalanx_time::Timestamp;
 
@@ -29,8 +30,10 @@ use phalanx_time::Timestamp;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between checks otherwise.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// The timeout of a connection to the node's own advertised address.
+/// The timeout of all connections to the node's own advertised address.
 const SELF_DIAL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The number of these connections that must arrive. A TCP probe can look like one of them.
+const SELF_DIALS: usize = 3;
 
 /// See the [module documentation](self).
 pub(crate) struct AddressWatcher {
@@ -51,12 +54,15 @@ pub(crate) struct AddressWatcher {
     unverified: Option<IpAddr>,
     /// The error of the last lookup of `host`.
     resolve_error: Option<io::Error>,
+    /// Changes whenever the listener gets a connection without data, such as a self-dial.
+    empty_connections: watch::Sender<()>,
 }
 
 impl AddressWatcher {
     /// Finds the first address of a node that listens on `bound`.
     pub(crate) async fn new(
         config: &NodeConfig,
+        listener: &ClusterListener,
         bound: SocketAddr,
         clock: NodeClock,
     ) -> Result<Self, StartError> {
@@ -73,6 +79,7 @@ impl AddressWatcher {
             foreign_since: None,
             unverified: None,
             resolve_error: None,
+            empty_connections: watch::Sender::new(()),
         };
         let ips = watcher.resolve_host().await;
         if let Some(&ip) = ips.first() {
@@ -81,8 +88,19 @@ impl AddressWatcher {
                 let mismatch = ConfigFieldError::AddressFamilyMismatch { ip, bound };
                 return Err(ConfigField::AdvertisedHost.invalid()(mismatch));
             }
-            watcher.apply_resolved(&ips);
-            watcher.verify_forwarding().await;
+            watcher.apply_resolved(&ips, false);
+            // No task accepts connections yet. A peer that dials in this moment tries again.
+            let arrivals = watcher.empty_connections();
+            let accept = async {
+                while listener.accept().await.is_ok() {
+                    arrivals.send_replace(());
+                }
+            };
+            tokio::select! {
+                biased;
+                () = watcher.verify_forwarding() => {}
+                () = accept => {}
+            }
         } else if let Some(warning) = watcher.detect().await {
             tracing::warn!(advertised = %watcher.addr.ip(), "{warning}");
         }
@@ -95,6 +113,11 @@ impl AddressWatcher {
 
     pub(crate) const fn status(&self) -> AddressStatus {
         self.status
+    }
+
+    /// Returns the sender with which the listener reports each connection without data.
+    pub(crate) fn empty_connections(&self) -> watch::Sender<()> {
+        self.empty_connections.clone()
     }
 
     /// Fails if the last lookup of the advertised host has failed.
@@ -110,7 +133,12 @@ impl AddressWatcher {
     }
 
     /// Reports each change of the address. Returns if nothing can change any more.
-    pub(crate) async fn run(mut self, results: mpsc::Sender<TaskResult>) {
+    /// `is_accepted` tells whether a contact point has accepted the present address.
+    pub(crate) async fn run(
+        mut self,
+        is_accepted: impl Fn() -> bool,
+        results: mpsc::Sender<TaskResult>,
+    ) {
         let is_dynamic = match &self.host {
             Some(host) => is_name(host),
             None => self.bound.is_unspecified(),
@@ -118,11 +146,21 @@ impl AddressWatcher {
         if !is_dynamic && self.bind_name.is_none() {
             return;
         }
-        if let Some(doubt) = self.doubt() {
-            tracing::info!("the advertised address is not verified yet: {doubt}");
-        }
-        let mut warn_at = Some(self.clock.now() + DNS_GRACE_PERIOD);
+        let mut was_verified = true;
+        let mut warn_at = None;
         loop {
+            let doubt = self.doubt();
+            if let Some(doubt) = &doubt {
+                if was_verified {
+                    tracing::info!("the advertised address is not verified yet: {doubt}");
+                    warn_at = Some(self.clock.now() + DNS_GRACE_PERIOD);
+                } else if warn_at.take_if(|at| *at <= self.clock.now()).is_some() {
+                    tracing::warn!(
+                        "the advertised address is still not verified: {doubt}. Check advertisedHost, the DNS and the network interfaces"
+                    );
+                }
+            }
+            was_verified = doubt.is_none();
             sleep(match self.status {
                 AddressStatus::Unverified => RETRY_INTERVAL,
                 AddressStatus::Known | AddressStatus::Forwarded => CHECK_INTERVAL,
@@ -133,7 +171,7 @@ impl AddressWatcher {
                 return;
             }
             let before = (self.addr, self.status);
-            self.check().await;
+            self.check(is_accepted()).await;
             if self.addr != before.0 {
                 tracing::info!(addr = %self.addr, previous = %before.0, "new advertised address");
             }
@@ -141,23 +179,22 @@ impl AddressWatcher {
                 let changed = TaskResult::AddressChanged(self.addr, self.status);
                 let _ = results.send(changed).await;
             }
-            if let Some(doubt) = self.doubt()
-                && warn_at.take_if(|at| *at <= self.clock.now()).is_some()
-            {
-                tracing::warn!(
-                    "the advertised address is still not verified: {doubt}. Check advertisedHost, the DNS and the network interfaces"
-                );
-            }
         }
     }
 
     /// Looks for a better address.
-    async fn check(&mut self) {
+    async fn check(&mut self, is_accepted: bool) {
         let ips = self.resolve_host().await;
         if ips.first().is_some_and(|ip| self.accepts(*ip)) {
-            self.apply_resolved(&ips);
-            self.verify_forwarding().await;
-        } else if !self.is_preferred || (self.host.is_none() && !self.is_local(self.addr.ip())) {
+            self.apply_resolved(&ips, is_accepted);
+            return self.verify_forwarding().await;
+        }
+        let is_settled = match self.status {
+            AddressStatus::Known => self.is_preferred && self.is_local(self.addr.ip()),
+            AddressStatus::Forwarded => true,
+            AddressStatus::Unverified => false,
+        };
+        if !is_settled {
             self.detect().await;
         }
     }
@@ -175,7 +212,7 @@ impl AddressWatcher {
     }
 
     /// Chooses among the addresses of the advertised host. The listener accepts the first one.
-    fn apply_resolved(&mut self, ips: &[IpAddr]) {
+    fn apply_resolved(&mut self, ips: &[IpAddr], is_accepted: bool) {
         self.unverified = None;
         let current = self.addr.ip();
         let is_literal = self.host.as_deref().is_some_and(|host| !is_name(host));
@@ -189,12 +226,14 @@ impl AddressWatcher {
         } else {
             let now = self.clock.now();
             let is_lasting = now >= *self.foreign_since.get_or_insert(now) + DNS_GRACE_PERIOD;
-            // One of several DNS servers may still have the previous address in its cache.
-            if !is_lasting && self.is_preferred && self.is_local(current) {
+            let foreign = kept.unwrap_or(ips[0]);
+            // DNS may have a previous address for any time, so an address that works stays.
+            let works = (self.is_preferred || is_accepted) && self.is_local(current);
+            if works && (!is_lasting || is_same_network(current, foreign)) {
+                self.unverified = Some(foreign);
                 return;
             }
             let was_forwarded = kept.is_some() && self.status == AddressStatus::Forwarded;
-            let foreign = kept.unwrap_or(ips[0]);
             if is_lasting || was_forwarded {
                 (foreign, AddressStatus::Forwarded)
             } else {
@@ -230,7 +269,8 @@ impl AddressWatcher {
             self.is_preferred = detected.is_routed && self.host.is_none();
         }
         let is_unreachable = detected.is_unreachable && self.addr.ip().is_loopback();
-        self.status = if self.host.is_some() || is_unreachable {
+        let is_lost = !self.is_local(self.addr.ip());
+        self.status = if self.host.is_some() || is_unreachable || is_lost {
             AddressStatus::Unverified
         } else {
             AddressStatus::Known
@@ -248,15 +288,22 @@ impl AddressWatcher {
         ips.find(|ip| has_moved && is_local_ip(*ip))
     }
 
-    /// Takes the unverified address if a connection to it succeeds. A port forward usually works
-    /// from the inside too, and a previous address is usually dead.
+    /// Takes the unverified address if connections to it arrive at this node. A port forward
+    /// usually works from the inside too. A previous address is dead, or belongs to another pod.
     async fn verify_forwarding(&mut self) {
         let Some(ip) = self.unverified else {
             return;
         };
         let addr = SocketAddr::new(ip, self.addr.port());
-        let connect = self.clock.runtime.connect(addr, self.bound);
-        if matches!(timeout(SELF_DIAL_TIMEOUT, connect).await, Ok(Ok(_))) {
+        let self_dials = async {
+            for _ in 0..SELF_DIALS {
+                let mut arrivals = self.empty_connections.subscribe();
+                drop(self.clock.runtime.connect(addr, self.bound).await.ok()?);
+                arrivals.changed().await.ok()?;
+            }
+            Some(())
+        };
+        if timeout(SELF_DIAL_TIMEOUT, self_dials).await == Ok(Some(())) {
             self.addr = addr;
             self.status = AddressStatus::Forwarded;
             self.is_preferred = true;
@@ -307,6 +354,7 @@ fn is_name(host: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::transport::tcp;
     use phalanx_gossip::member::MemberId;
 
     /// This address is reserved for documentation, so no machine has it.
@@ -316,7 +364,9 @@ mod tests {
         let mut config = NodeConfig::new(MemberId::new("0").unwrap());
         config.advertised_host = Some(host.to_owned());
         let clock = NodeClock::start(config.runtime());
-        let watcher = AddressWatcher::new(&config, bound.parse().unwrap(), clock).await;
+        let any_port = "127.0.0.1:0".parse().unwrap();
+        let (listener, _) = tcp::bind(any_port, false, &*clock.runtime).unwrap();
+        let watcher = AddressWatcher::new(&config, &listener, bound.parse().unwrap(), clock).await;
         watcher.unwrap()
     }
 
@@ -346,9 +396,25 @@ mod tests {
             (&[foreign], (foreign, AddressStatus::Forwarded)),
             (&[local], (local, AddressStatus::Known)),
         ] {
-            watcher.apply_resolved(answer);
+            watcher.apply_resolved(answer, false);
             assert_eq!((watcher.addr().ip(), watcher.status()), expected);
             sleep(DNS_GRACE_PERIOD).await;
+        }
+    }
+
+    #[tokio::test]
+    async fn accepted_address_outlasts_stale_answer() {
+        let [own, stale] = ["203.0.113.2", FOREIGN].map(|ip| ip.parse::<IpAddr>().unwrap());
+        for (is_accepted, expected) in [(true, own), (false, stale)] {
+            let mut watcher = watcher("localhost", "203.0.113.2:7").await;
+            tokio::time::pause();
+            watcher.is_preferred = false;
+            watcher.apply_resolved(&[stale], false);
+            assert_eq!(watcher.addr().ip(), own);
+            sleep(DNS_GRACE_PERIOD).await;
+            watcher.apply_resolved(&[stale], is_accepted);
+            assert_eq!(watcher.addr().ip(), expected);
+            tokio::time::resume();
         }
     }
 }

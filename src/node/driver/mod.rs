@@ -189,6 +189,7 @@ impl Driver {
             listener,
             dial_config.security.subscribe(),
             dial_config.handshake_timeout,
+            address.empty_connections(),
             result_sender.clone(),
         ));
         if let Some(quic) = &dial_config.quic {
@@ -203,7 +204,9 @@ impl Driver {
         if let Some(reloader) = reloader {
             background.spawn(reloader.run(result_sender.clone()));
         }
-        background.spawn(address.run(result_sender.clone()));
+        let state = Arc::clone(&shared);
+        let is_accepted = move || state.core().joining().is_address_accepted();
+        background.spawn(address.run(is_accepted, result_sender.clone()));
         let log = NodeLog::new(shared.core().local().id().clone());
         Self {
             shared,

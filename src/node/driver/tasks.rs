@@ -115,6 +115,7 @@ pub(crate) async fn accept(
     listener: ClusterListener,
     security: watch::Receiver<TransportSecurity>,
     handshake_timeout: Duration,
+    empty_connections: watch::Sender<()>,
     results: mpsc::Sender<TaskResult>,
 ) {
     let mut handshakes = JoinSet::new();
@@ -133,6 +134,7 @@ pub(crate) async fn accept(
                 };
                 let AcceptedTcp { stream, peer, permit } = accepted;
                 let (security, results) = (security.borrow().clone(), results.clone());
+                let empty_connections = empty_connections.clone();
                 handshakes.spawn(async move {
                     let secure = |stream| handshake::accept(stream, &security, handshake_timeout);
                     let first_byte_timeout = handshake_timeout.min(FIRST_BYTE_TIMEOUT);
@@ -142,7 +144,7 @@ pub(crate) async fn accept(
                             let _ = results.send(accepted).await;
                             return;
                         }
-                        Ok(Err(None)) => return,
+                        Ok(Err(None)) => return empty_connections.send_replace(()),
                         Ok(Err(Some(error))) => error,
                         Err(code) => code.into(),
                     };

@@ -136,7 +136,7 @@ pub(crate) async fn prepare(mut config: NodeConfig) -> Result<BoundSockets, Star
         addr: bind,
         source,
     })?;
-    let address = AddressWatcher::new(&config, bound, clock.clone()).await?;
+    let address = AddressWatcher::new(&config, &listener, bound, clock.clone()).await?;
     let advertised = address.addr();
     if let Some(tls) = &tls {
         warn_if_identity_mismatch(tls, &config, advertised.ip());

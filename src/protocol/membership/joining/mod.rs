@@ -155,6 +155,19 @@ impl JoinCoordinator {
         self.awaits_contact && !self.is_ready
     }
 
+    /// Returns whether a contact point has accepted the advertised address.
+    #[must_use]
+    pub const fn is_address_accepted(&self) -> bool {
+        self.is_address_accepted
+    }
+
+    /// Returns whether others can presumably reach the advertised address. This can change after
+    /// [`Event::Ready`].
+    #[must_use]
+    pub fn has_usable_address(&self) -> bool {
+        self.address_status != AddressStatus::Unverified || self.is_address_accepted
+    }
+
     /// Returns the cluster of this node.
     #[must_use]
     pub fn cluster(&self) -> ClusterInfo {
@@ -193,7 +206,11 @@ impl JoinCoordinator {
         }
     }
 
-    pub(super) const fn set_address_status(&mut self, status: AddressStatus) {
+    pub(super) fn set_address_status(&mut self, status: AddressStatus) {
+        // The machine may have lost the address since it was accepted.
+        if status == AddressStatus::Unverified {
+            self.is_address_accepted = false;
+        }
         self.address_status = status;
     }
 
@@ -471,9 +488,7 @@ impl JoinCoordinator {
         // the other TLS mode, the node is ready without further members.
         let has_enough = context.swim.view().validated_len() >= context.options.ready_members;
         let has_members = (has_enough && !self.awaits_contact) || self.tls_mode_split.is_detected();
-        let has_address =
-            self.address_status != AddressStatus::Unverified || self.is_address_accepted;
-        if self.has_found_cluster && has_members && has_address && !self.is_ready {
+        if self.has_found_cluster && has_members && self.has_usable_address() && !self.is_ready {
             self.is_ready = true;
             context.report(Event::Ready);
         }

@@ -265,7 +265,13 @@ fn node_follows_address_of_its_interface() {
     assert!(!network.is_ready(2), "it advertises loopback");
     ip(2, "addr add 10.77.0.2/24 dev eth0\n");
     network.wait_for_second_node_at("10.77.0.2");
-    ip(2, "addr flush dev eth0\naddr add 10.77.0.9/24 dev eth0\n");
+    ip(2, "addr flush dev eth0\n");
+    wait_until("node 2 is not ready", TIMEOUT, || {
+        (!network.is_ready(2))
+            .then_some(())
+            .ok_or(brokers[1].stderr())
+    });
+    ip(2, "addr add 10.77.0.9/24 dev eth0\n");
     network.wait_for_second_node_at("10.77.0.9");
 }
 
@@ -302,6 +308,26 @@ fn node_follows_address_of_its_name() {
         }
         fs::write(&hosts, "10.77.0.2 pod\n").unwrap();
         network.wait_for_second_node_at("10.77.0.2");
+    }
+}
+
+/// Both addresses accept connections, but only one of them leads to the node.
+#[test]
+fn node_tells_forwarded_from_reused_address() {
+    for (answer, expected) in [("10.77.0.1", "10.77.0.2"), ("10.77.0.50", "10.77.0.50")] {
+        let Some(network) = NamespaceNetwork::new(2, &["10.77.0.N/24 dev eth0"]) else {
+            return;
+        };
+        let forward = "table ip nat { chain output { type nat hook output priority -100; \
+                       ip daddr 10.77.0.50 dnat to 10.77.0.2; }; }\n";
+        network.exec(2, &["nft", "-f", "-"], forward);
+        let fixture = BrokerFixture::new(2);
+        let security = vec![BrokerSecurity::Plain; 2];
+        fs::write(fixture.directory().join("hosts"), format!("{answer} pod\n")).unwrap();
+        let first = network.start_pod(&fixture, 1, &security, None);
+        wait_for_log(&first, "listening");
+        let second = network.start_pod(&fixture, 2, &security, Some("pod"));
+        wait_for_log(&second, &format!("advertised={expected}:"));
     }
 }
 
