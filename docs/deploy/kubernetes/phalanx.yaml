@@ -63,6 +63,8 @@ spec:
                 fieldRef: {fieldPath: status.podIP}
             - {name: ZEEBE_BROKER_CLUSTER_CLUSTERNAME, value: phalanx}
             - {name: ZEEBE_BROKER_CLUSTER_CLUSTERSIZE, value: "3"}
+            # These brokers count for the majority. With a fixed list, scaling cannot produce two majorities.
+            - {name: ZEEBE_BROKER_CLUSTER_VOTERS, value: "0,1,2"}
             - {name: ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS, value: "phalanx:26502"}
             # A pod is ready only if the name above leads to the cluster. So a wrong one stops a rolling update at its first pod.
             - {name: ZEEBE_BROKER_CLUSTER_READYMEMBERS, value: "2"}

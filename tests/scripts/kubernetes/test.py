@@ -66,13 +66,8 @@ def renewed_secret(brokers):
 
 
 def scale_down(brokers):
-    """The remaining brokers get the new size first, so that each keeps its majority."""
-    brokers.patch({SIZE: "3"}, updateStrategy={"type": "OnDelete", "rollingUpdate": None})
-    for name in ["phalanx-0", "phalanx-1", "phalanx-2"]:
-        brokers.kubectl("delete", "pod", name)
-        wait_until(f"{name} is ready", lambda: brokers.kubectl("exec", name, "--", "phalanx", "ready"))
     brokers.size = 3
-    brokers.patch({SIZE: "3"}, replicas=3, updateStrategy={"type": "RollingUpdate"})
+    brokers.patch({SIZE: "3"}, replicas=3)
     brokers.wait_until_formed()
 
 
