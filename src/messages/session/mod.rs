@@ -114,6 +114,8 @@ impl MessageSession {
         let account = budget.map(BudgetAccount::new);
         if let Some(account) = &account {
             ours.eager_len = account.eager_len();
+            ours.calls_max = account.slots(ours.calls_max);
+            ours.streams_max = account.slots(ours.streams_max);
             ours.stream_window = ours.stream_window.min(BUFFER_LEN_MIN);
         }
         let first = match side {

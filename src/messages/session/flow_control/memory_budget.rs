@@ -24,6 +24,11 @@ const OVERHEAD_LEN: usize = 1024;
 const EAGER_CONNECTIONS_MAX: usize = 2;
 const EAGER_LEN_MAX: u32 = 2 << 20;
 const EAGER_LEN_MIN: u32 = 32 << 10;
+/// The number of connections that get all slots for calls and streams.
+const FULL_SLOTS_CONNECTIONS_MAX: usize = 4;
+/// Each further connection gets this many slots, divided by the number of connections.
+const SHARED_SLOTS: usize = 4_096;
+const SLOTS_MIN: usize = 32;
 /// The part of the backlog that is reserved while a handler begins, because it may reply at once.
 const RESERVED_REPLY_LEN: usize = 4 << 20;
 
@@ -281,6 +286,17 @@ impl BudgetAccount {
 
     pub(crate) const fn eager_len(&self) -> u32 {
         self.eager_requests.limit
+    }
+
+    /// Returns how many calls, or streams, the peer of a new connection may have open. Their heads
+    /// use memory while they wait for a grant, so only the sender can hold further ones back.
+    pub(crate) fn slots(&self, wanted: u32) -> u32 {
+        let connections = self.budget.connections();
+        if connections <= FULL_SLOTS_CONNECTIONS_MAX {
+            return wanted;
+        }
+        let share = (SHARED_SLOTS / connections).max(SLOTS_MIN);
+        u32::try_from(share).map_or(wanted, |share| share.min(wanted))
     }
 
     /// Returns the permit for a message whose first segment has arrived.

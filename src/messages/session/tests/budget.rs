@@ -130,6 +130,9 @@ fn flood_of_stream_opens_does_not_pause_connection() {
         .collect();
     for number in 1..=1_024 {
         for end in &mut ends {
+            if number > u64::from(end.session.ours.streams_max) {
+                continue;
+            }
             end.receive_frame(number * 2, &SessionFrame::Open("x".into()));
             assert!(!end.session.is_paused(), "stream {number}");
         }

@@ -152,12 +152,34 @@ async fn memory_limit_counts_decompressed_request_size() {
 async fn unread_streams_stay_within_memory_limit() {
     let mut frames = BytesMut::new();
     let data = pattern(2 * 1024);
-    for id in 1..=1024 {
+    // The last connection may open this many streams.
+    for id in 1..=42 {
         encode(&mut frames, id * 2, &SessionFrame::Open("keep".into()));
         encode(&mut frames, id * 2, &SessionFrame::Data(data.clone()));
     }
-    let (_listeners, read) = attack(&Arc::default(), &frames).await;
+    let (listeners, read) = attack(&Arc::default(), &frames).await;
     assert!(read < BUFFERED_MAX as u64, "{read} bytes");
+    let offered: usize = listeners.iter().map(|end| end.streams.len()).sum();
+    assert_eq!(offered, 3_072);
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_beyond_reduced_slots_wait_and_complete() {
+    let budget = Arc::default();
+    let mut members: Vec<_> = (0..CONNECTIONS).map(|_| honest(&budget)).collect();
+    let (member, mut listener) = members.pop().unwrap();
+    let mut calls = JoinSet::new();
+    for _ in 0..200 {
+        let channel = member.channel.clone();
+        calls.spawn(async move { channel.request("keep", Bytes::new(), LONG_TIMEOUT).await });
+    }
+    sleep(Duration::from_secs(1)).await;
+    assert!((1..=42).contains(&listener.calls.len()));
+    for _ in 0..200 {
+        let (_, responder) = listener.calls.recv().await.unwrap().begin().unwrap();
+        responder.reply(Ok(Bytes::new()));
+    }
+    assert!(calls.join_all().await.iter().all(Result::is_ok));
 }
 
 #[tokio::test(start_paused = true)]
