@@ -104,6 +104,10 @@ impl Driver {
                         quic: open_link.quic,
                         budget,
                     };
+                    #[cfg(test)]
+                    if let Some(attacker) = messaging.raw_connections.get() {
+                        return drop(attacker.send(opened));
+                    }
                     let id = PoolConnectionId::Remote(link);
                     let sender = VerifiedSender {
                         id: peer.id,

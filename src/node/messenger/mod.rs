@@ -513,6 +513,9 @@ pub(super) struct MessagingState {
     leaving: watch::Sender<bool>,
     /// True after the node refuses new work from other members, because it leaves.
     is_closed: watch::Sender<bool>,
+    /// If this is set, a test receives each authenticated connection, and no session runs on it.
+    #[cfg(test)]
+    pub(super) raw_connections: std::sync::OnceLock<mpsc::UnboundedSender<messages::MessageIo>>,
 }
 
 impl MessagingState {
@@ -534,6 +537,8 @@ impl MessagingState {
             backlog: Arc::default(),
             leaving: watch::Sender::default(),
             is_closed: watch::Sender::default(),
+            #[cfg(test)]
+            raw_connections: std::sync::OnceLock::new(),
         };
         (Arc::new(messaging), tasks)
     }

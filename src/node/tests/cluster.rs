@@ -39,19 +39,28 @@ impl NodeTestCa {
 
     /// Issues a certificate for `name`. Returns a TLS context that requests client certificates.
     pub(super) fn issue(&self, name: &str) -> TlsContext {
+        let (chain, key) = self.issue_pem(name);
+        tls_context(&chain, &key)
+    }
+
+    /// Issues a certificate for `name`. Returns its chain and its private key.
+    pub(super) fn issue_pem(&self, name: &str) -> (String, String) {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new([name.to_owned()]).unwrap();
         let certificate = params.signed_by(&key, &self.0).unwrap();
-        let chain = certificate.pem() + &self.0.pem();
-        let key = key.serialize_pem();
-        let pem = TlsPem {
-            certificate_chain: chain.as_bytes(),
-            private_key: key.as_bytes(),
-            client_auth: ClientAuth::Optional,
-            ..TlsPem::default()
-        };
-        TlsContext::from_pem(&pem, wall_clock()).unwrap().0
+        (certificate.pem() + &self.0.pem(), key.serialize_pem())
     }
+}
+
+/// Returns a TLS context that requests client certificates.
+pub(super) fn tls_context(chain: &str, key: &str) -> TlsContext {
+    let pem = TlsPem {
+        certificate_chain: chain.as_bytes(),
+        private_key: key.as_bytes(),
+        client_auth: ClientAuth::Optional,
+        ..TlsPem::default()
+    };
+    TlsContext::from_pem(&pem, wall_clock()).unwrap().0
 }
 
 /// Three members, each behind a proxy.

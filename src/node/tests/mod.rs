@@ -6,4 +6,5 @@ mod forged_connections;
 mod forged_datagrams;
 mod packet_injection;
 mod recording_proxy;
+mod resident_memory;
 mod unauthenticated;
