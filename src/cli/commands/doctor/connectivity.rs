@@ -19,11 +19,15 @@ pub(super) async fn run(admin: &Uri, format: OutputFormat) -> Result<ExitStatus,
     let mut exit = print_peer_checks(&reports, format, "verifies");
     let members: Vec<MemberView> = client::get(admin, "/members").await?;
     for (member, voters) in members.iter().flat_map(|own| &own.voter_mismatches) {
-        eprintln!(
-            "problem: member {member} has other voters than this node ({}), so both sides of a partition may have the \
+        let finding = format!(
+            "problem: member {member} has other voters ({}) than this node, so both sides of a partition may have the \
              majority. Give all nodes the same clusterSize or voters",
             voters.join(", ")
         );
+        match format {
+            OutputFormat::Human => _ = print(&finding),
+            OutputFormat::Json => eprintln!("{finding}"),
+        }
         exit = ExitStatus::CheckFailed;
     }
     // Without TLS, there are no certificates.

@@ -117,9 +117,9 @@ fn doctor_and_log_report_different_voters() {
     let admin = format!("http://127.0.0.1:{}", fixture.admin_port(0));
     let output = phalanx(&[]).args(["doctor", "--admin", &admin]).output();
     let output = output.unwrap();
-    let errors = String::from_utf8_lossy(&output.stderr);
-    let finding = "member 1 has other voters than this node (0, 1, 2)";
-    assert!(errors.contains(finding), "{errors}");
+    let report = String::from_utf8_lossy(&output.stdout);
+    let finding = "member 1 has other voters (0, 1, 2) than this node";
+    assert!(report.contains(finding), "{report}");
     assert_eq!(output.status.code(), Some(1));
 }
 
