@@ -325,9 +325,10 @@ impl InFlightProbes {
         Some(self.in_flight.iter().find(is_match)?.target)
     }
 
-    /// Returns the target of the latest probe in flight.
+    /// Returns the target of the latest probe in flight, unless that probe follows a burst.
     pub(crate) fn last_target(&self) -> Option<&MemberId> {
-        self.in_flight.last().map(|probe| &probe.target_id)
+        let last = self.in_flight.last().filter(|probe| !probe.follows_burst);
+        last.map(|probe| &probe.target_id)
     }
 
     /// Removes a forgotten member.

@@ -225,7 +225,7 @@ impl Prober {
         self.awareness.score()
     }
 
-    /// Returns the target of the latest probe in flight.
+    /// Returns the target of the latest probe in flight, unless that probe follows a burst.
     #[must_use]
     pub fn last_target(&self) -> Option<&MemberId> {
         self.probes.last_target()
