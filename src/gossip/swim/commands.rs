@@ -18,6 +18,11 @@ impl Swim {
         {
             self.updates(now).set_validated(index);
             self.probes(now).enroll(index);
+            // The member has just responded, so its record is not from before a suspension.
+            if is_new && self.view.stale.contains(index) {
+                self.view.stale.remove(index);
+                self.dissemination.queue.push(index, record.encoded.into());
+            }
         }
         if is_new {
             // If several members spread the record from the beginning, nodes that join at the same

@@ -191,16 +191,22 @@ impl Swim {
         }
         // Others keep a tombstone for at least this time, unless they restart.
         if late_by >= self.context.config.id_reservation_time() {
-            self.handle_suspension();
+            self.handle_suspension(now);
         }
         self.finish(now);
     }
 
     /// Reports that this node may not have run for a long time. It pings all members, and passes
     /// none of them on to others until it has acked.
-    pub fn handle_suspension(&mut self) {
-        let live = self.view.members.live().map(|(index, _)| index);
-        self.view.stale.mark(live, self.prober.next_seq());
+    pub fn handle_suspension(&mut self, now: Timestamp) {
+        let live: Vec<_> = self.view.members.live().map(|(index, _)| index).collect();
+        for index in &live {
+            self.dissemination.queue.remove(*index);
+        }
+        let backlog_until = now + self.context.config.effective_probe_interval();
+        self.view
+            .stale
+            .mark(live.into_iter(), self.prober.next_seq(), backlog_until);
     }
 
     /// Does everything that is due by `now`.
@@ -433,6 +439,7 @@ impl Swim {
         }
         let target = self.prober.probes.handle_fallback(probe, outcome);
         if let (Some(target), FallbackProbeOutcome::Acked { view }) = (target, outcome) {
+            self.view.stale.handle_ack(target, probe);
             self.syncs
                 .compare_hash(now, &mut self.context, &self.view, target, view);
         }

@@ -125,7 +125,17 @@ impl Swim {
             self.context.report(Event::MemberDied { record, by });
         }
         self.probes(now).enroll(index);
+        let is_stale = match change {
+            MemberChange::Joined | MemberChange::Replaced { .. } => {
+                self.view.stale.handle_record(now, index, true)
+            }
+            MemberChange::Refuted | MemberChange::Updated => {
+                self.view.stale.handle_record(now, index, false)
+            }
+            _ => false,
+        };
         match change.queue_effect(index, &self.view.members) {
+            _ if is_stale => self.dissemination.queue.remove(index),
             UpdateQueueEffect::Replace(update) => {
                 if matches!(change, MemberChange::AccusedDead { .. }) {
                     let targets = self.order.sample(&mut self.context.rng, BROADCAST_FANOUT);

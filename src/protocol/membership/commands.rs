@@ -184,7 +184,7 @@ impl Membership {
                 let (mut context, parts) = self.split();
                 // If the whole machine was suspended, the monotonic clock stopped too.
                 parts.quorum.clear_acks();
-                context.swim.handle_suspension();
+                context.swim.handle_suspension(now);
                 parts.identities.set_wall_clock(&mut context, wall_clock);
             }
         }

@@ -17,6 +17,8 @@ mod network;
 mod quorum;
 #[cfg(feature = "scenarios")]
 mod quorum_availability;
+#[cfg(feature = "scenarios")]
+mod suspension;
 mod testbed;
 
 use std::time::Duration;

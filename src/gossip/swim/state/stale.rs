@@ -2,11 +2,15 @@
 //!
 //! A node that resumes after minutes still sees members as alive that have left in the meantime.
 //! The others may have no tombstones of them, because they have restarted. They would add these
-//! members again. So the node leaves a stale member out of its pages.
+//! members again. So the node neither gossips the record of a stale member nor puts it in pages.
+//!
+//! The updates that have waited in the sockets of the node are as old as its view. So members that
+//! it learns of directly after the suspension are stale too.
 
 use std::collections::BTreeSet;
 
 use super::index::MemberIndex;
+use phalanx_time::Timestamp;
 
 /// The live members whose records this node does not pass on.
 #[derive(Debug, Default)]
@@ -14,15 +18,23 @@ pub(crate) struct StaleMembers {
     members: BTreeSet<MemberIndex>,
     /// The first sequence number after the suspension. Acks to earlier pings may be minutes old.
     first_seq: u64,
+    /// Records that arrive before this time may have waited during the suspension.
+    backlog_until: Timestamp,
     is_ping_due: bool,
 }
 
 impl StaleMembers {
     /// Marks members as stale until they ack a ping with at least this sequence number.
-    pub(crate) fn mark(&mut self, members: impl Iterator<Item = MemberIndex>, first_seq: u64) {
+    pub(crate) fn mark(
+        &mut self,
+        members: impl Iterator<Item = MemberIndex>,
+        first_seq: u64,
+        backlog_until: Timestamp,
+    ) {
         *self = Self {
             members: members.collect(),
             first_seq,
+            backlog_until,
             is_ping_due: true,
         };
     }
@@ -31,6 +43,22 @@ impl StaleMembers {
     pub(crate) fn poll_ping(&mut self) -> Option<(Vec<MemberIndex>, u64)> {
         let is_due = std::mem::take(&mut self.is_ping_due);
         is_due.then(|| (self.members.iter().copied().collect(), self.first_seq))
+    }
+
+    /// Handles a newer record of a live member. `is_new` is true if the member was not live in this
+    /// generation before. Returns whether the member is stale.
+    pub(crate) fn handle_record(
+        &mut self,
+        now: Timestamp,
+        index: MemberIndex,
+        is_new: bool,
+    ) -> bool {
+        if now >= self.backlog_until {
+            self.remove(index);
+        } else if is_new {
+            self.members.insert(index);
+        }
+        self.contains(index)
     }
 
     pub(crate) fn handle_ack(&mut self, from: MemberIndex, seq: u64) {
