@@ -36,6 +36,7 @@ nodes:
   certificate: {{shared: {shared}}}
   config: {{zeebe.broker.cluster.clusterSize: {size}, zeebe.broker.network.udpEnabled: {udp}}}
 timeline:
+  - {{at: 10s, metadata: {{nodes: n3, key: zone, value: west}}}}
   - {{id: failover, at: {blackhole_millis}ms, blackhole: all}}
   - {{at: {blackhole_millis}ms, metadata: {{nodes: n3, key: zone, value: east}}}}
   {renewal}

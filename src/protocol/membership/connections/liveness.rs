@@ -13,6 +13,10 @@
 //! A stalled connection gets no new work, and its unconfirmed jobs are repeated on another one. It
 //! stays open for now, because the member may only be paused. If its process is then killed, the
 //! end of the connection is evidence of that.
+//!
+//! If a new connection works while the old one is still silent, the member is not paused. A firewall
+//! has probably forgotten the connections with other members too. So all of them count as stalled
+//! until they have acked a probe. Otherwise, a fetch would wait for each of its peers in turn.
 
 use std::time::Duration;
 
@@ -41,6 +45,8 @@ pub(super) struct LivenessCheck {
     /// When the connection becomes stalled, or is closed. `None` if no probe is unacked.
     pub(super) deadline: Option<Timestamp>,
     is_stalled: bool,
+    /// True if it is stalled because of its own silence, and not that of another connection.
+    has_timed_out: bool,
     /// The jobs that may not have arrived.
     unconfirmed: Vec<PendingPeerRequest>,
 }
@@ -99,6 +105,7 @@ impl PeerConnections {
             return;
         };
         let was_stalled = std::mem::take(&mut check.is_stalled);
+        check.has_timed_out = false;
         let acks = u32::from(matches!(frame, Frame::ProbeAck { .. }));
         check.unacked_probes = check.unacked_probes.saturating_sub(acks);
         check.deadline = Some(context.now + STALL_TIMEOUT);
@@ -106,21 +113,39 @@ impl PeerConnections {
             self.checks.remove(&link);
         }
         if was_stalled {
-            self.probe_stalled(context, peer);
+            self.probe_stalled(context, |id| id == peer);
         }
     }
 
-    /// Probes the idle connections with a member that count as stalled only because another one
-    /// was. Each of them then recovers or is closed.
-    pub(in crate::membership) fn probe_stalled(
+    /// Tests the older connections after a new one with this member has opened.
+    pub(in crate::membership) fn check_older_links(
         &mut self,
         context: &mut MembershipContext<'_>,
         peer: &MemberId,
     ) {
+        let mut checks = self.checks.iter();
+        if checks.any(|(link, check)| check.has_timed_out && self.open[link].peer == *peer) {
+            for check in self.checks.values_mut() {
+                check.has_timed_out = false;
+            }
+            self.stall_idle_links(context.now, |_| true);
+            self.probe_stalled(context, |_| true);
+        } else {
+            self.probe_stalled(context, |id| id == peer);
+        }
+    }
+
+    /// Probes the idle connections with some members that count as stalled only because another one
+    /// was. Each of them then recovers or is closed.
+    fn probe_stalled(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        is_probed: impl Fn(&MemberId) -> bool,
+    ) {
         let unprobed: Vec<_> = self
             .checks
             .iter()
-            .filter(|(link, check)| check.deadline.is_none() && self.open[*link].peer == *peer)
+            .filter(|(link, check)| check.deadline.is_none() && is_probed(&self.open[*link].peer))
             .map(|(link, _)| *link)
             .collect();
         for link in unprobed {
@@ -142,10 +167,11 @@ impl PeerConnections {
                 // The `Bye` precedes the FIN, so the member never takes this for a crash.
                 self.remove(link, Some(DisconnectKind::Lost));
                 context.admission.close(now, link, None);
-                self.probe_stalled(context, &peer);
+                self.probe_stalled(context, |id| *id == peer);
                 continue;
             }
             check.is_stalled = true;
+            check.has_timed_out = true;
             check.deadline = Some(context.deadline());
             for job in std::mem::take(&mut check.unconfirmed) {
                 match job {
@@ -158,7 +184,13 @@ impl PeerConnections {
                     job => repeated.push((peer.clone(), job)),
                 }
             }
-            self.stall_idle_links(now, &peer);
+            // A firewall forgets all connections at once. Nothing is sent on the idle ones yet,
+            // because the member may be paused.
+            self.stall_idle_links(now, |id| *id == peer);
+            let is_cut_off = self.member_links(&peer).all(|it| self.is_stalled(it.1));
+            if is_cut_off && context.is_live(&peer) {
+                self.dial_without_job(context, &peer);
+            }
         }
         repeated
     }
@@ -183,10 +215,9 @@ impl PeerConnections {
         }
     }
 
-    /// Marks the older connections with a member as stalled too, because a firewall forgets all of
-    /// them at once. Nothing is sent on them while the member may be paused.
-    fn stall_idle_links(&mut self, now: Timestamp, peer: &MemberId) {
-        for (link, open) in self.open.iter().filter(|(_, open)| open.peer == *peer) {
+    /// Marks the connections with some members as stalled, unless they were used recently.
+    fn stall_idle_links(&mut self, now: Timestamp, is_marked: impl Fn(&MemberId) -> bool) {
+        for (link, open) in self.open.iter().filter(|(_, open)| is_marked(&open.peer)) {
             if matches!(open.purpose, LinkUsage::Member { last_used } if last_used + STALL_TIMEOUT <= now)
             {
                 self.checks.entry(*link).or_insert_with(|| LivenessCheck {

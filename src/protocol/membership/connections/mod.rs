@@ -431,12 +431,8 @@ impl PeerConnections {
             }
             _ => false,
         };
-        if !is_needed || self.dials.is_dialed(id) {
-            return;
-        }
-        if let Some(addr) = self.dials.reserve_dial(context, id) {
-            let link = context.admission.dial_member(context.now, id, addr);
-            self.dials.start(id, link, Vec::new());
+        if is_needed {
+            self.dial_without_job(context, id);
         }
     }
 
@@ -445,7 +441,14 @@ impl PeerConnections {
     pub(super) fn validate_address(&mut self, context: &mut MembershipContext<'_>, id: &MemberId) {
         let member = context.swim.member(id.as_str());
         let is_needed = member.is_some_and(|it| it.state().is_live() && !it.is_validated());
-        if !is_needed || !self.is_connected(id) || self.dials.is_dialed(id) {
+        if is_needed && self.is_connected(id) {
+            self.dial_without_job(context, id);
+        }
+    }
+
+    /// Dials a member, unless it is being dialed.
+    fn dial_without_job(&mut self, context: &mut MembershipContext<'_>, id: &MemberId) {
+        if self.dials.is_dialed(id) {
             return;
         }
         if let Some(addr) = self.dials.reserve_dial(context, id) {

@@ -353,7 +353,7 @@ impl Membership {
         if let Some(surplus) = surplus.or_else(|| connections.eviction_candidate(context.swim)) {
             connections.close(&mut context, surplus, None);
         }
-        connections.probe_stalled(&mut context, id);
+        connections.check_older_links(&mut context, id);
         parts.joining.send_view(&mut context, connections, link);
     }
 }
