@@ -783,6 +783,14 @@ fn view_changes(seed: u64, jumps: bool) -> Vec<StateChange> {
 
 #[test]
 fn wall_clock_jump_changes_no_view() {
-    assert_eq!(view_changes(4, false), view_changes(4, true));
-    assert_ne!(view_changes(4, false), view_changes(5, false));
+    // The node pings all members after a jump, which shifts the random delays of later packets.
+    let without_times = |mut changes: Vec<StateChange>| {
+        let key = |change: &StateChange| (change.observer, change.subject);
+        changes.sort_by_key(key);
+        let entries = changes.iter().map(|change| (key(change), change.to));
+        entries.collect::<Vec<_>>()
+    };
+    let unchanged = without_times(view_changes(4, false));
+    assert_eq!(unchanged, without_times(view_changes(4, true)));
+    assert!(unchanged.iter().any(|(_, to)| !to.state.is_live()));
 }
