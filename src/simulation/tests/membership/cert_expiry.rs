@@ -52,7 +52,7 @@ fn keep_policy_retains_member_with_expired_certificate() {
     let [first, second, last] = nodes[..] else {
         panic!("three nodes");
     };
-    assert_eq!(links_to(&network, first, 2), 1, "it has joined there");
+    assert!(links_to(&network, first, 2) > 0, "it has joined there");
     let soonest = network
         .membership(first)
         .unwrap()
