@@ -16,4 +16,4 @@ expect:
     - {quorum: {who: n4..n5, as: minority}, from: split.start + 4600ms, until: split.end}
     - {quorum: {who: all, as: majority}, from: split.end + 3s}
   finally:
-    - {after: 10s, views: truth}
+    - {after: 5s, views: truth}

@@ -16,4 +16,4 @@ expect:
   always:
     - {quorum: {who: all, as: majority}, from: 10s}
   finally:
-    - {after: 10s, views: truth}
+    - {after: 5s, views: truth}

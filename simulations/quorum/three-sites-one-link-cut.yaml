@@ -17,4 +17,4 @@ expect:
     - {never: {who: all, as: dead}}
     - {quorum: {who: all, as: majority}, from: 10s}
   finally:
-    - {after: 5s, quorum: {who: all, as: majority}}
+    - {after: 5s, views: truth}

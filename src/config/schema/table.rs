@@ -170,7 +170,7 @@ const BROKER_CLUSTER: &[SettingSpec] = &[
     row("nodeIdProvider.type", ValueKind::Choice(&["fixed"]), "fixed", "Source of node ids. fixed means nodeId, and there is no other."),
     row("clusterSize", ValueKind::Int { min: 1, max: NODE_ID_MAX }, "1", "Number of brokers of the cluster. If it is set, the first 7 are the voters of the quorum.")
         .writes(set_cluster_size),
-    row("voters", ValueKind::MemberId, "", "Member ids of up to 7 voters of the quorum, the same on all nodes. They replace those from clusterSize.").list()
+    row("voters", ValueKind::MemberId, "", "Ids of up to 7 voters of the quorum, the same on all nodes. They replace those of clusterSize.").list()
         .writes(set_voters),
     row("initialContactPoints", ValueKind::ContactPoint, "", "Contact points: nodes at which this one joins.").list()
         .writes(set_contact_points),
@@ -181,7 +181,7 @@ const GATEWAY_CLUSTER: &[SettingSpec] = &[
         .writes(|to, it| to.node.id = MemberId::new(&it.text()).ok()),
     row("clusterSize", ValueKind::Int { min: 1, max: NODE_ID_MAX }, "", "Number of brokers of the cluster. If it is set, the first 7 are the voters of the quorum.")
         .writes(set_cluster_size),
-    row("voters", ValueKind::MemberId, "", "Member ids of up to 7 voters of the quorum, the same on all nodes. They replace those from clusterSize.").list()
+    row("voters", ValueKind::MemberId, "", "Ids of up to 7 voters of the quorum, the same on all nodes. They replace those of clusterSize.").list()
         .writes(set_voters),
     row("initialContactPoints", ValueKind::ContactPoint, "127.0.0.1:26502", "Contact points: nodes at which this one joins.").list()
         .writes(set_contact_points),

@@ -171,7 +171,7 @@ const ERRORS: &[(&str, &str, &str)] = &[
     (
         "partition: [n1..n2, rest], for",
         "for",
-        "8: a key is missing here; it is one of block,",
+        "8: a key is missing here; it is one of blackhole,",
     ),
     (
         "partition: [n1..n2, rest]",
