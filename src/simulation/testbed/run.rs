@@ -48,7 +48,7 @@ const VIRTUAL_CLOCK_LEAD: Duration = Duration::from_secs(7 * 86_400);
 ///     let one = network.node("1").start().await?;
 ///     let _two = network.node("2").start().await?;
 ///     one.wait_until(|live| live.len() == 2).await?;
-///     network.crash("2");
+///     network.partition(&[&["1"], &["2"]]);
 ///     one.wait_until(|live| live.len() == 1).await?;
 ///     Ok(())
 /// });

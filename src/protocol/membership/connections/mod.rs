@@ -222,6 +222,12 @@ impl PeerConnections {
             })
     }
 
+    /// Returns the connection with a member that was used last.
+    #[cfg(test)]
+    pub(super) fn last_used_link(&self, id: &MemberId) -> Option<LinkId> {
+        self.member_links(id).max().map(|(_, link)| link)
+    }
+
     /// Counts the connections with members by key group.
     fn count_by_key_group(&self, swim: &Swim) -> BTreeMap<Option<KeyGroup>, usize> {
         let mut groups = BTreeMap::new();
@@ -380,15 +386,22 @@ impl PeerConnections {
             return Some((link, job));
         }
         // TCP backs off while a path is cut, so a new dial succeeds sooner when it is back. Probes
-        // move to the new dial. Other jobs fail, because they have no deadline of their own.
+        // and checks move to the new dial. Other jobs fail, because they have no deadline of their
+        // own.
         let mut jobs = Vec::new();
         if is_voter_probe && let Some(waiting) = self.dials.take_if_slow(context.now, id) {
-            let failed;
-            (jobs, failed) = waiting
-                .into_iter()
-                .partition(|job| matches!(job, PendingPeerRequest::Probe(_)));
-            // Older probes have ended.
+            let mut probes = Vec::new();
+            let mut failed = Vec::new();
+            for job in waiting {
+                match job {
+                    PendingPeerRequest::Probe(_) => probes.push(job),
+                    PendingPeerRequest::PeerCheck(_) => jobs.push(job),
+                    _ => failed.push(job),
+                }
+            }
+            // Older probes and checks have ended.
             jobs.drain(..jobs.len().saturating_sub(2));
+            jobs.extend(probes.drain(probes.len().saturating_sub(2)..));
             self.fail_jobs(id, failed);
         }
         if let Err(job) = self.dials.enqueue(id, job) {

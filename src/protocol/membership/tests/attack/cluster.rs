@@ -133,16 +133,8 @@ impl AttackCluster {
     pub(super) fn member_link(&mut self) -> LinkId {
         for _ in 0..5 {
             let attacker = self.id(ATTACKER);
-            // Responses must arrive on the connection on which the victim starts its jobs.
-            let connections = &mut self.nodes[VICTIM].parts.connections;
-            if let Some(link) = connections.find_link(self.now, &attacker, false) {
-                return link;
-            }
-            let links = self.nodes[VICTIM]
-                .connections()
-                .members()
-                .filter(|(_, peer)| **peer == attacker);
-            if let Some((link, _)) = links.min() {
+            // The victim does its jobs on this one.
+            if let Some(link) = self.nodes[VICTIM].connections().last_used_link(&attacker) {
                 return link;
             }
             self.start_job(PendingPeerRequest::Probe(0));
