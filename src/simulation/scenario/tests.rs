@@ -349,7 +349,8 @@ expect:
 #[test]
 fn shrink_minimizes_failing_scenario() {
     let loaded = LoadedScenario::parse(STORM, Path::new("storm.yaml")).unwrap();
-    let case = loaded.case(4);
+    // With this seed, no random fault kills the member too.
+    let case = loaded.case(1);
     let run_once = |case: &ScenarioCase| run(case, &mut SimRunner::new(case));
     let failure = run_once(&case).failure.unwrap();
     assert_eq!(failure.rule, "expect.always[1]");
@@ -362,7 +363,7 @@ fn shrink_minimizes_failing_scenario() {
     assert!(scenario.duration.0 < Duration::from_secs(30));
 
     let again = LoadedScenario::parse(&scenario.to_yaml(), &shrunk.loaded.file).unwrap();
-    let failed = run_once(&again.case(4)).failure.unwrap();
+    let failed = run_once(&again.case(1)).failure.unwrap();
     assert_eq!(
         (failed.rule.as_str(), failed.message),
         ("expect.always[0]", shrunk.failure.message)

@@ -28,6 +28,7 @@ fn scenario(seed: u64) -> String {
 version: 1
 name: quorum-availability
 about: {size} brokers, TLS {tls}, shared certificate {shared}, UDP {udp}
+cost: quick
 duration: 175s
 nodes:
   count: {size}
@@ -58,7 +59,8 @@ expect:
 
 fn assert_quorum_is_available(seeds: Range<u64>) {
     let failure = |seed| {
-        let loaded = LoadedScenario::parse(&scenario(seed), Path::new("generated.yaml")).unwrap();
+        let file = Path::new("quorum-availability.yaml");
+        let loaded = LoadedScenario::parse(&scenario(seed), file).unwrap();
         let case = loaded.case(seed);
         let failure = run(&case, &mut SimRunner::new(&case)).failure?;
         Some(format!("seed {seed}, {}: {failure}", loaded.scenario.about))

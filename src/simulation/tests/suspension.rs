@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::scenario::{LoadedScenario, SimRunner, run};
 
 fn assert_passes(scenario: &str) {
-    let loaded = LoadedScenario::parse(scenario, Path::new("generated.yaml")).unwrap();
+    let loaded = LoadedScenario::parse(scenario, Path::new("suspension.yaml")).unwrap();
     let case = loaded.case(1);
     if let Some(failure) = run(&case, &mut SimRunner::new(&case)).failure {
         panic!("{failure}");
@@ -17,8 +17,9 @@ fn probe_frames_refresh_stale_members() {
     assert_passes(
         "
 version: 1
-name: join-after-clock-jump
+name: suspension
 about: A firewall drops all datagrams. After all clocks have jumped, a joiner still gets the whole view.
+cost: quick
 duration: 50s
 nodes:
   groups: [{name: early, count: 4}, {name: late, count: 1, start: {at: 45s}}]
@@ -38,8 +39,9 @@ fn former_members_stay_gone_without_udp() {
     assert_passes(
         "
 version: 1
-name: freeze-without-udp
+name: suspension
 about: Five members leave and the others restart while one node is frozen.
+cost: quick
 duration: 175s
 nodes:
   count: 10
