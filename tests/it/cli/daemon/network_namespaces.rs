@@ -269,7 +269,7 @@ fn node_follows_address_of_its_interface() {
     wait_until("node 2 is not ready", TIMEOUT, || {
         (!network.is_ready(2))
             .then_some(())
-            .ok_or(brokers[1].stderr())
+            .ok_or_else(|| brokers[1].stderr())
     });
     ip(2, "addr add 10.77.0.9/24 dev eth0\n");
     network.wait_for_second_node_at("10.77.0.9");
