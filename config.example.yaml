@@ -227,6 +227,11 @@ zeebe:
       # ZEEBE_BROKER_CLUSTER_CLUSTERSIZE
       clusterSize: 1
 
+      # Member ids of up to 7 voters of the quorum, the same on all nodes. They replace those from clusterSize. Takes 1
+      # to 64 characters.
+      # ZEEBE_BROKER_CLUSTER_VOTERS
+      voters: []
+
       # Name of the cluster. Nodes with another name are refused. Takes 1 to 128 bytes.
       # ZEEBE_BROKER_CLUSTER_CLUSTERNAME
       clusterName: zeebe-cluster
