@@ -227,8 +227,8 @@ zeebe:
       # ZEEBE_BROKER_CLUSTER_CLUSTERSIZE
       clusterSize: 1
 
-      # Member ids of up to 7 voters of the quorum, the same on all nodes. They replace those from clusterSize. Takes 1
-      # to 64 characters.
+      # Ids of up to 7 voters of the quorum, the same on all nodes. They replace those of clusterSize. Takes 1 to 64
+      # characters.
       # ZEEBE_BROKER_CLUSTER_VOTERS
       voters: []
 
@@ -323,8 +323,8 @@ zeebe:
       # ZEEBE_GATEWAY_CLUSTER_CLUSTERSIZE
       clusterSize:
 
-      # Member ids of up to 7 voters of the quorum, the same on all nodes. They replace those from clusterSize. Takes 1
-      # to 64 characters.
+      # Ids of up to 7 voters of the quorum, the same on all nodes. They replace those of clusterSize. Takes 1 to 64
+      # characters.
       # ZEEBE_GATEWAY_CLUSTER_VOTERS
       voters: []
 

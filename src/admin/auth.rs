@@ -270,7 +270,7 @@ fn authority(uri: &Uri, headers: &HeaderMap) -> Result<Option<Authority>, DenyRe
 mod tests {
     use axum::http::HeaderName;
     use phalanx_config::{AdminTlsConfig, ClientCertConfig};
-    use phalanx_node::TokenSource;
+    use phalanx_node::JoinTokenSource;
     use phalanx_trust::TlsConfig;
 
     use super::DenyReason::{ForeignHost, ForeignOrigin, NoToken};
@@ -355,7 +355,7 @@ mod tests {
 
     fn admin_config(has_token: bool, has_client_ca: bool, metrics_public: bool) -> AdminConfig {
         AdminConfig {
-            token: has_token.then(|| TokenSource::Inline(TOKEN.into())),
+            token: has_token.then(|| JoinTokenSource::Inline(TOKEN.into())),
             metrics_public,
             tls: Some(AdminTlsConfig {
                 trust: TlsConfig::default(),

@@ -66,7 +66,7 @@ pub use metrics::LOG_LINES_LOST;
 use auth::{AccessPolicy, Authorizer};
 use context::AdminState;
 use phalanx_config::{AdminConfig, ReloadableConfig};
-use phalanx_node::{EventStream, Node, TokenLoadError, TokenSource};
+use phalanx_node::{EventStream, JoinTokenSource, Node, TokenLoadError};
 use phalanx_protocol::crypto::JoinToken;
 use phalanx_trust::{CertLoadError, CertSource};
 use tls::AdminCertificate;
@@ -154,7 +154,7 @@ pub struct AdminServer {
     listeners: [Option<(TcpListener, SocketAddr)>; 2],
     authorizer: Authorizer,
     /// The source of the token, and the token.
-    token: Option<(TokenSource, JoinToken)>,
+    token: Option<(JoinTokenSource, JoinToken)>,
     certificate: Option<AdminCertificate>,
     /// The prefix that is allowed before all paths.
     base_path: Option<String>,

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use serde::Deserialize;
 
-use phalanx_node::TokenSource;
+use phalanx_node::JoinTokenSource;
 use phalanx_trust::{TlsConfig, not_null};
 
 /// The management port.
@@ -23,7 +23,7 @@ pub struct AdminConfig {
     pub metrics: Option<MetricsPort>,
     /// The token that requests must have, if there is one.
     #[serde(deserialize_with = "not_null")]
-    pub token: Option<TokenSource>,
+    pub token: Option<JoinTokenSource>,
     /// A prefix such as `/phalanx` that is allowed before all paths.
     pub base_path: Option<String>,
     /// True if metrics need no token.

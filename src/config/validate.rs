@@ -9,7 +9,7 @@ use crate::value::contact_point::ContactScheme;
 use crate::value::kind::is_wildcard;
 use phalanx_gossip::member::{MemberId, Role};
 use phalanx_node::transport::Transport;
-use phalanx_node::{NodeConfig, NodeSecurity, TokenSource};
+use phalanx_node::{JoinTokenSource, NodeConfig, NodeSecurity};
 use phalanx_protocol::crypto::JoinToken;
 use phalanx_protocol::membership::VOTERS_MAX;
 use phalanx_trust::{Secret, TlsConfig};
@@ -250,7 +250,7 @@ impl<'a> ConfigValidator<'a> {
             let Some(token) = &contact.token else {
                 continue;
             };
-            let token = TokenSource::Inline(token.clone());
+            let token = JoinTokenSource::Inline(token.clone());
             match &node.token {
                 Some(known) if *known == token => {}
                 Some(_) => {
@@ -262,7 +262,7 @@ impl<'a> ConfigValidator<'a> {
                 None => node.token = Some(token),
             }
         }
-        if let Some(TokenSource::Inline(given)) = &node.token
+        if let Some(JoinTokenSource::Inline(given)) = &node.token
             && !token.is_set()
         {
             self.token(contacts, given);

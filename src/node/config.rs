@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer};
 use super::error::{ConfigField, ConfigFieldError, StartError};
 use super::messenger::{MESSAGE_LEN_MAX, MessagingConfig};
 use crate::runtime::traits::NodeRuntime;
-use crate::security::join_token::TokenSource;
+use crate::security::join_token::JoinTokenSource;
 use crate::transport::Transport;
 use crate::transport::tcp::SocketOptions;
 use phalanx_gossip::member::{MemberId, Metadata, Role};
@@ -157,7 +157,7 @@ pub struct NodeConfig {
     /// certificate. Both ends prove that they know it, and never send it. Without TLS, it excludes
     /// unauthenticated peers who cannot read the traffic. Others can try to guess a weak token.
     #[serde(deserialize_with = "not_null")]
-    pub token: Option<TokenSource>,
+    pub token: Option<JoinTokenSource>,
     /// A replacement for the operating system, for example a simulation. `None` means the operating
     /// system.
     #[doc(hidden)]

@@ -74,7 +74,7 @@ pub use messenger::{
 };
 pub use runtime::clock::wall_clock;
 pub use security::expiry::{CertificateStatus, NextCertificate};
-pub use security::join_token::{TokenLoadError, TokenSource};
+pub use security::join_token::{JoinTokenSource, TokenLoadError};
 pub use startup::builder::NodeBuilder;
 pub use state::command::ReloadOutcome;
 pub use state::connections::ConnectionInfo;

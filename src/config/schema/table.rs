@@ -8,7 +8,7 @@ use crate::draft::ConfigDraft;
 use crate::value::kind::{ValueKind, is_wildcard};
 use phalanx_gossip::member::{MemberId, Role};
 use phalanx_messages::Compression;
-use phalanx_node::TokenSource;
+use phalanx_node::JoinTokenSource;
 use phalanx_node::transport::Transport;
 use phalanx_protocol::admission::DialBackPolicy;
 use phalanx_protocol::membership::{CertExpiryPolicy, VOTERS_MAX};
@@ -210,9 +210,9 @@ const CLUSTER: &[SettingSpec] = &[
         .writes(|to, it| to.node.ready_members = it.count().get()),
     row("metadata", ValueKind::KeyValue, "", "Metadata that all members see from the start. A broker's zone is added as zone.").list(),
     row("token", ValueKind::Text, "", "Join token, a secret that all nodes share. It is never sent.").secret()
-        .writes(|to, it| to.node.token = Some(TokenSource::Inline(it.secret()))),
+        .writes(|to, it| to.node.token = Some(JoinTokenSource::Inline(it.secret()))),
     row("tokenFile", ValueKind::Path, "", "File whose first line is the join token. The second line may have another accepted one.")
-        .writes(|to, it| to.node.token = Some(TokenSource::File(it.path()))),
+        .writes(|to, it| to.node.token = Some(JoinTokenSource::File(it.path()))),
     row("messageCompression", ValueKind::Choice(&["NONE", "GZIP", "SNAPPY"]), "NONE", "Compression of messages from 1KB on, if the other end supports it.")
         .writes(|to, it| to.node.messaging.compression = it.one_of([Compression::None, Compression::Gzip, Compression::Snappy])),
 ];
@@ -250,9 +250,9 @@ const ADMIN: &[SettingSpec] = &[
     row("basePath", ValueKind::Text, "", "Prefix such as /phalanx that is allowed before all paths.")
         .writes(|to, it| to.admin.base_path = Some(it.text())),
     row("token", ValueKind::Text, "", "Token that requests to the management port must have (Authorization: Bearer).").secret()
-        .writes(|to, it| to.admin.token = Some(TokenSource::Inline(it.secret()))),
+        .writes(|to, it| to.admin.token = Some(JoinTokenSource::Inline(it.secret()))),
     row("tokenFile", ValueKind::Path, "", "File whose first line is this token. The second line may have another accepted one.")
-        .writes(|to, it| to.admin.token = Some(TokenSource::File(it.path()))),
+        .writes(|to, it| to.admin.token = Some(JoinTokenSource::File(it.path()))),
     row("metricsPublic", ValueKind::Bool, "false", "Allow /metrics without the token.")
         .writes(|to, it| to.admin.metrics_public = it.bool()),
     row("metrics.port", ValueKind::Int { min: -1, max: 65_535 }, "-1", "Port for /metrics and probes only; -1 for none, 0 for a free one.")

@@ -94,7 +94,7 @@ pub use spread::leave::{LEAVE_ACKS, LEAVE_ATTEMPTS_MAX};
 pub use spread::queue::{UpdateQueue, transmissions_max};
 pub use spread::sync::SYNCS_MAX;
 pub use state::index::MEMBERS_MAX;
-pub use state::intern::RecordStore;
+pub use state::intern::RecordInternPool;
 pub use state::local_record::{INCARNATION_JUMP_MAX, RecordSigner};
 pub use state::members::{Member, TOMBSTONES_EXTRA_MAX};
 pub use state::suspicion::CONFIRMATIONS_MAX;
@@ -153,7 +153,7 @@ impl Swim {
     }
 
     /// Shares the records in memory with all nodes of this process that have the same store.
-    pub fn share_records(&mut self, store: RecordStore) {
+    pub fn share_records(&mut self, store: RecordInternPool) {
         self.view.members.share(store);
     }
 

@@ -20,7 +20,7 @@ use super::flow_control::byte_gauge::{ByteGauge, GaugeGuard};
 use super::flow_control::memory_budget::{
     ANNOUNCED_LEN, BudgetPermit, BudgetResource, EagerSendWindow,
 };
-use super::pending_work::{SegmentSource, SessionTimer, SessionWorkQueue};
+use super::pending_work::{NextFrameSender, SessionTimer, SessionWorkQueue};
 use super::send_buffer::SendBuffer;
 use super::streams::buffer::{ReassemblyBuffer, copy_if_short};
 use crate::error::ProtocolViolationError;
@@ -216,7 +216,7 @@ impl InboundCalls {
         if let Some(call) = self.calls.get_mut(&id)
             && std::mem::take(&mut call.is_announced)
         {
-            work.send_slots.push_back(SegmentSource::Reply(id));
+            work.send_slots.push_back(NextFrameSender::Reply(id));
         }
     }
 
@@ -401,7 +401,7 @@ impl InboundCalls {
         } else {
             *sent = Some(end);
             if !*is_announced {
-                work.send_slots.push_back(SegmentSource::Reply(id));
+                work.send_slots.push_back(NextFrameSender::Reply(id));
             }
         }
     }
@@ -531,7 +531,7 @@ impl InboundCalls {
                     message: std::mem::take(message),
                     sent: None,
                 };
-                work.send_slots.push_back(SegmentSource::Reply(id));
+                work.send_slots.push_back(NextFrameSender::Reply(id));
             }
             self.replies.remove(&id);
         }

@@ -47,7 +47,7 @@ use flow_control::memory_budget::{BudgetAccount, BudgetPermit};
 use heartbeat::Heartbeat;
 use inbound_calls::InboundCalls;
 use outbound_calls::{OutboundCall, OutboundCallStage, OutboundCalls};
-use pending_work::{SegmentSource, SessionTimer, SessionWorkQueue};
+use pending_work::{NextFrameSender, SessionTimer, SessionWorkQueue};
 use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
@@ -427,9 +427,9 @@ impl MessageSession {
         {
             let work = &mut self.work;
             match slot {
-                SegmentSource::Request(id) => self.outbound.send_segment(now, id, out, work),
-                SegmentSource::Reply(id) => self.inbound.send_segment(id, out, work),
-                SegmentSource::Stream(id) => self.streams.send_segment(id, out, len_max, work),
+                NextFrameSender::Request(id) => self.outbound.send_segment(now, id, out, work),
+                NextFrameSender::Reply(id) => self.inbound.send_segment(id, out, work),
+                NextFrameSender::Stream(id) => self.streams.send_segment(id, out, len_max, work),
             }
         }
         if self.is_shutdown_due() {

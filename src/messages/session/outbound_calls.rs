@@ -22,7 +22,7 @@ use super::flow_control::fair_queue::{FairQueue, PeerCredit};
 use super::flow_control::memory_budget::{
     ANNOUNCED_LEN, BudgetPermit, BudgetResource, EagerSendWindow,
 };
-use super::pending_work::{SegmentSource, SessionTimer, SessionWorkQueue};
+use super::pending_work::{NextFrameSender, SessionTimer, SessionWorkQueue};
 use super::send_buffer::SendBuffer;
 use super::streams::buffer::{ReassemblyBuffer, copy_if_short};
 use crate::error::{DeliveryStatus, MessageError, ProtocolViolationError};
@@ -117,7 +117,7 @@ impl OutboundCalls {
             self.last_wire_id = id;
             call.phase = OutboundCallStage::Sending(None);
             self.queue.start_unqueued(&call.subject, len);
-            work.send_slots.push_back(SegmentSource::Request(id));
+            work.send_slots.push_back(NextFrameSender::Request(id));
         } else {
             self.queue.push(id, &call.subject);
         }
@@ -156,7 +156,7 @@ impl OutboundCalls {
                 self.in_flight += 1;
                 self.window -= len;
                 let wire_id = self.assign_wire_id(id, work);
-                work.send_slots.push_back(SegmentSource::Request(wire_id));
+                work.send_slots.push_back(NextFrameSender::Request(wire_id));
             }
         }
     }
@@ -208,7 +208,7 @@ impl OutboundCalls {
         } else {
             call.phase = OutboundCallStage::Sending(Some(end));
             if !call.is_announced {
-                work.send_slots.push_back(SegmentSource::Request(id));
+                work.send_slots.push_back(NextFrameSender::Request(id));
             }
         }
     }
@@ -218,7 +218,7 @@ impl OutboundCalls {
         if let Some(call) = self.calls.get_mut(&id)
             && std::mem::take(&mut call.is_announced)
         {
-            work.send_slots.push_back(SegmentSource::Request(id));
+            work.send_slots.push_back(NextFrameSender::Request(id));
         }
     }
 
@@ -258,7 +258,7 @@ impl OutboundCalls {
                 self.wire_ids.remove(&call.id);
                 self.calls.remove(&id);
                 work.send_slots
-                    .retain(|turn| *turn != SegmentSource::Request(id));
+                    .retain(|turn| *turn != NextFrameSender::Request(id));
             }
             OutboundCallStage::Sending(Some(_)) | OutboundCallStage::Sent => {
                 call.is_cancelled = true;

@@ -11,7 +11,7 @@ use phalanx_time::Timestamp;
 /// The sender of the next segment. The senders are served round-robin, so a sender waits for at
 /// most one segment of each other sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SegmentSource {
+pub(crate) enum NextFrameSender {
     Request(u64),
     Reply(u64),
     Stream(u64),
@@ -38,7 +38,7 @@ pub(crate) struct ReturnedCredit {
 #[derive(Debug, Default)]
 pub(crate) struct SessionWorkQueue {
     pub(crate) control: VecDeque<(u64, SessionFrame)>,
-    pub(crate) send_slots: VecDeque<SegmentSource>,
+    pub(crate) send_slots: VecDeque<NextFrameSender>,
     pub(crate) timers: BTreeSet<(Timestamp, SessionTimer)>,
     pub(crate) events: VecDeque<SessionEvent>,
     pub(crate) credit: ReturnedCredit,

@@ -44,7 +44,7 @@ const WEAK_WORDS: [&str; 12] = [
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(from = "TokenSourceRepr")]
 #[non_exhaustive]
-pub enum TokenSource {
+pub enum JoinTokenSource {
     /// The token is the first line of this file. A second line has another token, which is accepted
     /// too while the token changes.
     File(PathBuf),
@@ -76,7 +76,7 @@ pub enum TokenLoadError {
 
 phalanx_time::debug_as_text! { TokenLoadError; }
 
-impl TokenSource {
+impl JoinTokenSource {
     /// Reads the token, and logs a warning if it is easy to guess.
     #[doc(hidden)]
     pub fn load(&self, name: &str) -> Result<JoinToken, TokenLoadError> {
@@ -163,7 +163,7 @@ fn weakness(token: &[u8]) -> Option<&'static str> {
     }
 }
 
-/// The serialized form of [`TokenSource`]. It is untagged, because the error of a tagged enum would
+/// The serialized form of [`JoinTokenSource`]. It is untagged, because the error of a tagged enum would
 /// repeat a secret that is given in its place.
 #[derive(Deserialize)]
 #[serde(
@@ -176,7 +176,7 @@ enum TokenSourceRepr {
     Inline { inline: Secret },
 }
 
-impl From<TokenSourceRepr> for TokenSource {
+impl From<TokenSourceRepr> for JoinTokenSource {
     fn from(table: TokenSourceRepr) -> Self {
         match table {
             TokenSourceRepr::File { file } => Self::File(file),
@@ -208,17 +208,19 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("token");
         fs::write(&file, "8d6bff1b2c0e4a7f93\r\n# a note\n").unwrap();
-        let token = TokenSource::File(file).read().unwrap();
+        let token = JoinTokenSource::File(file).read().unwrap();
         assert_eq!(token, JoinToken::new("8d6bff1b2c0e4a7f93").unwrap());
     }
 
     #[test]
     fn token_error_does_not_leak_token() {
-        let error = TokenSource::Inline("seven77".into()).read().unwrap_err();
+        let error = JoinTokenSource::Inline("seven77".into())
+            .read()
+            .unwrap_err();
         let text = format!("{error:?} {error}");
         assert!(!text.contains("seven77"), "{text}");
         let dir = tempfile::tempdir().unwrap();
-        let missing = TokenSource::File(dir.path().join("none")).read();
+        let missing = JoinTokenSource::File(dir.path().join("none")).read();
         assert!(matches!(missing, Err(TokenLoadError::Read { .. })));
     }
 }

@@ -9,7 +9,7 @@ use crate::config::{NodeConfig, NodeSecurity, trimmed_elements};
 use crate::error::{ConfigField, ConfigFieldError, StartError};
 use crate::messenger::MessagingConfig;
 use crate::runtime::traits::NodeRuntime;
-use crate::security::join_token::TokenSource;
+use crate::security::join_token::JoinTokenSource;
 use crate::transport::Transport;
 use phalanx_gossip::member::{ContactPointError, MemberId, Role};
 use phalanx_gossip::swim::SwimConfig;
@@ -330,7 +330,7 @@ impl NodeBuilder {
     /// ```
     pub fn token(mut self, token: impl AsRef<str>) -> Self {
         let token = Secret::from(token.as_ref());
-        self.config.token = Some(TokenSource::Inline(token));
+        self.config.token = Some(JoinTokenSource::Inline(token));
         self
     }
 

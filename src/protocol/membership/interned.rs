@@ -1,7 +1,7 @@
 //! [`SharedInterners`] is the data that the nodes of one process share.
 
 use crate::admission::IdentityInterner;
-use phalanx_gossip::swim::RecordStore;
+use phalanx_gossip::swim::RecordInternPool;
 use phalanx_trust::SignatureCache;
 
 /// Data that all nodes of a process share, because a simulation of a thousand nodes would otherwise
@@ -10,7 +10,7 @@ use phalanx_trust::SignatureCache;
 #[derive(Clone, Debug, Default)]
 pub struct SharedInterners {
     /// Their records and suspicions.
-    pub(super) records: RecordStore,
+    pub(super) records: RecordInternPool,
     /// The identities of the members.
     pub(super) identities: IdentityInterner,
     pub(super) signatures: SignatureCache,

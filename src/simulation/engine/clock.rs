@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn wall_clock_jump_takes_effect_after_process_restart() {
+    fn process_sees_wall_clock_jump_after_restart() {
         let mut node = NodeClocks::new(START);
         let first = node.anchor(START);
         node.change(

@@ -70,13 +70,13 @@ fn assert_quorum_is_available(seeds: Range<u64>) {
 }
 
 #[test]
-fn reachable_majority_is_never_lost() {
+fn node_reaching_majority_never_reports_minority() {
     assert_quorum_is_available(0..6);
 }
 
 /// `cargo test --release -p phalanx-simulation --features scenarios --lib tests::quorum -- --ignored`
 #[test]
 #[ignore = "takes minutes without --release"]
-fn reachable_majority_is_never_lost_for_200_seeds() {
+fn node_reaching_majority_never_reports_minority_for_200_seeds() {
     assert_quorum_is_available(0..200);
 }

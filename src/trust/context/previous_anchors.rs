@@ -160,7 +160,7 @@ mod tests {
     /// A node that has only new files meets a node that has them too, but still presents its
     /// previous certificate.
     #[test]
-    fn old_tls_chain_carries_upcoming_certificate_during_rotation() {
+    fn handshake_announces_next_certificate_during_rotation() {
         let old = issued("old", "a");
         let new = issued("new", "a");
         let both = new.with_previous(&old);

@@ -94,7 +94,7 @@ fn public_ca_certificate_must_name_contact_point_host() {
 /// Another path to another trusted certificate changes nothing, because the policy is in the
 /// certificate itself.
 #[test]
-fn publicly_trusted_certificate_is_rejected_via_cross_signing() {
+fn cross_signing_cannot_bypass_public_ca_rule() {
     let public = PublicCaFixture::new();
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));
     let cross = CertBuilder::ca("R12", "root").sign(&public.int_key, &pki.root_key);

@@ -118,7 +118,7 @@ fn cache_keeps_writes_during_membership_churn() {
 }
 
 #[test]
-fn cache_keeps_writes_across_partition() {
+fn example_cache_keeps_writes_across_partition() {
     simulation::for_each_seed(1..=5, async |network| {
         let mut caches = Vec::new();
         for id in ["1", "2", "3"] {

@@ -121,7 +121,7 @@ fn node_keeps_default_crypto_provider_unchanged() {
             .args([
                 "--ignored",
                 "--exact",
-                "api::embedded::crypto_provider_is_unchanged_in_child_process",
+                "api::embedded::child_process_keeps_its_default_crypto_provider",
             ])
             .env("PROVIDER", host)
             .output()
@@ -133,7 +133,7 @@ fn node_keeps_default_crypto_provider_unchanged() {
 
 #[tokio::test]
 #[ignore = "another test runs it, in a process of its own"]
-async fn crypto_provider_is_unchanged_in_child_process() {
+async fn child_process_keeps_its_default_crypto_provider() {
     let own = std::env::var("PROVIDER").unwrap() == "own";
     if own {
         // A program does this if its `main` first calls `install_default`.

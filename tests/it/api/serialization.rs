@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use phalanx::options::{SwimConfig, TokenSource};
+use phalanx::options::{JoinTokenSource, SwimConfig};
 use phalanx::tls::{ClientAuth, Passphrase};
 use phalanx::{Event, Node, NodeConfig, StreamItem, testing};
 use serde_json::{Value, from_value, json, to_value};
@@ -37,7 +37,7 @@ fn node_config_deserializes_with_defaults() {
     assert_eq!(config.membership, membership);
     assert_eq!(config.messaging.request_timeout, Duration::from_secs(3));
     assert_eq!(config.metadata.get("zone"), Some(&b"b"[..]));
-    assert_eq!(config.token, Some(TokenSource::File("token".into())));
+    assert_eq!(config.token, Some(JoinTokenSource::File("token".into())));
     let tls = config.tls_config().unwrap();
     assert_eq!(
         tls.passphrase,

@@ -1,4 +1,4 @@
-//! [`StoredRecord`] is a record in memory. [`RecordStore`] lets all nodes of a process share them.
+//! [`StoredRecord`] is a record in memory. [`RecordInternPool`] lets all nodes of a process share them.
 //!
 //! A record has the same bytes, signature and hashes on every node, and so has an accusation.
 //! Without a store, a simulation of a thousand nodes would have a million copies. A process with
@@ -62,7 +62,7 @@ impl StoredRecord {
 /// Stores the records and accusations of all nodes of one process, each only once. Clones refer to
 /// the same store.
 #[derive(Clone, Debug, Default)]
-pub struct RecordStore(Arc<Mutex<RecordInterner>>);
+pub struct RecordInternPool(Arc<Mutex<RecordInterner>>);
 
 #[derive(Debug, Default)]
 struct RecordInterner {
@@ -78,7 +78,7 @@ struct RecordInterner {
 /// The smallest value of [`RecordInterner::sweep_at`] after the first removal.
 const SWEEP_MIN: usize = 1_024;
 
-impl RecordStore {
+impl RecordInternPool {
     /// Returns the record with these bytes.
     pub(crate) fn intern_record(
         &self,

@@ -16,7 +16,7 @@ use hashbrown::HashTable;
 use serde::{Serialize, Serializer};
 
 use super::index::{MEMBERS_MAX, MemberIndex};
-use super::intern::{RecordStore, StoredRecord};
+use super::intern::{RecordInternPool, StoredRecord};
 use super::local_record::RecordSigner;
 use crate::member::{MemberId, MemberRecord, MemberState, MemberVersion};
 use crate::swim::SwimConfig;
@@ -178,7 +178,7 @@ pub(crate) struct MemberTable {
     hasher: RandomState,
     rows: Vec<Option<Member>>,
     free: Vec<MemberIndex>,
-    store: Option<RecordStore>,
+    store: Option<RecordInternPool>,
     live_len: usize,
     /// The number of validated live members.
     validated_len: usize,
@@ -191,7 +191,7 @@ pub(crate) struct MemberTable {
 
 impl MemberTable {
     /// Shares the records in memory with all tables that have the same store.
-    pub(crate) fn share(&mut self, store: RecordStore) {
+    pub(crate) fn share(&mut self, store: RecordInternPool) {
         self.store = Some(store);
     }
 

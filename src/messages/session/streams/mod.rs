@@ -23,7 +23,7 @@ use super::event::{SessionEvent, StreamId};
 use super::flow_control::byte_gauge::ByteGauge;
 use super::flow_control::memory_budget::BudgetResource;
 use super::options::SessionOptions;
-use super::pending_work::{SegmentSource, SessionTimer, SessionWorkQueue};
+use super::pending_work::{NextFrameSender, SessionTimer, SessionWorkQueue};
 use super::send_buffer::SendBuffer;
 use crate::error::{DeliveryStatus, MessageError, ProtocolViolationError, StreamError};
 use crate::wire::{RemoteFailure, SessionFrame, SessionSettings, WINDOW_LEN_MAX};
@@ -595,7 +595,7 @@ impl StreamTable {
             }
         } else if !stream.is_queued && stream.outbound.has_output() {
             stream.is_queued = true;
-            work.send_slots.push_back(SegmentSource::Stream(id));
+            work.send_slots.push_back(NextFrameSender::Stream(id));
         }
     }
 

@@ -316,7 +316,7 @@ fn stop_discards_unflushed_bytes_of_finished_stream() {
 }
 
 #[test]
-fn stop_before_native_stream_opens_is_violation() {
+fn stop_for_unopened_quic_stream_is_violation() {
     let mut pair = native_pair();
     let id = pair.dialer.session.open_stream(pair.now, "log", LATER);
     pair.deliver();

@@ -244,7 +244,7 @@ fn joiner_behind_proxy_gets_address_mismatch() {
 }
 
 #[test]
-fn generation_retries_are_limited_to_three() {
+fn join_is_refused_after_three_retries() {
     for mut world in AdmissionNetwork::both(2) {
         for generation in 2..=4 {
             world.nodes[0].verdict = JoinVerdict::Retry(Generation::new(generation));

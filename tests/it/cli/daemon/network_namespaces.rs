@@ -278,7 +278,7 @@ fn node_follows_address_of_its_interface() {
 /// Camunda's charts advertise the name of the pod. DNS may not have it yet, or may have the address
 /// of the previous pod.
 #[test]
-fn node_follows_address_of_its_name() {
+fn advertised_address_follows_dns_change() {
     // The last answer is from another network, so it could be a forwarded address.
     let rows = [
         (true, ""),
