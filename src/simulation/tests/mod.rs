@@ -17,6 +17,7 @@ mod network;
 mod quorum;
 #[cfg(feature = "scenarios")]
 mod quorum_availability;
+mod slow_links;
 #[cfg(feature = "scenarios")]
 mod suspension;
 mod testbed;

@@ -5,7 +5,7 @@
 //! response on a slow link does not look like silence.
 //!
 //! ```text
-//!          Probe                  silent for STALL_TIMEOUT           silent for handshake_timeout
+//!          Probe                  silent for stall_timeout           silent for handshake_timeout
 //! idle ───────────> waiting ──────────────────────────> stalled ────────────────────────> closed
 //!   └──<── acked ─────┘└──────────<── any frame ───────────┘
 //! ```
@@ -17,6 +17,9 @@
 //! If a new connection works while the old one is still silent, the member is not paused. A firewall
 //! has probably forgotten the connections with other members too. So all of them count as stalled
 //! until they have acked a probe. Otherwise, a fetch would wait for each of its peers in turn.
+//!
+//! The stall timeout grows with the time that the member needed for its last ack. Otherwise, each
+//! probe of an overloaded member would cause a handshake, which adds to its load.
 
 use std::time::Duration;
 
@@ -30,9 +33,13 @@ use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
-/// The time without a frame after which a connection with an unacked probe is stalled. It covers
-/// two TCP retransmissions on most links, and leaves time to dial before the acks of voters expire.
+/// The shortest time without a frame after which a connection with an unacked probe is stalled. It
+/// covers two TCP retransmissions on most links, and leaves time to dial before the acks of voters
+/// expire.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// The stall timeout of a slow member, in round-trip times. TCP uses the same factor after its
+/// first measurement (RFC 6298).
+const STALL_ROUND_TRIPS: u32 = 3;
 /// The number of a probe that only tests the connection. Failure detection counts from 1.
 const LIVENESS_PROBE: u64 = 0;
 /// The maximum number of unconfirmed jobs that are stored for one connection.
@@ -42,6 +49,8 @@ const UNCONFIRMED_MAX: usize = 16;
 #[derive(Debug, Default)]
 pub(super) struct LivenessCheck {
     unacked_probes: u32,
+    /// When the first probe was sent, until its ack arrives.
+    first_probe_at: Option<Timestamp>,
     /// When the connection becomes stalled, or is closed. `None` if no probe is unacked.
     pub(super) deadline: Option<Timestamp>,
     is_stalled: bool,
@@ -49,6 +58,15 @@ pub(super) struct LivenessCheck {
     has_timed_out: bool,
     /// The jobs that may not have arrived.
     unconfirmed: Vec<PendingPeerRequest>,
+}
+
+/// Returns the time without a frame after which a connection is stalled. `round_trip` is the last
+/// round-trip time of its member.
+fn stall_timeout(context: &MembershipContext<'_>, round_trip: Option<&Duration>) -> Duration {
+    let round_trip = round_trip.copied().unwrap_or_default();
+    let timeout = round_trip.saturating_mul(STALL_ROUND_TRIPS);
+    let timeout = timeout.min(context.options.handshake_timeout);
+    timeout.max(STALL_TIMEOUT)
 }
 
 impl PeerConnections {
@@ -59,13 +77,18 @@ impl PeerConnections {
         link: LinkId,
         probe: u64,
     ) {
+        let open = self.open.get(&link);
+        let round_trip = open.and_then(|open| self.round_trips.get(&open.peer));
         let check = self.checks.entry(link).or_default();
         let deadline = if check.is_stalled {
             context.deadline()
         } else {
-            context.now + STALL_TIMEOUT
+            context.now + stall_timeout(context, round_trip)
         };
         check.deadline.get_or_insert(deadline);
+        if check.unacked_probes == 0 {
+            check.first_probe_at = Some(context.now);
+        }
         check.unacked_probes = check.unacked_probes.saturating_add(1);
         let view = context.swim.view().hash();
         context.send(link, Frame::Probe { probe, view });
@@ -108,7 +131,11 @@ impl PeerConnections {
         check.has_timed_out = false;
         let acks = u32::from(matches!(frame, Frame::ProbeAck { .. }));
         check.unacked_probes = check.unacked_probes.saturating_sub(acks);
-        check.deadline = Some(context.now + STALL_TIMEOUT);
+        if let Some(sent_at) = check.first_probe_at.take_if(|_| acks > 0) {
+            let round_trip = context.now.saturating_since(sent_at);
+            self.round_trips.insert(peer.clone(), round_trip);
+        }
+        check.deadline = Some(context.now + stall_timeout(context, self.round_trips.get(peer)));
         if check.unacked_probes == 0 {
             self.checks.remove(&link);
         }

@@ -39,6 +39,7 @@ mod sync_round;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 use super::context::MembershipContext;
 use super::output::{Event, MembershipOutput};
@@ -82,6 +83,8 @@ pub struct PeerConnections {
     work: BTreeMap<LinkId, Vec<ConnectionWork>>,
     /// The connections that owe an ack or are stalled. These are few, too.
     checks: BTreeMap<LinkId, LivenessCheck>,
+    /// The last measured time from a probe to its ack, for members that are connected.
+    round_trips: BTreeMap<MemberId, Duration>,
     pub(super) dials: PendingDials,
     unfinished: VecDeque<UnfinishedWork>,
     sync_stats: SyncStats,
@@ -287,6 +290,9 @@ impl PeerConnections {
             generation,
             purpose,
         } = connection;
+        if !self.is_connected(&peer) {
+            self.round_trips.remove(&peer);
+        }
         let should_report = match purpose {
             LinkUsage::Join => false,
             LinkUsage::Member { .. } => {
