@@ -11,7 +11,7 @@ pub(crate) enum ExitStatus {
     CheckFailed,
     /// 2: wrong usage, configuration or scenario.
     Usage,
-    /// 3: the node could not start.
+    /// 3: the node could not start, or needs a restart at a new address.
     CannotStart,
     /// 3, too: two runs of one seed differ.
     NotRepeatable,
@@ -58,7 +58,7 @@ pub(crate) const EXIT_CODES: [(u8, &str); 6] = [
     (2, "wrong usage, configuration or scenario"),
     (
         3,
-        "the node could not start, because a file, key, port or name cannot be used; `simulate --twice`: two runs of one seed differ",
+        "the node could not start, because a file, key, port or name cannot be used, or it needs a restart because its bind address has changed; `simulate --twice`: two runs of one seed differ",
     ),
     (
         4,
