@@ -18,7 +18,7 @@
 //! has probably forgotten the connections with other members too. So all of them count as stalled
 //! until they have acked a probe. Otherwise, a fetch would wait for each of its peers in turn.
 //!
-//! The stall timeout grows with the time that the member needed for its last ack. Otherwise, each
+//! The stall timeout grows with the time that the member needed for its last acks. Otherwise, each
 //! probe of an overloaded member would cause a handshake, which adds to its load.
 
 use std::time::Duration;
@@ -60,10 +60,27 @@ pub(super) struct LivenessCheck {
     unconfirmed: Vec<PendingPeerRequest>,
 }
 
-/// Returns the time without a frame after which a connection is stalled. `round_trip` is the last
-/// round-trip time of its member.
-fn stall_timeout(context: &MembershipContext<'_>, round_trip: Option<&Duration>) -> Duration {
-    let round_trip = round_trip.copied().unwrap_or_default();
+/// The last two times from a probe to a member until its ack.
+#[derive(Debug, Default)]
+pub(super) struct RoundTripSamples {
+    previous: Duration,
+    last: Duration,
+}
+
+impl RoundTripSamples {
+    const fn record(&mut self, sample: Duration) {
+        self.previous = std::mem::replace(&mut self.last, sample);
+    }
+
+    /// Returns the shorter time. One pause or cut must not delay the detection of a later stall.
+    fn min(&self) -> Duration {
+        self.previous.min(self.last)
+    }
+}
+
+/// Returns the time without a frame after which a connection with a member is stalled.
+fn stall_timeout(context: &MembershipContext<'_>, samples: Option<&RoundTripSamples>) -> Duration {
+    let round_trip = samples.map_or(Duration::ZERO, RoundTripSamples::min);
     let timeout = round_trip.saturating_mul(STALL_ROUND_TRIPS);
     let timeout = timeout.min(context.options.handshake_timeout);
     timeout.max(STALL_TIMEOUT)
@@ -78,12 +95,12 @@ impl PeerConnections {
         probe: u64,
     ) {
         let open = self.open.get(&link);
-        let round_trip = open.and_then(|open| self.round_trips.get(&open.peer));
+        let samples = open.and_then(|open| self.round_trips.get(&open.peer));
         let check = self.checks.entry(link).or_default();
         let deadline = if check.is_stalled {
             context.deadline()
         } else {
-            context.now + stall_timeout(context, round_trip)
+            context.now + stall_timeout(context, samples)
         };
         check.deadline.get_or_insert(deadline);
         if check.unacked_probes == 0 {
@@ -132,8 +149,8 @@ impl PeerConnections {
         let acks = u32::from(matches!(frame, Frame::ProbeAck { .. }));
         check.unacked_probes = check.unacked_probes.saturating_sub(acks);
         if let Some(sent_at) = check.first_probe_at.take_if(|_| acks > 0) {
-            let round_trip = context.now.saturating_since(sent_at);
-            self.round_trips.insert(peer.clone(), round_trip);
+            let samples = self.round_trips.entry(peer.clone()).or_default();
+            samples.record(context.now.saturating_since(sent_at));
         }
         check.deadline = Some(context.now + stall_timeout(context, self.round_trips.get(peer)));
         if check.unacked_probes == 0 {

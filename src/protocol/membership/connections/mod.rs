@@ -39,7 +39,6 @@ mod sync_round;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::time::Duration;
 
 use super::context::MembershipContext;
 use super::output::{Event, MembershipOutput};
@@ -62,7 +61,7 @@ pub(super) use sync_round::DIGEST_ENTRIES_MAX;
 pub(super) use sync_round::SyncDigestStep;
 
 use dials::PendingDials;
-use liveness::LivenessCheck;
+use liveness::{LivenessCheck, RoundTripSamples};
 use refusals::RefusalCounters;
 
 /// The maximum number of connections with members. Above it, this node closes the least recently
@@ -83,8 +82,8 @@ pub struct PeerConnections {
     work: BTreeMap<LinkId, Vec<ConnectionWork>>,
     /// The connections that owe an ack or are stalled. These are few, too.
     checks: BTreeMap<LinkId, LivenessCheck>,
-    /// The last measured time from a probe to its ack, for members that are connected.
-    round_trips: BTreeMap<MemberId, Duration>,
+    /// The round-trip times of the members that are connected.
+    round_trips: BTreeMap<MemberId, RoundTripSamples>,
     pub(super) dials: PendingDials,
     unfinished: VecDeque<UnfinishedWork>,
     sync_stats: SyncStats,
