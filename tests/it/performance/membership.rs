@@ -82,7 +82,7 @@ const MEASUREMENTS: [PerformanceCheck; 5] = [
         measure_mass_join,
     ),
     (
-        "100 nodes are cut in two halves for 10 minutes, then the network heals",
+        "100 nodes are partitioned into two halves for 10 minutes, then the network heals",
         || {
             let whole = partition_heal_time(1, plain_options);
             format!(
