@@ -28,13 +28,14 @@ export ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH=$(ls "$dir"/certs/*.pe
 export ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH=$(ls "$dir"/certs/*.key | head -n 1)
 export MANAGEMENT_SERVER_PORT=0 MANAGEMENT_SERVER_TOKEN=$token PHALANX_ADMIN_TOKEN=$token
 
-# Prints a field of a node's JSON log.
-log_field() { sed -n "s/.*\"$2\":\"\([^\"]*\)\".*/\1/p" "$dir/log$1" | head -n 1; }
+# Prints a field of a node's JSON log, from the line with a message.
+log_field() { sed -n "/\"$2\"/s/.*\"$3\":\"\([^\"]*\)\".*/\1/p" "$dir/log$1" | head -n 1; }
+management_addr() { log_field "$1" "the management port is open" addr; }
 start() {
     ZEEBE_BROKER_CLUSTER_NODEID=$1 "$binary" broker --log-format json 2>"$dir/log$1" &
     nodes+=($!)
     for _ in $(seq 600); do
-        [ -n "$(log_field "$1" management)" ] && return
+        [ -n "$(management_addr "$1")" ] && return
         kill -0 "${nodes[$1]}" || break
         sleep 0.1
     done
@@ -43,10 +44,10 @@ start() {
     exit 1
 }
 start 0
-export ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS=$(log_field 0 advertised)
+export ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS=$(log_field 0 listening advertised)
 start 1
 start 2
-url=http://$(log_field 0 management)
+url=http://$(management_addr 0)
 "$binary" members --admin "$url" --until 1=alive,2=alive >/dev/null
 kill -9 "${nodes[2]}"
 wait "${nodes[2]}" 2>/dev/null || true
