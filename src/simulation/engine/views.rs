@@ -32,6 +32,9 @@ impl ObservedViews {
         let packed = PackedRecord::new(number, record.version.state, record.since);
         let before = std::mem::replace(&mut view.records[subject.index()], packed);
         view.live = view.live + usize::from(packed.is_live()) - usize::from(before.is_live());
+        let is_suspect = |record: PackedRecord| record.state() == Some(MemberState::Suspect);
+        view.suspects += usize::from(is_suspect(packed));
+        view.suspects -= usize::from(is_suspect(before));
         view.live_max = view.live_max.max(view.live);
     }
 
@@ -48,6 +51,12 @@ impl ObservedViews {
     /// Returns how many other members a node sees as live.
     pub(crate) fn live(&self, observer: NodeId) -> usize {
         self.views.get(observer.index()).map_or(0, |view| view.live)
+    }
+
+    /// Returns how many members a node sees as suspect.
+    pub(crate) fn suspects(&self, observer: NodeId) -> usize {
+        let view = self.views.get(observer.index());
+        view.map_or(0, |view| view.suspects)
     }
 
     /// Returns the highest number of other live members that the node has seen in this run.
@@ -77,6 +86,7 @@ struct ObservedView {
     records: Vec<PackedRecord>,
     live: usize,
     live_max: usize,
+    suspects: usize,
 }
 
 /// The record that a node has of a member.

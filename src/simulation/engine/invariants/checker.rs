@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use foldhash::HashMap;
 
-use super::history::{FINAL_CHECK_PINGS, NodeHistory};
+use super::history::{FINAL_CHECK_PINGS, FULL_CHECKS_MAX, NodeHistory};
 use super::view_audit::{self, ViewAuditContext};
 use super::view_changes::{self, ViewChange};
 use super::{datagrams, step_checks};
@@ -275,6 +275,9 @@ impl InvariantChecker {
         let from = self.views.state(observer, subject);
         self.views
             .set(observer, subject, ObservedRecord { version: to, since });
+        if self.views.suspects(observer) > FULL_CHECKS_MAX {
+            self.history_mut(observer).many_suspects_at = Some(since);
+        }
         if self.views.live(observer) == 0 {
             self.history_mut(observer).end_probing();
         }

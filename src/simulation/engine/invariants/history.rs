@@ -21,6 +21,8 @@ pub(super) struct NodeHistory {
     pub(super) last_probe: Option<(Timestamp, u32)>,
     /// The time at which it was last late for a timer, by its own clock.
     pub(super) late_at: Timestamp,
+    /// The last time at which it had more than [`FULL_CHECKS_MAX`] suspects, by its own clock.
+    pub(super) many_suspects_at: Option<Timestamp>,
     pub(super) probe_order: ProbeOrderTracker,
     pub(super) pings: RecentPings,
     /// The members whose hosts have refused a connection of the node.
@@ -76,6 +78,8 @@ impl NodeHistory {
 
 /// The number of pings in a final check, and to each member in a probe burst.
 pub(super) const FINAL_CHECK_PINGS: u32 = 3;
+/// With more suspects than this, a final check may have only one ping.
+pub(super) const FULL_CHECKS_MAX: usize = 8;
 /// The number of probe timeouts for which a ping is remembered.
 const PING_HISTORY_TIMEOUTS: u32 = 2 * FINAL_CHECK_PINGS;
 

@@ -174,7 +174,8 @@ fn suspicion_and_death_have_cause(change: &ViewChange<'_>) -> Result<(), Invaria
 }
 
 /// Checks that a suspicion ends on time, or because the suspect's host has refused a connection.
-/// Before that, the observer must have pinged the suspect three times itself.
+/// Before that, the observer must have pinged the suspect three times itself, or once if it had many
+/// suspects.
 fn deaths_follow_final_check(change: &ViewChange<'_>) -> Result<(), InvariantFailure> {
     let Some(previous) = change.previous else {
         return Ok(());
@@ -202,11 +203,10 @@ fn deaths_follow_final_check(change: &ViewChange<'_>) -> Result<(), InvariantFai
             .history
             .pings
             .count_spaced(change.subject, change.local_time, params.probe_timeout);
-    invariant.require(pings >= FINAL_CHECK_PINGS || is_late || !uses_udp, || {
-        let expected = format!(
-            "{FINAL_CHECK_PINGS} pings, {:?} apart",
-            params.probe_timeout
-        );
+    let is_one_of_many = change.history.many_suspects_at >= Some(previous.since);
+    let required = if is_one_of_many { 1 } else { FINAL_CHECK_PINGS };
+    invariant.require(pings >= required || is_late || !uses_udp, || {
+        let expected = format!("{required} pings, {:?} apart", params.probe_timeout);
         (expected, pings.to_string())
     })
 }
