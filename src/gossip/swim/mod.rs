@@ -21,7 +21,7 @@
 //! | `UnvalidatedMembers` | `probe/unvalidated` | the live members whose address is not validated yet |
 //! | `Prober` | `probe/{prober,in_flight,relay,awareness,rtt}` | this node's probes, relayed probes, and local health |
 //! | `PortChecks` | `probe/port_check` | the evidence that the process of a member has ended |
-//! | `ProbeBurst` | `probe/burst` | pings to many members at once, which show whether they are gone or this node is at fault |
+//! | `ProbeBurst` | `probe/burst` | pings to many members at once, which find all members of a mass failure |
 //! | `Dissemination` | `spread/dissemination`, `spread/queue` | the updates that wait to be sent |
 //! | `SyncScheduler` | `spread/sync` | the schedule of syncs |
 //! | `LeaveAnnouncer` | `spread/leave` | the announcement that this node leaves |
@@ -46,7 +46,7 @@
 //!   incarnation above the accused one in the same step.
 //! * A member becomes suspect after a failed probe of this node, or after an accusation of exactly
 //!   its known version. This node declares a validated member dead only at the end of a suspicion,
-//!   after three pings.
+//!   after a final check.
 //! * This node never probes, suspects or writes to itself. If its own accusation comes back through
 //!   other members, it confirms nothing.
 //! * Gossip, syncs and ping-reqs go only to members that this node has validated itself. So do all
@@ -105,6 +105,9 @@ pub use state::view::{MembershipView, ViewDiff};
 pub const BROADCAST_MEMBERS_MAX: usize = 64;
 /// The number of members to which a broadcast goes in a larger cluster.
 pub const BROADCAST_FANOUT: usize = 8;
+/// The most key groups of a cluster in which suspicions start no probe burst, and do not wait for
+/// each other. Few members can fail there, and each death should be known as early as possible.
+const SMALL_CLUSTER_MAX: usize = 7;
 
 /// The state machine for failure detection and gossip.
 ///

@@ -217,6 +217,8 @@ pub struct SwimStats {
     pub false_alarms: u64,
     /// Members not added because there was no capacity.
     pub members_refused: u64,
+    /// Probe bursts started. A burst pings many members at once, because several may have failed.
+    pub probe_bursts: u64,
     /// Probes that ended without an ack.
     pub probes_failed: u64,
     /// Probes started.

@@ -149,6 +149,15 @@ impl Swim {
         if matches!(change, MemberChange::Joined | MemberChange::Refuted) {
             self.probes(now).recheck_port(index);
         }
+        if matches!(
+            change,
+            MemberChange::Suspected {
+                is_public: true,
+                ..
+            }
+        ) {
+            self.probes(now).handle_suspicion(index);
+        }
         let record = self.view.members.member(index).record().clone();
         let has_ended = matches!(
             change,
@@ -217,15 +226,22 @@ impl Swim {
             self.context.blocked_timers.try_start(SwimTimer::Suspicion);
             return;
         }
+        let key_group = |index| self.order.key_group(index);
+        self.view.suspicions.start_batch(now, key_group);
         while let Some(step) = self.view.suspicions.step(now) {
             match step {
-                SuspicionStep::Ping { suspect, is_first } => {
-                    let relay = if is_first {
-                        None
-                    } else {
-                        let mut probes = self.probes(now);
-                        let known = probes.known_relay(suspect);
-                        known.or_else(|| probes.sample_alive(suspect))
+                SuspicionStep::Ping {
+                    suspect,
+                    is_first,
+                    is_short,
+                } => {
+                    let mut probes = self.probes(now);
+                    let relay = match probes.known_relay(suspect) {
+                        _ if is_first => None,
+                        // The direct path is broken, so even a short check needs the relay.
+                        Some(relay) => Some(relay),
+                        None if is_short => continue,
+                        None => probes.sample_alive(suspect),
                     };
                     let seq = self.prober.next_seq();
                     self.messages().check_suspect(suspect, seq, relay);

@@ -2,7 +2,10 @@
 //!
 //! These are a few runs of each case. `cargo bench --bench papers -- verdicts` has thousands.
 
+use std::collections::BTreeSet;
+
 use super::*;
+use crate::model::traffic::PacketKind;
 use crate::{FaultEffect, FaultRule, LinkSet, LossModel, NodeSet};
 use phalanx_gossip::member::MemberState;
 use phalanx_gossip::swim::SwimConfig;
@@ -97,6 +100,70 @@ fn silent_hosts_are_detected_in_bounded_time() {
             assert!(took <= limit, "{gone} of {count}, seed {seed}: {took:?}");
         }
     }
+}
+
+#[test]
+fn lost_rack_changes_view_at_most_twice() {
+    for seed in 1..=3 {
+        let (mut network, nodes) = idle_cluster(30, seed);
+        let (left, rack) = nodes.split_at(20);
+        for node in rack {
+            network.vanish(*node);
+        }
+        network.run_for(Duration::from_millis(8_500)).unwrap();
+        for node in left {
+            assert_eq!(network.live_members_seen_by(*node), 20, "seed {seed}");
+            let changes = network.transcript().changes();
+            let moments: BTreeSet<_> = changes
+                .filter(|change| change.observer == *node && change.to.state == MemberState::Dead)
+                .map(|death| death.at)
+                .collect();
+            assert!(moments.len() <= 2, "seed {seed}: {moments:?}");
+        }
+    }
+}
+
+#[test]
+fn rack_survives_pause_of_six_seconds() {
+    let (mut network, nodes) = idle_cluster(30, 1);
+    let rack = &nodes[20..];
+    for node in rack {
+        network.pause(*node);
+    }
+    network.run_for(Duration::from_millis(6_300)).unwrap();
+    for node in rack {
+        network.resume(*node);
+    }
+    network.run_for(secs(12)).unwrap();
+    let mut changes = network.transcript().changes();
+    assert_eq!(
+        changes.find(|change| change.to.state == MemberState::Dead),
+        None
+    );
+}
+
+#[test]
+fn partition_gets_short_final_checks() {
+    let (mut network, nodes) = idle_cluster(40, 1);
+    let (left, right) = nodes.split_at(20);
+    network.add_rule(FaultRule::partition(&[left, right]));
+    // All suspicions are confirmed by now, and none has reached its final check.
+    network.run_for(secs(5)).unwrap();
+    let ping_reqs = |network: &Network| {
+        let traffic = left.iter().map(|node| network.traffic(*node));
+        traffic
+            .map(|it| it.sent(PacketKind::PingReq).packets)
+            .sum::<u64>()
+    };
+    let before = ping_reqs(&network);
+    network.run_for(secs(5)).unwrap();
+    assert!(
+        left.iter()
+            .all(|node| network.live_members_seen_by(*node) == 20)
+    );
+    // A full check has two ping-reqs for each pair.
+    let sent = ping_reqs(&network) - before;
+    assert!(sent < 20 * 20, "{sent}");
 }
 
 #[test]

@@ -1,8 +1,11 @@
-//! [`ProbeBurst`] distinguishes a mass failure from a problem of this node.
+//! [`ProbeBurst`] finds all members of a mass failure, and distinguishes it from a problem of this
+//! node.
 //!
-//! A node probes one member at a time, and after several failed probes it assumes that it is itself
-//! at fault. It would therefore need minutes to notice that most members are gone. To avoid this,
-//! it pings several members at once when two pings in a row have timed out:
+//! A node probes one member at a time, so the members of a lost rack would become suspect over
+//! several seconds. After several failed probes a node also assumes that it is itself at fault, so
+//! it would need minutes to notice that most members are gone. To avoid both, it pings a sample of
+//! members at once in two cases: two pings in a row have timed out, or two members have become
+//! suspect within two probe intervals.
 //!
 //! * If no member acks, this node is at fault, and nothing follows.
 //! * If a member acks, this node immediately probes each silent member, with a recent responder as
@@ -11,19 +14,32 @@
 //!   first burst is small, because its acks would keep a slow node busy for seconds.
 //!
 //! A burst itself causes no accusation. A probe that follows it does, if it fails and a relay got
-//! no ack from the member either.
+//! no ack from the member either. For a suspect, this accusation is a confirmation.
+//!
+//! A burst that finds at most one silent member was a false alarm, and the next one waits for ten
+//! probe intervals. A sample has one member of each key group, so a Byzantine member can cause
+//! only such bursts.
 
 use std::time::Duration;
 
 use super::prober::ProbeHandler;
 use crate::member::MemberState;
+use crate::swim::SMALL_CLUSTER_MAX;
 use crate::swim::state::index::MemberIndex;
 use phalanx_time::Timestamp;
 
-/// The number of members in the first burst.
+/// The number of members in the first burst after timeouts.
 const BURST_SIZE_MIN: usize = 4;
+/// The number of members in the first burst after suspicions. All nodes send such a burst, so about
+/// this many ping each member, whatever the size of the cluster.
+const BURST_SIZE_AFTER_SUSPICIONS: usize = 16;
+/// Two suspicions trigger a burst if they begin within this many probe intervals.
+const SUSPICION_WINDOW_INTERVALS: u32 = 2;
 /// The number of members in each following burst.
 const BURST_SIZE_MAX: usize = 32;
+/// Suspects are probed only if at least this many members of a burst are silent. The confirmations
+/// shorten their suspicions, and two members that pause together would have less time than one.
+const CONFIRMING_SILENT_MIN: usize = 3;
 /// The number of pings to each of them.
 const PINGS: u32 = 3;
 /// The number of ping timeouts that triggers a burst.
@@ -31,7 +47,7 @@ const TIMEOUTS_THRESHOLD: u32 = 2;
 /// The cap of the timeout counter.
 const TIMEOUTS_MAX: u32 = 4;
 /// A burst starts only if a probe has failed within this many probe intervals, and if no burst was
-/// a false alarm within the same time.
+/// a false alarm within the same time. Suspicions trigger at most one burst in this time.
 pub(crate) const FAILURE_WINDOW_INTERVALS: u32 = 10;
 
 /// The conditions for the next probe burst, and the running one.
@@ -42,6 +58,10 @@ pub(crate) struct ProbeBurst {
     failed_at: Option<Timestamp>,
     /// The earliest start of the next burst. It moves when a member that seemed silent acks.
     pub(crate) not_before: Timestamp,
+    /// The member that became suspect last, and when.
+    last_suspect: Option<(MemberIndex, Timestamp)>,
+    /// The earliest time at which suspicions trigger another burst.
+    suspicions_count_from: Timestamp,
     running: Option<ActiveProbeBurst>,
 }
 
@@ -53,7 +73,9 @@ struct ActiveProbeBurst {
     size: usize,
     start: Timestamp,
     unacked: Vec<MemberIndex>,
-    has_acks: bool,
+    /// The number of members that were pinged, and that have acked.
+    sampled: usize,
+    acked: usize,
     pings: u32,
     next_at: Timestamp,
 }
@@ -82,12 +104,13 @@ impl ProbeBurst {
         let unacked = burst.unacked.len();
         burst.unacked.retain(|index| *index != from);
         let is_new_ack = burst.unacked.len() < unacked;
-        burst.has_acks |= is_new_ack;
+        burst.acked += usize::from(is_new_ack);
         is_new_ack
     }
 
     /// Removes a forgotten member.
     pub(crate) fn forget(&mut self, index: MemberIndex) {
+        self.last_suspect.take_if(|(suspect, _)| *suspect == index);
         if let Some(burst) = &mut self.running {
             burst.unacked.retain(|unacked| *unacked != index);
         }
@@ -117,19 +140,43 @@ impl ProbeHandler<'_> {
         }
     }
 
+    /// Handles a new public suspicion. Starts a burst if the previous one is recent, concerns
+    /// another key group, and is not refuted.
+    pub(crate) fn handle_suspicion(&mut self, suspect: MemberIndex) {
+        let now = self.now;
+        let view = self.sender.view;
+        let interval = self.sender.context.config.effective_probe_interval();
+        let burst = &mut self.prober.burst;
+        let previous = burst.last_suspect.replace((suspect, now));
+        let is_second = previous.is_some_and(|(previous, at)| {
+            now < at + interval * SUSPICION_WINDOW_INTERVALS
+                && view.members.version(previous).state == MemberState::Suspect
+                && self.order.key_group(previous) != self.order.key_group(suspect)
+        });
+        let is_allowed = burst.running.is_none()
+            && now >= burst.not_before.max(burst.suspicions_count_from)
+            && self.order.len() >= SMALL_CLUSTER_MAX
+            && !view.local.has_left();
+        if is_second && is_allowed {
+            burst.suspicions_count_from = now + interval * FAILURE_WINDOW_INTERVALS;
+            self.start_burst(BURST_SIZE_AFTER_SUSPICIONS);
+        }
+    }
+
     fn start_burst(&mut self, size: usize) {
         if self.prober.is_slow() {
             return;
         }
-        let mut unacked = self.order.sample(&mut self.sender.context.rng, size);
-        unacked.retain(|index| self.is_alive(*index) && !self.prober.probes.is_probing(*index));
+        self.sender.context.stats.probe_bursts += 1;
+        let unacked = self.order.sample(&mut self.sender.context.rng, size);
         let seq = self.prober.next_seq();
         self.prober.burst.running = Some(ActiveProbeBurst {
             seq,
             size,
             start: self.now,
+            sampled: unacked.len(),
+            acked: 0,
             unacked,
-            has_acks: false,
             pings: 0,
             next_at: self.now,
         });
@@ -149,23 +196,37 @@ impl ProbeHandler<'_> {
         if is_late || self.sender.context.blocked_timers.is_blocked() {
             return;
         }
-        burst.unacked.retain(|index| self.is_alive(*index));
         burst.next_at = self.now + timeout;
-        if burst.pings < PINGS {
+        if burst.pings == 0 {
             for index in &burst.unacked {
                 self.sender.ping(*index, burst.seq);
             }
+        } else if burst.pings < PINGS {
+            burst
+                .unacked
+                .retain(|index| self.is_alive(*index) || self.can_confirm(*index));
+            for index in &burst.unacked {
+                self.sender.ping_without_updates(*index, burst.seq);
+            }
         } else if burst.pings == PINGS {
-            if burst.has_acks {
+            let confirms = burst.sampled - burst.acked >= CONFIRMING_SILENT_MIN;
+            burst.unacked.retain(|index| {
+                let is_wanted = self.is_alive(*index) || confirms && self.can_confirm(*index);
+                is_wanted && !self.prober.probes.is_probing(*index)
+            });
+            if burst.acked > 0 {
                 for index in &burst.unacked {
                     self.probe_out_of_turn(*index, true);
                 }
             }
             burst.next_at = self.now + interval / 2;
         } else {
+            if burst.acked > 0 && burst.acked + 1 >= burst.sampled {
+                self.prober.burst.not_before = burst.start + interval * FAILURE_WINDOW_INTERVALS;
+            }
             // Acks to older pings show that this node is slow.
             let is_late = self.prober.late_ack_at.is_some_and(|at| at > burst.start);
-            let is_useful = burst.has_acks || (!is_late && burst.size < BURST_SIZE_MAX);
+            let is_useful = burst.acked > 0 || (!is_late && burst.size < BURST_SIZE_MAX);
             if 2 * burst.unacked.len() > burst.size && is_useful {
                 self.start_burst(BURST_SIZE_MAX);
             }
@@ -177,5 +238,11 @@ impl ProbeHandler<'_> {
 
     fn is_alive(&self, index: MemberIndex) -> bool {
         self.sender.view.members.version(index).state == MemberState::Alive
+    }
+
+    /// Returns whether a member is suspect, and an accusation by this node would count.
+    fn can_confirm(&self, index: MemberIndex) -> bool {
+        let view = self.sender.view;
+        !view.suspicions.is_known(index, view.local.id().as_str())
     }
 }

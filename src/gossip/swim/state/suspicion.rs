@@ -29,13 +29,34 @@
 //! start                                  end − 3P     − 2P      − P       end
 //!   |-------------- may be confirmed ------|- ping -----|- ping ---|- ping --|  declared dead
 //! ```
+//!
+//! # Batches
+//!
+//! Hosts that fall silent together become suspect one after another. If each suspicion ended by
+//! itself, an application would rebalance its keys after each death. So a suspicion waits for those
+//! that end up to three probe intervals later, and all of them end at the same time. No suspicion
+//! gets shorter by this, and none exceeds the ceiling.
+//!
+//! ```text
+//! a  |-----------------|· · · · ·|
+//! b       |-----------------|· · |
+//! c            |-----------------|  a, b and c are declared dead
+//! ```
+//!
+//! If a batch has fully confirmed suspicions of more than eight key groups, the final check of
+//! these suspects is short: it has only the first ping. Otherwise, each node would send thousands of
+//! datagrams into a partition. A Byzantine member cannot fill such a batch, because honest members
+//! refute, and its Sybil members are one key group.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
+
+use foldhash::HashMap;
 
 use super::index::MemberIndex;
 use crate::member::MemberId;
-use crate::swim::SwimConfig;
+use crate::swim::probe::order::KeyGroup;
+use crate::swim::{SMALL_CLUSTER_MAX, SwimConfig};
 use phalanx_time::Timestamp;
 
 /// The most confirmations that a suspicion can count.
@@ -43,6 +64,13 @@ pub const CONFIRMATIONS_MAX: u32 = 8;
 
 /// The number of pings in the final check.
 pub(crate) const CHECK_PINGS: u32 = 3;
+
+/// The most probe intervals that a suspicion waits for the others of its batch. This is the time
+/// that a probe burst needs to find them.
+const BATCH_WINDOW_INTERVALS: u32 = 3;
+
+/// The most key groups with fully confirmed suspicions in a batch that has no short final checks.
+const FULL_CHECKS_MAX: usize = 8;
 
 /// The duration of suspicions in a cluster of a given size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +80,8 @@ pub(crate) struct SuspicionTimeout {
     confirmations_max: u32,
     /// The time between the pings of the final check.
     ping_interval: Duration,
+    /// The longest wait for other suspicions.
+    batch_window: Duration,
 }
 
 impl SuspicionTimeout {
@@ -80,6 +110,11 @@ impl SuspicionTimeout {
                 .min(confirmers)
                 .min(CONFIRMATIONS_MAX),
             ping_interval: config.probe_timeout,
+            batch_window: if n > SMALL_CLUSTER_MAX {
+                config.effective_probe_interval() * BATCH_WINDOW_INTERVALS
+            } else {
+                Duration::ZERO
+            },
         }
     }
 
@@ -110,10 +145,28 @@ pub(crate) struct Suspicion {
     is_proven: bool,
     /// True if only this node knows of the suspicion.
     is_private: bool,
-    /// The number of pings that the final check has sent. The next field has the time of the last
-    /// one.
+    /// `None` until its batch begins.
+    check: Option<FinalCheck>,
+}
+
+/// A running final check.
+#[derive(Clone, Copy, Debug)]
+struct FinalCheck {
+    /// The number of pings that were due so far.
     pings: u32,
-    last_ping_at: Timestamp,
+    /// When the next ping is due, or the death after the last one.
+    next_at: Timestamp,
+    is_short: bool,
+}
+
+impl FinalCheck {
+    const fn new(start: Timestamp, is_short: bool) -> Self {
+        Self {
+            pings: 0,
+            next_at: start,
+            is_short,
+        }
+    }
 }
 
 /// The next step of a suspicion.
@@ -123,6 +176,8 @@ pub(crate) enum SuspicionStep {
     Ping {
         suspect: MemberIndex,
         is_first: bool,
+        /// True if the check is short, so that it needs only the first ping.
+        is_short: bool,
     },
     /// The suspicion has ended without a refutation.
     DeclareDead(MemberIndex),
@@ -132,6 +187,11 @@ impl Suspicion {
     /// Returns whether further confirmations have no effect.
     fn is_full(&self) -> bool {
         self.confirmed_by.len() >= self.timeout.confirmations_max as usize
+    }
+
+    /// Returns whether it has confirmations, and as many as count.
+    fn is_confirmed(&self) -> bool {
+        self.is_full() && !self.confirmed_by.is_empty()
     }
 
     /// Returns whether another accusation by this member has no effect.
@@ -145,34 +205,39 @@ impl Suspicion {
             .any(|known| known.as_str() == accuser)
     }
 
-    /// Returns when it ends if it is not refuted. Late pings can delay this end: see
-    /// [`Suspicion::deadline`].
-    fn end(&self) -> Timestamp {
-        if self.is_proven {
-            return self.start;
-        }
-        let confirmations = u32::try_from(self.confirmed_by.len());
-        self.start + self.timeout.duration(confirmations.unwrap_or(u32::MAX))
+    /// Returns when the final check must begin, so that the suspicion lasts for `duration`.
+    fn check_start(&self, duration: Duration) -> Timestamp {
+        let check = self.timeout.ping_interval * CHECK_PINGS;
+        self.start + duration.saturating_sub(check)
     }
 
-    /// Returns when the next ping or the end is due.
+    /// Returns when the next step is due, unless the suspicion waits for others.
     fn deadline(&self) -> Timestamp {
-        let next_at = self.last_ping_at + self.timeout.ping_interval;
-        match self.pings {
-            0 => self
-                .start
-                .max(self.end() - self.timeout.ping_interval * CHECK_PINGS),
-            CHECK_PINGS => self.end().max(next_at),
-            _ => next_at,
+        let confirmations = u32::try_from(self.confirmed_by.len()).unwrap_or(u32::MAX);
+        match self.check {
+            Some(check) => check.next_at,
+            None => self.check_start(self.timeout.duration(confirmations)),
         }
+    }
+
+    /// Returns the latest time at which a batch with this suspicion can begin.
+    fn batch_limit(&self) -> Timestamp {
+        let window_end = self.deadline() + self.timeout.batch_window;
+        window_end.min(self.check_start(self.timeout.ceiling))
     }
 }
 
 /// The running suspicions, at most one per member.
 #[derive(Debug, Default)]
 pub(crate) struct Suspicions {
-    running: BTreeMap<MemberIndex, Suspicion>,
-    deadlines: BTreeSet<(Timestamp, MemberIndex)>,
+    /// It is never iterated.
+    running: HashMap<MemberIndex, Suspicion>,
+    /// The deadlines of the suspicions whose final check has not begun.
+    waiting: BTreeSet<(Timestamp, MemberIndex)>,
+    /// The deadlines of the others.
+    checking: BTreeSet<(Timestamp, MemberIndex)>,
+    /// The deadline of the last suspicion of the next batch, while earlier ones wait for it.
+    batch_at: Option<Timestamp>,
 }
 
 impl Suspicions {
@@ -192,11 +257,9 @@ impl Suspicions {
             confirmed_by: Vec::new(),
             is_proven: false,
             is_private: false,
-            pings: 0,
-            last_ping_at: now,
+            check: None,
         };
-        self.deadlines.insert((suspicion.deadline(), index));
-        self.running.insert(index, suspicion);
+        self.insert(index, suspicion);
     }
 
     /// Returns whether another accusation by this member has no effect.
@@ -228,10 +291,15 @@ impl Suspicions {
             .is_some_and(|suspicion| suspicion.is_private)
     }
 
-    /// Records that the process of a suspect has ended. Returns whether that is a change.
+    /// Records that the process of a suspect has ended, and begins its final check. Returns whether
+    /// that is a change.
     pub(crate) fn set_proven(&mut self, index: MemberIndex) -> bool {
         let is_changed = !self.is_proven(index);
-        self.change(index, |suspicion| suspicion.is_proven = true);
+        self.change(index, |suspicion| {
+            suspicion.is_proven = true;
+            let check = FinalCheck::new(suspicion.start, false);
+            suspicion.check.get_or_insert(check);
+        });
         is_changed
     }
 
@@ -242,8 +310,9 @@ impl Suspicions {
 
     /// Ends the suspicion of a member.
     pub(crate) fn cancel(&mut self, index: MemberIndex) {
-        if let Some(suspicion) = self.running.remove(&index) {
-            self.deadlines.remove(&(suspicion.deadline(), index));
+        if self.remove(index).is_some() && self.running.is_empty() {
+            // This frees the memory of a mass failure.
+            self.clear();
         }
     }
 
@@ -252,40 +321,87 @@ impl Suspicions {
         *self = Self::default();
     }
 
-    /// Returns the next step that is due by `now`. If it is [`SuspicionStep::DeclareDead`], the
-    /// caller must cancel the suspicion.
-    pub(crate) fn step(&mut self, now: Timestamp) -> Option<SuspicionStep> {
-        let &(deadline, index) = self.deadlines.first()?;
-        if deadline > now {
-            return None;
+    /// Begins the final checks of the next batch, if it is due by `now`.
+    pub(crate) fn start_batch(
+        &mut self,
+        now: Timestamp,
+        key_group: impl Fn(MemberIndex) -> KeyGroup,
+    ) {
+        if self.next_batch_at().is_none_or(|at| at > now) {
+            return;
         }
-        let pings = self.get(index)?.pings;
-        if pings == CHECK_PINGS {
+        let mut batch = Vec::new();
+        let mut limit = None;
+        for &(deadline, index) in &self.waiting {
+            if limit.is_some_and(|limit| deadline > now.max(limit)) {
+                break;
+            }
+            let own_limit = self.running[&index].batch_limit();
+            limit = Some(own_limit.min(limit.unwrap_or(own_limit)));
+            batch.push(index);
+            self.batch_at = Some(deadline);
+        }
+        if self.batch_at > Some(now) {
+            return;
+        }
+        let confirmed = batch
+            .iter()
+            .filter(|index| self.running[index].is_confirmed());
+        let groups: BTreeSet<_> = confirmed.map(|index| key_group(*index)).collect();
+        for index in batch {
+            self.change(index, |suspicion| {
+                let is_short = groups.len() > FULL_CHECKS_MAX && suspicion.is_confirmed();
+                suspicion.check = Some(FinalCheck::new(now, is_short));
+            });
+        }
+    }
+
+    /// Returns the next step of a final check that is due by `now`. If it is
+    /// [`SuspicionStep::DeclareDead`], the caller must cancel the suspicion.
+    pub(crate) fn step(&mut self, now: Timestamp) -> Option<SuspicionStep> {
+        let &(_, index) = self.checking.first().filter(|(at, _)| *at <= now)?;
+        let check = self.get(index)?.check?;
+        if check.pings == CHECK_PINGS {
             return Some(SuspicionStep::DeclareDead(index));
         }
         self.change(index, |suspicion| {
-            suspicion.pings += 1;
-            suspicion.last_ping_at = now;
+            suspicion.check = Some(FinalCheck {
+                pings: check.pings + 1,
+                next_at: now + suspicion.timeout.ping_interval,
+                ..check
+            });
         });
         Some(SuspicionStep::Ping {
             suspect: index,
-            is_first: pings == 0,
+            is_first: check.pings == 0,
+            is_short: check.is_short,
         })
     }
 
     /// Delays all deadlines, because this node could not receive refutations while it slept.
     pub(crate) fn postpone(&mut self, by: Duration) {
-        self.deadlines.clear();
-        for (index, suspicion) in &mut self.running {
-            suspicion.start += by;
-            suspicion.last_ping_at += by;
-            self.deadlines.insert((suspicion.deadline(), *index));
+        let batch_at = self.batch_at;
+        let all: Vec<_> = self.waiting.union(&self.checking).copied().collect();
+        for (_, index) in all {
+            self.change(index, |suspicion| {
+                suspicion.start += by;
+                if let Some(check) = &mut suspicion.check {
+                    check.next_at += by;
+                }
+            });
         }
+        self.batch_at = batch_at.map(|at| at + by);
     }
 
-    /// Returns when the next step is due.
+    /// Returns when the next batch or the next step is due.
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
-        self.deadlines.first().map(|(deadline, _)| *deadline)
+        let step_at = self.checking.first().map(|(deadline, _)| *deadline);
+        step_at.into_iter().chain(self.next_batch_at()).min()
+    }
+
+    fn next_batch_at(&self) -> Option<Timestamp> {
+        self.batch_at
+            .or_else(|| self.waiting.first().map(|(deadline, _)| *deadline))
     }
 
     /// Returns the member that raised the suspicion of this one.
@@ -309,10 +425,31 @@ impl Suspicions {
 
     /// Changes a suspicion, if there is one, and updates its deadline.
     fn change(&mut self, index: MemberIndex, change: impl FnOnce(&mut Suspicion)) {
-        if let Some(suspicion) = self.running.get_mut(&index) {
-            self.deadlines.remove(&(suspicion.deadline(), index));
-            change(suspicion);
-            self.deadlines.insert((suspicion.deadline(), index));
+        if let Some(mut suspicion) = self.remove(index) {
+            change(&mut suspicion);
+            self.insert(index, suspicion);
+        }
+    }
+
+    fn insert(&mut self, index: MemberIndex, suspicion: Suspicion) {
+        self.deadlines_of(&suspicion)
+            .insert((suspicion.deadline(), index));
+        self.running.insert(index, suspicion);
+    }
+
+    fn remove(&mut self, index: MemberIndex) -> Option<Suspicion> {
+        let suspicion = self.running.remove(&index)?;
+        let deadline = suspicion.deadline();
+        self.deadlines_of(&suspicion).remove(&(deadline, index));
+        // The batch must not wait for a suspicion that is refuted, or that ends earlier now.
+        self.batch_at.take_if(|at| *at == deadline);
+        Some(suspicion)
+    }
+
+    fn deadlines_of(&mut self, suspicion: &Suspicion) -> &mut BTreeSet<(Timestamp, MemberIndex)> {
+        match suspicion.check {
+            Some(_) => &mut self.checking,
+            None => &mut self.waiting,
         }
     }
 
@@ -431,20 +568,106 @@ mod tests {
     fn steps(suspicions: &mut Suspicions) -> Vec<(u64, SuspicionStep)> {
         let mut steps = Vec::new();
         while let Some(at) = suspicions.next_timeout() {
-            assert_eq!(suspicions.step(at - Duration::from_micros(1)), None);
-            let step = suspicions.step(at).unwrap();
-            if let SuspicionStep::DeclareDead(member) = step {
-                suspicions.cancel(member);
+            assert_eq!(step(suspicions, at - Duration::from_micros(1)), None);
+            while let Some(step) = step(suspicions, at) {
+                if let SuspicionStep::DeclareDead(member) = step {
+                    suspicions.cancel(member);
+                }
+                steps.push((at.as_millis(), step));
             }
-            steps.push((at.as_millis(), step));
         }
         steps
+    }
+
+    /// Runs one step. The members from row 100 on share a key.
+    fn step(suspicions: &mut Suspicions, now: Timestamp) -> Option<SuspicionStep> {
+        suspicions.start_batch(now, |MemberIndex(row)| KeyGroup::Member(row.min(100)));
+        suspicions.step(now)
+    }
+
+    /// Returns fully confirmed suspicions in a cluster of `n`. Each has a row, and a start in ms.
+    fn confirmed(n: usize, starts: impl IntoIterator<Item = (u32, u64)>) -> Suspicions {
+        let mut suspicions = Suspicions::default();
+        let timeout = SuspicionTimeout::new(&SwimConfig::lan(), n);
+        for (row, start) in starts {
+            let member = MemberIndex(row);
+            suspicions.start(Timestamp::from_millis(start), member, id("a"), timeout);
+            for accuser in ["b", "c", "d"] {
+                suspicions.confirm(member, &id(accuser));
+            }
+        }
+        suspicions
+    }
+
+    /// Runs all further steps, and returns the times of the deaths in ms.
+    fn deaths(mut suspicions: Suspicions) -> Vec<u64> {
+        let steps = steps(&mut suspicions).into_iter();
+        let deaths = steps.filter(|(_, step)| matches!(step, SuspicionStep::DeclareDead(_)));
+        deaths.map(|(at, _)| at).collect()
+    }
+
+    #[test]
+    fn suspicions_within_window_end_together() {
+        let suspicions = confirmed(10, [(1, 0), (2, 1_000), (3, 2_500), (4, 3_500)]);
+        assert_eq!(deaths(suspicions), [5_500, 5_500, 5_500, 6_500]);
+    }
+
+    #[test]
+    fn small_cluster_has_no_batches() {
+        assert_eq!(deaths(confirmed(7, [(1, 0), (2, 1_000)])), [3_000, 4_000]);
+    }
+
+    #[test]
+    fn batch_stops_waiting_for_refuted_suspicion() {
+        let mut suspicions = confirmed(10, [(1, 0), (2, 1_000), (3, 2_500)]);
+        assert_eq!(step(&mut suspicions, Timestamp::from_millis(2_700)), None);
+        suspicions.cancel(MemberIndex(3));
+        assert_eq!(step(&mut suspicions, Timestamp::from_millis(3_000)), None);
+        assert_eq!(deaths(suspicions), [4_000, 4_000]);
+    }
+
+    #[test]
+    fn proven_process_exit_does_not_wait_for_batch() {
+        let mut suspicions = confirmed(10, [(1, 0), (2, 2_000)]);
+        suspicions.set_proven(MemberIndex(1));
+        assert_eq!(deaths(suspicions), [300, 5_000]);
+    }
+
+    #[test]
+    fn short_check_needs_many_confirmed_key_groups() {
+        let short_checks = |mut suspicions| {
+            let steps = steps(&mut suspicions).into_iter();
+            let is_short = |step| {
+                matches!(
+                    step,
+                    SuspicionStep::Ping {
+                        is_first: true,
+                        is_short: true,
+                        ..
+                    }
+                )
+            };
+            steps.filter(|(_, step)| is_short(*step)).count()
+        };
+        let at_once = |rows: std::ops::Range<u32>| confirmed(100, rows.map(|row| (row, 4_000)));
+        assert_eq!(short_checks(at_once(0..8)), 0);
+        assert_eq!(short_checks(at_once(0..9)), 9);
+        assert_eq!(short_checks(at_once(100..150)), 0, "Sybil members");
+
+        let mut suspicions = at_once(0..9);
+        let timeout = SuspicionTimeout::new(&SwimConfig::lan(), 100);
+        suspicions.start(Timestamp::ZERO, MemberIndex(9), id("a"), timeout);
+        assert_eq!(short_checks(suspicions), 9, "one is not confirmed");
     }
 
     /// The steps of the final check of member 7, with pings at these times in ms.
     fn pings_and_death(at: [u64; 4]) -> Vec<(u64, SuspicionStep)> {
         let suspect = MemberIndex(7);
-        let ping = |is_first| SuspicionStep::Ping { suspect, is_first };
+        let ping = |is_first| SuspicionStep::Ping {
+            suspect,
+            is_first,
+            is_short: false,
+        };
         let steps = [
             ping(true),
             ping(false),
@@ -476,7 +699,7 @@ mod tests {
 
         // A confirmation also counts while the final check runs.
         suspicions.start(Timestamp::ZERO, member, id("1"), timeout_for(2));
-        suspicions.step(Timestamp::from_millis(9_700)).unwrap();
+        step(&mut suspicions, Timestamp::from_millis(9_700)).unwrap();
         suspicions.set_proven(member);
         let steps: Vec<_> = steps(&mut suspicions)
             .into_iter()
@@ -500,7 +723,7 @@ mod tests {
         let check = Duration::from_millis(300);
         let first = Timestamp::from_secs(40) - check;
         assert_eq!(suspicions.next_timeout(), Some(first));
-        suspicions.step(first).unwrap();
+        step(&mut suspicions, first).unwrap();
         suspicions.postpone(Duration::from_secs(1));
         let next = suspicions.next_timeout();
         assert_eq!(next, Some(first + Duration::from_millis(1_100)));

@@ -274,6 +274,25 @@ fn crash_detection_stays_fast_despite_byzantine_member() {
     }
 }
 
+/// The attacker accuses all others ten times a second, and is the silent member of each burst.
+#[test]
+fn byzantine_member_causes_one_burst_in_ten_intervals() {
+    let nobody = MemberId::new("nobody").unwrap();
+    let (mut network, nodes) = formed(10, 1);
+    network.add_fault_hooks(&[FaultHook::Output(drop_acks)]);
+    for _ in 0..250 {
+        let accuse = |core: &mut Membership, now| {
+            ByzantineNode::new(core, now).accuse_all_but(&nobody, AccusationKind::Suspect);
+        };
+        network.command(nodes[ATTACKER], accuse);
+        network.run_for(ROUND).unwrap();
+    }
+    for node in nodes.into_iter().filter(|node| !is_attacker(*node)) {
+        let bursts = network.membership(node).unwrap().stats().swim.probe_bursts;
+        assert!((1..=3).contains(&bursts), "{bursts} bursts in 25 s");
+    }
+}
+
 /// All members are accused ten times a second, in the names of several members. One member is
 /// paused, and cannot refute.
 #[test]
