@@ -6,7 +6,9 @@
 //! `--short` skips the rows with 1,000 members and runs at most [`SHORT_RUNS_MAX`] seeds of the
 //! others.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use phalanx_gossip::member::MemberState;
@@ -19,6 +21,7 @@ use phalanx_protocol::membership::Event;
 
 use super::lifeguard::{AnomalyPattern, LifeguardFeatures, LifeguardSetup, interval};
 use super::parallel;
+use super::scale::add_tls_nodes;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The most runs of a row in the short form. It covers each of the 176 cells of `grid`.
@@ -83,7 +86,14 @@ const BENCHMARKS: &[DetectionBenchmark] = &[
         name: "noise",
         description: "20 members, 40 % loss on every link: runs with false deaths",
         runs: 48,
-        measure: noise,
+        measure: |seed| noise(20, 40, 200 * SECOND, seed),
+        limit: Sum(0.0),
+    },
+    DetectionBenchmark {
+        name: "loss-100",
+        description: "100 members, 20 % loss for ten minutes: runs with false deaths",
+        runs: 20,
+        measure: |seed| noise(100, 20, 600 * SECOND, seed),
         limit: Sum(0.0),
     },
     DetectionBenchmark {
@@ -171,6 +181,20 @@ const BENCHMARKS: &[DetectionBenchmark] = &[
         limit: Percent(100, 13.1),
     },
     DetectionBenchmark {
+        name: "vanish-2-of-5",
+        description: "2 of 5 fall silent at once",
+        runs: 200,
+        measure: |seed| detection_time(Network::vanish, 5, 2, seed),
+        limit: Percent(50, 6.2),
+    },
+    DetectionBenchmark {
+        name: "vanish-3-of-7",
+        description: "3 of 7 fall silent at once",
+        runs: 200,
+        measure: |seed| detection_time(Network::vanish, 7, 3, seed),
+        limit: Percent(50, 7.6),
+    },
+    DetectionBenchmark {
         name: "vanish-7-of-10",
         description: "7 of 10 fall silent at once",
         runs: 40,
@@ -200,24 +224,136 @@ const BENCHMARKS: &[DetectionBenchmark] = &[
         limit: Percent(100, 30.0),
     },
     DetectionBenchmark {
+        name: "rack-30-time",
+        description: "10 of 30 fall silent at once: all know",
+        runs: 40,
+        measure: |seed| Ok(lost_rack(30, 10, Security::Plaintext, seed)?.seconds),
+        limit: Percent(100, 8.5),
+    },
+    DetectionBenchmark {
+        name: "rack-30-changes",
+        description: "the same runs: mean changes of a node's live view",
+        runs: 40,
+        measure: |seed| Ok(lost_rack(30, 10, Security::Plaintext, seed)?.view_changes),
+        limit: Percent(50, 2.0),
+    },
+    DetectionBenchmark {
+        name: "rack-30-tls-time",
+        description: "10 of 30 fall silent at once, with TLS: all know",
+        runs: 40,
+        measure: |seed| Ok(lost_rack(30, 10, Security::Tls, seed)?.seconds),
+        limit: Percent(100, 8.5),
+    },
+    DetectionBenchmark {
+        name: "rack-30-tls-changes",
+        description: "the same runs: mean changes of a node's live view",
+        runs: 40,
+        measure: |seed| Ok(lost_rack(30, 10, Security::Tls, seed)?.view_changes),
+        limit: Percent(50, 2.0),
+    },
+    DetectionBenchmark {
+        name: "rack-100-time",
+        description: "20 of 100 fall silent at once: all know",
+        runs: 20,
+        measure: |seed| Ok(lost_rack(100, 20, Security::Plaintext, seed)?.seconds),
+        limit: Percent(100, 10.0),
+    },
+    DetectionBenchmark {
+        name: "rack-100-changes",
+        description: "the same runs: mean changes of a node's live view",
+        runs: 20,
+        measure: |seed| Ok(lost_rack(100, 20, Security::Plaintext, seed)?.view_changes),
+        limit: Percent(50, 2.0),
+    },
+    DetectionBenchmark {
+        name: "rack-100-tls-time",
+        description: "20 of 100 fall silent at once, with TLS: all know",
+        runs: 5,
+        measure: |seed| Ok(lost_rack(100, 20, Security::Tls, seed)?.seconds),
+        limit: Percent(100, 10.0),
+    },
+    DetectionBenchmark {
+        name: "rack-100-tls-changes",
+        description: "the same runs: mean changes of a node's live view",
+        runs: 5,
+        measure: |seed| Ok(lost_rack(100, 20, Security::Tls, seed)?.view_changes),
+        limit: Percent(50, 2.0),
+    },
+    DetectionBenchmark {
+        name: "rack-1000-time",
+        description: "40 of 1,000 fall silent at once: all know",
+        runs: 3,
+        measure: |seed| Ok(lost_rack(1_000, 40, Security::Plaintext, seed)?.seconds),
+        limit: Percent(100, 13.6),
+    },
+    DetectionBenchmark {
+        name: "rack-1000-changes",
+        description: "the same runs: mean changes of a node's live view",
+        runs: 3,
+        measure: |seed| Ok(lost_rack(1_000, 40, Security::Plaintext, seed)?.view_changes),
+        limit: Percent(50, 2.0),
+    },
+    DetectionBenchmark {
+        name: "rack-1000-tls-time",
+        description: "40 of 1,000 fall silent at once, with TLS: all know",
+        runs: 1,
+        measure: |seed| Ok(lost_rack(1_000, 40, Security::Tls, seed)?.seconds),
+        limit: Percent(100, 13.6),
+    },
+    DetectionBenchmark {
+        name: "rack-1000-tls-changes",
+        description: "the same runs: mean changes of a node's live view",
+        runs: 1,
+        measure: |seed| Ok(lost_rack(1_000, 40, Security::Tls, seed)?.view_changes),
+        limit: Percent(50, 2.0),
+    },
+    DetectionBenchmark {
+        name: "partition-1000",
+        description: "1,000 members are partitioned into halves for 20 s: datagrams of a member",
+        runs: 1,
+        measure: |seed| partition_traffic(1_000, seed),
+        limit: Percent(100, 1_500.0),
+    },
+    DetectionBenchmark {
         name: "pause-3",
         description: "one of 3 processes pauses for 4.5 s: runs in which it is declared dead",
         runs: 1_000,
-        measure: |seed| pause(3, Duration::from_millis(4_500), seed),
+        measure: |seed| pause(3, 1, Duration::from_millis(4_500), seed),
         limit: Sum(0.0),
     },
     DetectionBenchmark {
         name: "pause-30",
         description: "one of 30 pauses for 6 s",
         runs: 20,
-        measure: |seed| pause(30, 6 * SECOND, seed),
+        measure: |seed| pause(30, 1, 6 * SECOND, seed),
         limit: Sum(0.0),
     },
     DetectionBenchmark {
         name: "pause-100",
         description: "one of 100 pauses for 6 s",
         runs: 6,
-        measure: |seed| pause(100, 6 * SECOND, seed),
+        measure: |seed| pause(100, 1, 6 * SECOND, seed),
+        limit: Sum(0.0),
+    },
+    DetectionBenchmark {
+        name: "pause-3-of-10",
+        description: "3 of 10 pause together for 4.9 s",
+        runs: 200,
+        measure: |seed| pause(10, 3, Duration::from_millis(4_900), seed),
+        limit: Sum(0.0),
+    },
+    DetectionBenchmark {
+        name: "pause-10-of-30",
+        description: "10 of 30 pause together for 6.3 s",
+        runs: 20,
+        measure: |seed| pause(30, 10, Duration::from_millis(6_300), seed),
+        limit: Sum(0.0),
+    },
+    DetectionBenchmark {
+        name: "pause-20-of-100",
+        description: "20 of 100 pause together for 7.9 s",
+        runs: 6,
+        measure: |seed| pause(100, 20, Duration::from_millis(7_900), seed),
         limit: Sum(0.0),
     },
     DetectionBenchmark {
@@ -333,7 +469,7 @@ pub(crate) fn run(prefixes: &[&str], runs: Option<u64>, is_short: bool) -> ExitC
     for row in BENCHMARKS.iter().filter(is_chosen) {
         if !is_short {
             pass &= row.run(runs.unwrap_or(row.runs));
-        } else if !row.name.ends_with("1000") {
+        } else if !row.name.contains("1000") {
             pass &= row.run(runs.unwrap_or(row.runs).min(SHORT_RUNS_MAX));
         }
     }
@@ -539,11 +675,17 @@ fn reject(members: u32, rejected: usize, seed: u64) -> Result<f64, InvariantViol
     Ok(has_false_deaths(&network, start_index, &nodes))
 }
 
-fn noise(seed: u64) -> Result<f64, InvariantViolation> {
-    let (mut network, nodes) = cluster(20, seed, 10 * SECOND)?;
+/// Every link loses this percentage of its packets.
+fn noise(
+    members: u32,
+    percent: u32,
+    lasts: Duration,
+    seed: u64,
+) -> Result<f64, InvariantViolation> {
+    let (mut network, nodes) = cluster(members, seed, 10 * SECOND)?;
     let start_index = network.transcript().entries().len();
-    network.add_rule(FaultRule::everywhere(None, lost(40)));
-    network.run_for(200 * SECOND)?;
+    network.add_rule(FaultRule::everywhere(None, lost(percent)));
+    network.run_for(lasts)?;
     Ok(has_false_deaths(&network, start_index, &nodes))
 }
 
@@ -559,6 +701,11 @@ fn detection_time(
     for node in gone {
         lose(&mut network, node);
     }
+    wait_until_only(&mut network, &left)
+}
+
+/// Returns the seconds until these members see only each other as live.
+fn wait_until_only(network: &mut Network, left: &[NodeId]) -> Result<f64, InvariantViolation> {
     let is_known = |network: &Network| {
         left.iter()
             .all(|node| network.live_members_seen_by(*node) == left.len())
@@ -567,14 +714,93 @@ fn detection_time(
     Ok(took.map_or(f64::INFINITY, |took| took.as_secs_f64()))
 }
 
-/// Returns 1 if a process that is paused for this time is declared dead, and 0 otherwise.
-fn pause(members: u32, lasts: Duration, seed: u64) -> Result<f64, InvariantViolation> {
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Security {
+    Plaintext,
+    /// Each node has a certificate of its own.
+    Tls,
+}
+
+/// The figures of one run in which many hosts fall silent at once.
+#[derive(Clone, Copy)]
+struct LostRack {
+    /// The time until all others know.
+    seconds: f64,
+    /// The number of moments at which a node declares members dead, as the mean over the nodes.
+    view_changes: f64,
+}
+
+/// Silences some members at once. The result is cached, because two rows use each run.
+fn lost_rack(
+    members: u32,
+    gone: usize,
+    security: Security,
+    seed: u64,
+) -> Result<LostRack, InvariantViolation> {
+    type Run = (u32, usize, Security, u64);
+    static CACHE: Mutex<BTreeMap<Run, LostRack>> = Mutex::new(BTreeMap::new());
+    let cache = || CACHE.lock().expect("no thread panics with this lock");
+    let run = (members, gone, security, seed);
+    if let Some(figures) = cache().get(&run) {
+        return Ok(*figures);
+    }
+    let mut network = Network::new(NetworkOptions::default(), seed);
+    let nodes = match security {
+        Security::Plaintext => network.add_plain_nodes(members),
+        Security::Tls => add_tls_nodes(&mut network, members),
+    };
+    form(&mut network, seed, 15 * SECOND)?;
+    let start_index = network.transcript().entries().len();
+    let (gone, left) = split_nodes(&nodes, gone, seed);
+    for node in gone {
+        network.vanish(node);
+    }
+    let seconds = wait_until_only(&mut network, &left)?;
+    let moments: BTreeSet<_> = deaths(&network, start_index, &left, &nodes)
+        .map(|death| (death.observer, death.at))
+        .collect();
+    let figures = LostRack {
+        seconds,
+        view_changes: moments.len() as f64 / left.len() as f64,
+    };
+    cache().insert(run, figures);
+    Ok(figures)
+}
+
+/// Returns the mean number of datagrams that a member sends in the first 20 s of a partition into
+/// halves.
+fn partition_traffic(members: u32, seed: u64) -> Result<f64, InvariantViolation> {
+    let (mut network, nodes) = cluster(members, seed, 15 * SECOND)?;
+    let sent = |network: &Network| -> u64 {
+        let traffic = nodes.iter().map(|node| network.traffic(*node));
+        traffic
+            .map(|traffic| traffic.datagrams_sent().packets)
+            .sum()
+    };
+    let before = sent(&network);
+    let (left, right) = nodes.split_at(nodes.len() / 2);
+    network.add_rule(FaultRule::partition(&[left, right]));
+    network.run_for(20 * SECOND)?;
+    Ok((sent(&network) - before) as f64 / f64::from(members))
+}
+
+/// Pauses some processes together. Returns 1 if one of them is declared dead, and 0 otherwise.
+fn pause(
+    members: u32,
+    paused: usize,
+    lasts: Duration,
+    seed: u64,
+) -> Result<f64, InvariantViolation> {
     let (mut network, nodes) = cluster(members, seed, 10 * SECOND)?;
     let start_index = network.transcript().entries().len();
-    let (paused, others) = split_nodes(&nodes, 1, seed);
-    network.pause(paused[0]);
+    let (paused, others) = split_nodes(&nodes, paused, seed);
+    for node in &paused {
+        network.pause(*node);
+    }
     network.run_for(lasts)?;
-    network.resume(paused[0]);
+    for node in &paused {
+        network.resume(*node);
+    }
     network.run_for(20 * SECOND)?;
     let deaths = deaths(&network, start_index, &others, &paused).count();
     Ok(f64::from(u8::from(deaths > 0)))

@@ -93,7 +93,7 @@ pub(crate) fn run(count: u32, tls: bool, uncut: bool) {
 }
 
 /// Adds nodes with their own certificates of one CA.
-fn add_tls_nodes(network: &mut Network, count: u32) -> Vec<NodeId> {
+pub(crate) fn add_tls_nodes(network: &mut Network, count: u32) -> Vec<NodeId> {
     const DAY: Duration = Duration::from_secs(86_400);
     let now = network.now();
     let validity = CertValidity::lasting(now - DAY, 365 * DAY);
