@@ -7,7 +7,7 @@ use std::io::Write;
 use std::pin::pin;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use phalanx::options::SwimConfig;
 use phalanx::{DeliveryStatus, MessageError, Node, RefusalCode, Request, testing};
@@ -509,4 +509,79 @@ fn advertising_loopback_to_remote_contact_point_warns() {
             .any(|line| line.contains("WARN") && line.contains("set advertisedHost"));
         is_named.then_some(()).ok_or(log)
     });
+}
+
+/// Ten of thirty TLS brokers are behind a switch port that goes down. The test prints the time, and
+/// the row `rack-30-tls-time` of `verdicts` limits it in virtual time.
+#[test]
+#[ignore = "thirty processes need a quiet machine"]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "real processes run on the real clock"
+)]
+fn lost_rack_of_processes_dies_together() {
+    const LEFT: usize = 20;
+    const LOST: usize = 10;
+    let Some(network) = NamespaceNetwork::new(2, &["10.77.0.N/24 dev eth0"]) else {
+        return;
+    };
+    let fixture = BrokerFixture::new((LEFT + LOST) as u16);
+    let start = |(id, security)| {
+        let number = if id < LEFT { 1 } else { 2 };
+        let mut variables = fixture.variables(id, security, &[]);
+        variables.extend([
+            ("ZEEBE_BROKER_NETWORK_HOST", format!("10.77.0.{number}")),
+            (
+                "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS",
+                format!("10.77.0.1:{}", fixture.port(0)),
+            ),
+        ]);
+        let mut command = network.phalanx(number, &["broker"], &variables);
+        ChildProcess::spawn(&format!("node{id}"), &mut command, fixture.directory())
+    };
+    let brokers: Vec<_> = fixture
+        .certificates()
+        .iter()
+        .enumerate()
+        .map(start)
+        .collect();
+    let wait_for_lines = |brokers: &[ChildProcess], text: &str, count: usize| {
+        wait_until(text, TIMEOUT, || {
+            let mut logs = brokers.iter().map(ChildProcess::stderr);
+            logs.find(|log| log.matches(text).count() < count)
+                .map_or(Ok(()), Err)
+        });
+    };
+    wait_for_lines(&brokers, "member joined", LEFT + LOST - 1);
+    // The updates of the joins must have ended, as in a cluster that has run for a while.
+    std::thread::sleep(Duration::from_secs(10));
+
+    network.exec(0, &["ip", "link", "set", "p2", "nomaster"], "");
+    let lost = Instant::now();
+    wait_for_lines(&brokers[..LEFT], "member died", LOST);
+    let took = lost.elapsed();
+
+    let changes: usize = brokers[..LEFT]
+        .iter()
+        .map(|broker| {
+            let log = broker.stderr();
+            let deaths = log.lines().filter(|line| line.contains("member died"));
+            let times: Vec<_> = deaths.map(seconds_of_minute).collect();
+            assert_eq!(times.len(), LOST, "{log}");
+            // The lines of one change are written within a few milliseconds.
+            let gaps = times
+                .windows(2)
+                .map(|pair| (pair[1] - pair[0]).rem_euclid(60.0));
+            1 + gaps.filter(|gap| *gap > 0.02).count()
+        })
+        .sum();
+    let mean = changes as f64 / LEFT as f64;
+    println!("all know after {took:.1?}, with {mean:.2} changes of a view");
+    assert!(mean <= 2.0);
+}
+
+/// Returns the seconds of the RFC 3339 time at the beginning of a log line.
+fn seconds_of_minute(line: &str) -> f64 {
+    let (time, _) = line.split_once('Z').unwrap();
+    time.rsplit(':').next().unwrap().parse().unwrap()
 }
