@@ -35,7 +35,8 @@
 //! Hosts that fall silent together become suspect one after another. If each suspicion ended by
 //! itself, an application would rebalance its keys after each death. So a suspicion waits for those
 //! that end up to three probe intervals later, and all of them end at the same time. No suspicion
-//! gets shorter by this, and none exceeds the ceiling.
+//! gets shorter by this. None exceeds the ceiling, unless the floor is so close to the ceiling that
+//! no time would be left to wait. Then the limit is 5/4 of the floor.
 //!
 //! ```text
 //! a  |-----------------|· · · · ·|
@@ -115,6 +116,15 @@ impl SuspicionTimeout {
             } else {
                 Duration::ZERO
             },
+        }
+    }
+
+    /// Returns the longest duration of a suspicion that waits for others. Plain SWIM, which counts no
+    /// confirmations, has one fixed duration.
+    fn batch_ceiling(&self) -> Duration {
+        match self.confirmations_max {
+            0 => self.ceiling,
+            _ => self.ceiling.max(self.floor + self.floor / 4),
         }
     }
 
@@ -223,7 +233,7 @@ impl Suspicion {
     /// Returns the latest time at which a batch with this suspicion can begin.
     fn batch_limit(&self) -> Timestamp {
         let window_end = self.deadline() + self.timeout.batch_window;
-        window_end.min(self.check_start(self.timeout.ceiling))
+        window_end.min(self.check_start(self.timeout.batch_ceiling()))
     }
 }
 
@@ -610,6 +620,17 @@ mod tests {
     fn suspicions_within_window_end_together() {
         let suspicions = confirmed(10, [(1, 0), (2, 1_000), (3, 2_500), (4, 3_500)]);
         assert_eq!(deaths(suspicions), [5_500, 5_500, 5_500, 6_500]);
+    }
+
+    #[test]
+    fn batch_ends_at_its_ceiling() {
+        // The floor is 7.4 s, and the ceiling 10 s.
+        let suspicions = confirmed(300, [(1, 0), (2, 2_000), (3, 2_900)]);
+        assert_eq!(deaths(suspicions), [9_431, 9_431, 10_331]);
+        // The floor is 9 s, so the limit is 11.25 s.
+        let suspicions = confirmed(1_000, [(1, 0), (2, 2_200), (3, 2_300)]);
+        let tenths = deaths(suspicions).into_iter().map(|at| (at + 50) / 100);
+        assert_eq!(tenths.collect::<Vec<_>>(), [112, 112, 113]);
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! Checks of each change of a view.
 
+use std::time::Duration;
+
 use super::history::{FINAL_CHECK_PINGS, NodeHistory};
 use crate::engine::hosts::HostTable;
 use crate::engine::process::SimProcess;
@@ -10,7 +12,7 @@ use crate::transcript::ChangeCause;
 use phalanx_gossip::member::{
     Generation, Incarnation, Lifecycle, MemberRecord, MemberState, MemberVersion,
 };
-use phalanx_gossip::swim::Member;
+use phalanx_gossip::swim::{Member, SwimConfig};
 use phalanx_time::Timestamp;
 
 /// A change of one view, before the checker records it.
@@ -188,7 +190,7 @@ fn deaths_follow_final_check(change: &ViewChange<'_>) -> Result<(), InvariantFai
     let check = params.probe_timeout * FINAL_CHECK_PINGS;
     let lasted = change.local_time.saturating_since(previous.since);
     let floor = params.suspicion_floor;
-    let ceiling = params.failure_timeout + check;
+    let ceiling = longest_suspicion(params, change.hosts.len()) + check;
     let is_refused = change.history.refused.contains(&change.subject);
     // If a node is late, its deadlines and pings are late by the same time.
     let is_late = change.history.late_at >= previous.since;
@@ -209,6 +211,20 @@ fn deaths_follow_final_check(change: &ViewChange<'_>) -> Result<(), InvariantFai
         let expected = format!("{required} pings, {:?} apart", params.probe_timeout);
         (expected, pings.to_string())
     })
+}
+
+/// Returns the longest suspicion among this many nodes. It exceeds `failure_timeout` only if the
+/// floor is close to that, and the suspicion waits for others.
+fn longest_suspicion(params: &SwimConfig, nodes: usize) -> Duration {
+    if nodes <= 7 {
+        return params.failure_timeout;
+    }
+    let intervals = 3.0 * (nodes as f64).log10().max(1.0);
+    let floor = params.effective_probe_interval().mul_f64(intervals);
+    let floor = floor
+        .max(params.suspicion_floor)
+        .min(params.failure_timeout);
+    params.failure_timeout.max(floor + floor / 4)
 }
 
 /// Returns whether the observer has validated the address of the subject.
