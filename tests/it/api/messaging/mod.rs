@@ -168,6 +168,8 @@ async fn request_burst_respects_handler_concurrency_limit(fixture: NodeFixture) 
     const HANDLED_MAX: usize = 16;
     let options = MessagingConfig {
         handlers_max: NonZeroUsize::new(HANDLED_MAX).unwrap(),
+        // The last request waits for all others, and that time depends on the machine.
+        request_timeout: Duration::MAX,
         ..MessagingConfig::default()
     };
     let (one, two) = fixture.pair_with(options).await;
