@@ -2,6 +2,7 @@
 //! after the death of a member. The others must detect the death about as soon as without the
 //! attack.
 
+use std::thread;
 use std::time::Duration;
 
 use crate::engine::input::NodeInput;
@@ -249,15 +250,20 @@ fn byzantine_member_barely_delays_silent_host_detection() {
     let in_four = ATTACKS.iter().map(|attack| (attack, 4, true));
     let others = [(&ATTACKS[0], 4, false), (last, 4, false), (last, 10, true)];
     let baseline = [4, 10].map(|count| (count, measure(&NONE, count, false)));
-    for (attack, count, continues) in in_four.chain(others) {
-        let took = measure(attack, count, continues);
-        let (_, baseline) = baseline[usize::from(count == 10)];
-        assert!(
-            took <= baseline * 6 / 5,
-            "{count}, {}: {took} ms",
-            attack.name
-        );
-    }
+    // This is the longest test of the package. On one thread, it would end long after the others.
+    thread::scope(|scope| {
+        for (attack, count, continues) in in_four.chain(others) {
+            scope.spawn(move || {
+                let took = measure(attack, count, continues);
+                let (_, baseline) = baseline[usize::from(count == 10)];
+                assert!(
+                    took <= baseline * 6 / 5,
+                    "{count}, {}: {took} ms",
+                    attack.name
+                );
+            });
+        }
+    });
 }
 
 #[test]
