@@ -38,9 +38,11 @@ pub struct SwimConfig {
     /// [`DATAGRAM_LEN_MIN`].
     pub datagram_len_max: usize,
     /// The longest duration of a suspicion. If no other member confirms the suspicion, this node
-    /// waits this long before it declares the suspect dead. If several of more than seven members
-    /// fail together, a suspicion can wait for the others until 5/4 of its shortest duration. With
-    /// the default settings, that is longer than this timeout from about 470 members on.
+    /// waits this long before it declares the suspect dead.
+    ///
+    /// In a mass failure, suspicions wait for each other. The limit is then this timeout, or 5/4 of
+    /// the shortest suspicion if that is more. With the default settings, it is more from about 470
+    /// members on.
     #[serde(with = "humantime_serde")]
     pub failure_timeout: Duration,
     /// Send an update at once if no other one waited, so that it reaches all members after a few

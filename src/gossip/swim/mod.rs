@@ -108,6 +108,9 @@ pub const BROADCAST_FANOUT: usize = 8;
 /// The most key groups of a cluster in which suspicions start no probe burst, and do not wait for
 /// each other. Few members can fail there, and each death should be known as early as possible.
 const SMALL_CLUSTER_MAX: usize = 7;
+/// The fewest silent key groups that count as a mass failure. With two, a Byzantine member could
+/// make the death of another one look like that.
+const MASS_FAILURE_MIN: usize = 3;
 
 /// The state machine for failure detection and gossip.
 ///

@@ -16,16 +16,17 @@
 //! A burst itself causes no accusation. A probe that follows it does, if it fails and a relay got
 //! no ack from the member either. For a suspect, this accusation is a confirmation.
 //!
-//! A burst that finds at most one silent member was a false alarm, and the next one waits for ten
-//! probe intervals. A sample has one member of each key group, so a Byzantine member can cause
-//! only such bursts.
+//! A Byzantine member can forge suspicions and ignore pings, so both triggers are limited. After
+//! suspicions have started a burst, only timeouts of two key groups start another one within ten
+//! probe intervals. After timeouts have caused a false alarm, no burst starts within that time.
 
 use std::time::Duration;
 
+use super::order::KeyGroup;
 use super::prober::ProbeHandler;
 use crate::member::MemberState;
-use crate::swim::SMALL_CLUSTER_MAX;
 use crate::swim::state::index::MemberIndex;
+use crate::swim::{MASS_FAILURE_MIN, SMALL_CLUSTER_MAX};
 use phalanx_time::Timestamp;
 
 /// The number of members in the first burst after timeouts.
@@ -37,9 +38,6 @@ const BURST_SIZE_AFTER_SUSPICIONS: usize = 16;
 const SUSPICION_WINDOW_INTERVALS: u32 = 2;
 /// The number of members in each following burst.
 const BURST_SIZE_MAX: usize = 32;
-/// Suspects are probed only if at least this many members of a burst are silent. The confirmations
-/// shorten their suspicions, and two members that pause together would have less time than one.
-const CONFIRMING_SILENT_MIN: usize = 3;
 /// The number of pings to each of them.
 const PINGS: u32 = 3;
 /// The number of ping timeouts that triggers a burst.
@@ -48,20 +46,24 @@ const TIMEOUTS_THRESHOLD: u32 = 2;
 const TIMEOUTS_MAX: u32 = 4;
 /// A burst starts only if a probe has failed within this many probe intervals, and if no burst was
 /// a false alarm within the same time. Suspicions trigger at most one burst in this time.
-pub(crate) const FAILURE_WINDOW_INTERVALS: u32 = 10;
+const FAILURE_WINDOW_INTERVALS: u32 = 10;
 
 /// The conditions for the next probe burst, and the running one.
 #[derive(Debug, Default)]
 pub(crate) struct ProbeBurst {
     /// The number of direct pings that timed out. Each ack reduces it by one.
     timeouts: u32,
+    /// The key groups of the last two pings that timed out.
+    timed_out: [Option<KeyGroup>; 2],
     failed_at: Option<Timestamp>,
-    /// The earliest start of the next burst. It moves when a member that seemed silent acks.
-    pub(crate) not_before: Timestamp,
+    /// The earliest start of the next burst. A false alarm moves it.
+    not_before: Timestamp,
     /// The member that became suspect last, and when.
     last_suspect: Option<(MemberIndex, Timestamp)>,
     /// The earliest time at which suspicions trigger another burst.
-    suspicions_count_from: Timestamp,
+    next_suspicion_burst_at: Timestamp,
+    /// True if suspicions, and not timeouts, were the last trigger.
+    is_after_suspicions: bool,
     running: Option<ActiveProbeBurst>,
 }
 
@@ -82,7 +84,8 @@ struct ActiveProbeBurst {
 
 impl ProbeBurst {
     /// Counts a direct ping that timed out.
-    pub(crate) fn record_timeout(&mut self) {
+    pub(crate) fn record_timeout(&mut self, group: KeyGroup) {
+        self.timed_out = [self.timed_out[1], Some(group)];
         self.timeouts = (self.timeouts + 1).min(TIMEOUTS_MAX);
     }
 
@@ -94,6 +97,14 @@ impl ProbeBurst {
     /// Records that a probe has failed.
     pub(crate) const fn record_failure(&mut self, now: Timestamp) {
         self.failed_at = Some(now);
+    }
+
+    /// Records that the last burst was not needed. This has no effect if suspicions started it,
+    /// because forged suspicions must not prevent the bursts that a real failure needs.
+    pub(crate) fn record_false_alarm(&mut self, now: Timestamp, interval: Duration) {
+        if !self.is_after_suspicions {
+            self.not_before = now + interval * FAILURE_WINDOW_INTERVALS;
+        }
     }
 
     /// Handles an ack to a ping. Returns whether the ping belongs to the running probe burst.
@@ -124,6 +135,7 @@ impl ProbeBurst {
     fn is_needed(&self, now: Timestamp, interval: Duration) -> bool {
         self.running.is_none()
             && now >= self.not_before
+            && (now >= self.next_suspicion_burst_at || self.timed_out[0] != self.timed_out[1])
             && self.timeouts >= TIMEOUTS_THRESHOLD
             && self
                 .failed_at
@@ -136,6 +148,7 @@ impl ProbeHandler<'_> {
     pub(crate) fn start_burst_if_needed(&mut self) {
         let interval = self.sender.context.config.effective_probe_interval();
         if self.prober.burst.is_needed(self.now, interval) {
+            self.prober.burst.is_after_suspicions = false;
             self.start_burst(BURST_SIZE_MIN);
         }
     }
@@ -146,6 +159,7 @@ impl ProbeHandler<'_> {
         let now = self.now;
         let view = self.sender.view;
         let interval = self.sender.context.config.effective_probe_interval();
+        let is_slow = self.prober.is_slow();
         let burst = &mut self.prober.burst;
         let previous = burst.last_suspect.replace((suspect, now));
         let is_second = previous.is_some_and(|(previous, at)| {
@@ -154,12 +168,16 @@ impl ProbeHandler<'_> {
                 && self.order.key_group(previous) != self.order.key_group(suspect)
         });
         let is_allowed = burst.running.is_none()
-            && now >= burst.not_before.max(burst.suspicions_count_from)
+            && now >= burst.not_before.max(burst.next_suspicion_burst_at)
+            && !is_slow
             && self.order.len() >= SMALL_CLUSTER_MAX
             && !view.local.has_left();
         if is_second && is_allowed {
-            burst.suspicions_count_from = now + interval * FAILURE_WINDOW_INTERVALS;
-            self.start_burst(BURST_SIZE_AFTER_SUSPICIONS);
+            burst.next_suspicion_burst_at = now + interval * FAILURE_WINDOW_INTERVALS;
+            burst.is_after_suspicions = true;
+            // A larger sample would be filled with further members of a key group, and silent
+            // Sybil members could then cause one burst after another.
+            self.start_burst(BURST_SIZE_AFTER_SUSPICIONS.min(self.order.len()));
         }
     }
 
@@ -209,7 +227,10 @@ impl ProbeHandler<'_> {
                 self.sender.ping_without_updates(*index, burst.seq);
             }
         } else if burst.pings == PINGS {
-            let confirms = burst.sampled - burst.acked >= CONFIRMING_SILENT_MIN;
+            // Confirmations shorten suspicions. Without a batch that makes up for it, members that
+            // pause together would have less time to refute than a single one.
+            let confirms = self.order.len() >= SMALL_CLUSTER_MAX
+                && burst.sampled - burst.acked >= MASS_FAILURE_MIN;
             burst.unacked.retain(|index| {
                 let is_wanted = self.is_alive(*index) || confirms && self.can_confirm(*index);
                 is_wanted && !self.prober.probes.is_probing(*index)
@@ -222,7 +243,7 @@ impl ProbeHandler<'_> {
             burst.next_at = self.now + interval / 2;
         } else {
             if burst.acked > 0 && burst.acked + 1 >= burst.sampled {
-                self.prober.burst.not_before = burst.start + interval * FAILURE_WINDOW_INTERVALS;
+                self.prober.burst.record_false_alarm(burst.start, interval);
             }
             // Acks to older pings show that this node is slow.
             let is_late = self.prober.late_ack_at.is_some_and(|at| at > burst.start);

@@ -25,7 +25,7 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::awareness::LocalHealth;
-use super::burst::{FAILURE_WINDOW_INTERVALS, ProbeBurst};
+use super::burst::ProbeBurst;
 use super::in_flight::{InFlightProbes, Probe, ProbeOutcome, ProbeStep};
 use super::order::{KeyGroup, ProbeOrder};
 use super::port_check::PortChecks;
@@ -398,7 +398,7 @@ impl ProbeHandler<'_> {
             self.prober.burst.record_ack();
             if probe.follows_burst {
                 let interval = self.sender.context.config.effective_probe_interval();
-                self.prober.burst.not_before = self.now + interval * FAILURE_WINDOW_INTERVALS;
+                self.prober.burst.record_false_alarm(self.now, interval);
             }
             self.prober.record_responder(from);
             return true;
@@ -482,7 +482,9 @@ impl ProbeHandler<'_> {
         if self.sender.view.members.member(target).is_validated() {
             let check = self.check_port(target);
             self.prober.probes.set_port_check(seq, check);
-            self.prober.burst.record_timeout();
+            self.prober
+                .burst
+                .record_timeout(self.order.key_group(target));
             self.start_burst_if_needed();
         }
         let relays = self.choose_relays(target);

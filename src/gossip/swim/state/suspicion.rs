@@ -33,10 +33,10 @@
 //! # Batches
 //!
 //! Hosts that fall silent together become suspect one after another. If each suspicion ended by
-//! itself, an application would rebalance its keys after each death. So a suspicion waits for those
-//! that end up to three probe intervals later, and all of them end at the same time. No suspicion
-//! gets shorter by this. None exceeds the ceiling, unless the floor is so close to the ceiling that
-//! no time would be left to wait. Then the limit is 5/4 of the floor.
+//! itself, an application would rebalance its keys after each death. So if the suspicions of at
+//! least three key groups end within three probe intervals, they all end with the last one. No
+//! suspicion gets shorter by this. None lasts longer than the ceiling, or than 5/4 of the floor if
+//! that is more.
 //!
 //! ```text
 //! a  |-----------------|· · · · ·|
@@ -45,9 +45,9 @@
 //! ```
 //!
 //! If a batch has fully confirmed suspicions of more than eight key groups, the final check of
-//! these suspects is short: it has only the first ping. Otherwise, each node would send thousands of
-//! datagrams into a partition. A Byzantine member cannot fill such a batch, because honest members
-//! refute, and its Sybil members are one key group.
+//! these suspects is short: it has only the first ping. Otherwise, each node would send thousands
+//! of datagrams into a partition. The Sybil members of an attacker are one key group, and honest
+//! members refute, so it takes a real mass failure to fill such a batch.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -57,7 +57,7 @@ use foldhash::HashMap;
 use super::index::MemberIndex;
 use crate::member::MemberId;
 use crate::swim::probe::order::KeyGroup;
-use crate::swim::{SMALL_CLUSTER_MAX, SwimConfig};
+use crate::swim::{MASS_FAILURE_MIN, SMALL_CLUSTER_MAX, SwimConfig};
 use phalanx_time::Timestamp;
 
 /// The most confirmations that a suspicion can count.
@@ -200,7 +200,7 @@ impl Suspicion {
     }
 
     /// Returns whether it has confirmations, and as many as count.
-    fn is_confirmed(&self) -> bool {
+    fn is_fully_confirmed(&self) -> bool {
         self.is_full() && !self.confirmed_by.is_empty()
     }
 
@@ -340,6 +340,30 @@ impl Suspicions {
         if self.next_batch_at().is_none_or(|at| at > now) {
             return;
         }
+        self.batch_at = None;
+        let mut batch = self.next_batch(now);
+        let last_at = batch.last().map(|(deadline, _)| *deadline);
+        let groups = batch.iter().map(|(_, index)| key_group(*index));
+        if last_at > Some(now) && has_distinct(groups, MASS_FAILURE_MIN) {
+            self.batch_at = last_at;
+            return;
+        }
+        batch.retain(|(deadline, _)| *deadline <= now);
+        let confirmed = batch
+            .iter()
+            .filter(|(_, index)| self.running[index].is_fully_confirmed());
+        let groups = confirmed.map(|(_, index)| key_group(*index));
+        let is_large = has_distinct(groups, FULL_CHECKS_MAX + 1);
+        for (_, index) in batch {
+            self.change(index, |suspicion| {
+                let is_short = is_large && suspicion.is_fully_confirmed();
+                suspicion.check = Some(FinalCheck::new(now, is_short));
+            });
+        }
+    }
+
+    /// Returns the deadlines that are due, and the later ones for which all earlier ones can wait.
+    fn next_batch(&self, now: Timestamp) -> Vec<(Timestamp, MemberIndex)> {
         let mut batch = Vec::new();
         let mut limit = None;
         for &(deadline, index) in &self.waiting {
@@ -348,22 +372,9 @@ impl Suspicions {
             }
             let own_limit = self.running[&index].batch_limit();
             limit = Some(own_limit.min(limit.unwrap_or(own_limit)));
-            batch.push(index);
-            self.batch_at = Some(deadline);
+            batch.push((deadline, index));
         }
-        if self.batch_at > Some(now) {
-            return;
-        }
-        let confirmed = batch
-            .iter()
-            .filter(|index| self.running[index].is_confirmed());
-        let groups: BTreeSet<_> = confirmed.map(|index| key_group(*index)).collect();
-        for index in batch {
-            self.change(index, |suspicion| {
-                let is_short = groups.len() > FULL_CHECKS_MAX && suspicion.is_confirmed();
-                suspicion.check = Some(FinalCheck::new(now, is_short));
-            });
-        }
+        batch
     }
 
     /// Returns the next step of a final check that is due by `now`. If it is
@@ -451,8 +462,8 @@ impl Suspicions {
         let suspicion = self.running.remove(&index)?;
         let deadline = suspicion.deadline();
         self.deadlines_of(&suspicion).remove(&(deadline, index));
-        // The batch must not wait for a suspicion that is refuted, or that ends earlier now.
-        self.batch_at.take_if(|at| *at == deadline);
+        // The batch may end earlier without this suspicion, so it is formed again.
+        self.batch_at.take_if(|at| deadline <= *at);
         Some(suspicion)
     }
 
@@ -466,6 +477,12 @@ impl Suspicions {
     fn get(&self, index: MemberIndex) -> Option<&Suspicion> {
         self.running.get(&index)
     }
+}
+
+/// Returns whether there are at least `count` different key groups.
+fn has_distinct(mut groups: impl Iterator<Item = KeyGroup>, count: usize) -> bool {
+    let mut seen = BTreeSet::new();
+    groups.any(|group| seen.insert(group) && seen.len() >= count)
 }
 
 /// Returns the natural logarithm of `x`, or 0 if `x` is 0. The result has the same bits on every
@@ -625,33 +642,40 @@ mod tests {
     #[test]
     fn batch_ends_at_its_ceiling() {
         // The floor is 7.4 s, and the ceiling 10 s.
-        let suspicions = confirmed(300, [(1, 0), (2, 2_000), (3, 2_900)]);
-        assert_eq!(deaths(suspicions), [9_431, 9_431, 10_331]);
+        let suspicions = confirmed(300, [(0, 0), (1, 0), (2, 2_000), (3, 2_900)]);
+        assert_eq!(deaths(suspicions), [9_431, 9_431, 9_431, 10_331]);
         // The floor is 9 s, so the limit is 11.25 s.
-        let suspicions = confirmed(1_000, [(1, 0), (2, 2_200), (3, 2_300)]);
+        let suspicions = confirmed(1_000, [(0, 0), (1, 0), (2, 2_200), (3, 2_300)]);
         let tenths = deaths(suspicions).into_iter().map(|at| (at + 50) / 100);
-        assert_eq!(tenths.collect::<Vec<_>>(), [112, 112, 113]);
+        assert_eq!(tenths.collect::<Vec<_>>(), [112, 112, 112, 113]);
     }
 
     #[test]
     fn small_cluster_has_no_batches() {
-        assert_eq!(deaths(confirmed(7, [(1, 0), (2, 1_000)])), [3_000, 4_000]);
+        let suspicions = confirmed(7, [(1, 0), (2, 1_000), (3, 2_000)]);
+        assert_eq!(deaths(suspicions), [3_000, 4_000, 5_000]);
+    }
+
+    #[test]
+    fn death_does_not_wait_for_sybil_members() {
+        let suspicions = confirmed(10, [(1, 0), (100, 2_000), (101, 2_000)]);
+        assert_eq!(deaths(suspicions), [3_000, 5_000, 5_000]);
     }
 
     #[test]
     fn batch_stops_waiting_for_refuted_suspicion() {
-        let mut suspicions = confirmed(10, [(1, 0), (2, 1_000), (3, 2_500)]);
+        let mut suspicions = confirmed(10, [(0, 0), (1, 0), (2, 1_000), (3, 2_500)]);
         assert_eq!(step(&mut suspicions, Timestamp::from_millis(2_700)), None);
         suspicions.cancel(MemberIndex(3));
         assert_eq!(step(&mut suspicions, Timestamp::from_millis(3_000)), None);
-        assert_eq!(deaths(suspicions), [4_000, 4_000]);
+        assert_eq!(deaths(suspicions), [4_000, 4_000, 4_000]);
     }
 
     #[test]
     fn proven_process_exit_does_not_wait_for_batch() {
-        let mut suspicions = confirmed(10, [(1, 0), (2, 2_000)]);
+        let mut suspicions = confirmed(10, [(1, 0), (2, 2_000), (3, 2_000)]);
         suspicions.set_proven(MemberIndex(1));
-        assert_eq!(deaths(suspicions), [300, 5_000]);
+        assert_eq!(deaths(suspicions), [300, 5_000, 5_000]);
     }
 
     #[test]

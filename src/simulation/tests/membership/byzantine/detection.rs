@@ -299,6 +299,30 @@ fn byzantine_member_causes_one_burst_in_ten_intervals() {
     }
 }
 
+#[test]
+fn forged_suspicions_do_not_suppress_later_burst() {
+    let nobody = MemberId::new("nobody").unwrap();
+    let (mut network, nodes) = formed(12, 1);
+    network.run_for(Duration::from_secs(5)).unwrap();
+    let accuse = |core: &mut Membership, now| {
+        ByzantineNode::new(core, now).accuse_all_but(&nobody, AccusationKind::Suspect);
+    };
+    network.command(nodes[ATTACKER], accuse);
+    network.run_for(Duration::from_secs(1)).unwrap();
+    let (left, gone) = nodes.split_at(4);
+    let bursts = |network: &Network| -> u64 {
+        let left = left.iter().map(|node| network.membership(*node).unwrap());
+        left.map(|node| node.stats().swim.probe_bursts).sum()
+    };
+    let false_alarms = bursts(&network);
+    assert!(false_alarms >= 3, "{false_alarms}");
+    for node in gone {
+        network.vanish(*node);
+    }
+    network.run_for(Duration::from_secs(8)).unwrap();
+    assert!(bursts(&network) > false_alarms);
+}
+
 /// All members are accused ten times a second, in the names of several members. One member is
 /// paused, and cannot refute.
 #[test]

@@ -242,6 +242,34 @@ fn acking_sybils_do_not_hide_failures() {
     assert!(during <= Duration::from_millis(500));
 }
 
+/// The cluster has fewer key groups than a burst has pings. The Sybil members ack until they are
+/// validated, and then fall silent.
+#[test]
+fn silent_sybils_cause_no_chain_of_bursts() {
+    let mut sybil_attack = SybilAttack::new(1);
+    sybil_attack.join(HONEST + 1);
+    sybil_attack.network.add_fault_hooks(&[ACK_AS_SYBILS]);
+    sybil_attack.create_sybils(60, |_| unused_addr(1));
+    ACKING_SYBILS.set(Some((sybil_attack.attacker, sybil_attack.sybils.clone())));
+    sybil_attack.continue_for(15);
+    ACKING_SYBILS.set(None);
+    let network = &mut sybil_attack.network;
+    let first = sybil_attack.honest[0];
+    let bursts = |network: &Network| network.membership(first).unwrap().stats().swim.probe_bursts;
+    let before = bursts(network);
+    let accuse = |core: &mut Membership, now| {
+        let accusations = [1, 2].map(|number| {
+            let member = core.member(&plain_options(number).local.id).unwrap();
+            accusation(member, 0, AccusationKind::Suspect)
+        });
+        let to = plain_options(0).local.id;
+        ByzantineNode::new(core, now).send_message(&to, &GossipMessage::Gossip, &accusations);
+    };
+    network.command(sybil_attack.attacker, accuse);
+    network.run_for(secs(3)).unwrap();
+    assert_eq!(bursts(network) - before, 1);
+}
+
 #[test]
 fn joins_propagate_during_sybil_attack() {
     let mut sybil_attack = SybilAttack::new(1);
