@@ -70,6 +70,9 @@ pub enum SwimAction {
         /// The other member.
         with: MemberId,
     },
+    /// Start a sync with a random member with which there is a connection already. Do nothing if
+    /// there is none.
+    StartSyncWithConnected,
     /// This node has validated the address of this member for the first time.
     Validated(MemberId),
     /// A voter has acked the ping of [`super::Swim::ping_voter`].

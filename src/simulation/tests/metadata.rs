@@ -362,7 +362,7 @@ fn large_cluster_fetches_over_existing_connections() {
     let contact = plain_options(0).local.advertised;
     let add_node = |number| {
         let mut options = plain_options(number);
-        // Periodic syncs dial random members, with or without a change.
+        // Periodic syncs dial random members while the view changes.
         options.params.sync_interval = secs(1_000_000);
         network.add_node(options, None, vec![contact.into()])
     };

@@ -11,6 +11,11 @@
 //! run twice. It waits first, because views always differ for a short time while an update spreads.
 //! If a sync has not made two hashes equal, this node does not start another one for the same pair
 //! of hashes.
+//!
+//! In a large cluster, most members have no connection with each other. If the view is stable, acks
+//! reveal differences with any member. So the scheduled sync then uses an existing connection, and
+//! causes no handshake. It is never skipped, because a member may lie in its acks, and because the
+//! view hash covers neither the gossip keys nor the origin of the cluster.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,7 +25,7 @@ use crate::swim::context::SwimContext;
 use crate::swim::state::index::MemberIndex;
 use crate::swim::state::suspicion::ln;
 use crate::swim::state::view::{MembershipView, page_entry};
-use crate::swim::{Swim, SwimAction};
+use crate::swim::{BROADCAST_MEMBERS_MAX, Swim, SwimAction};
 use crate::wire::codec::DecodeError;
 use crate::wire::frame::SyncPageEntry;
 use crate::wire::update::{AccusationKind, AccusationRef, UpdateRef};
@@ -69,6 +74,11 @@ impl SyncScheduler {
         }
     }
 
+    /// Returns whether the view has not changed for the time that an update takes to spread.
+    fn is_stable(&self, now: Timestamp, spread: Duration) -> bool {
+        now >= self.stable_since + spread
+    }
+
     /// Returns whether this node should start a sync with a member because of the member's view
     /// hash.
     pub(crate) fn is_needed(
@@ -79,7 +89,7 @@ impl SyncScheduler {
         spread: Duration,
     ) -> bool {
         theirs != self.view_hash
-            && now >= self.stable_since + spread
+            && self.is_stable(now, spread)
             && self.running.len() < SYNCS_MAX
             && !self.is_running(now, with)
             && self.tried.get(&with) != Some(&(self.view_hash, theirs))
@@ -97,6 +107,7 @@ impl SyncScheduler {
     }
 
     /// Starts the scheduled sync with the randomly chosen member, unless one with it runs already.
+    /// In a large cluster with a stable view, any connected member replaces it.
     pub(crate) fn start_scheduled(
         &mut self,
         now: Timestamp,
@@ -107,7 +118,12 @@ impl SyncScheduler {
         let interval = context.config.sync_interval;
         self.schedule(now + interval);
         self.expire(now);
-        if let Some(with) = peer.filter(|with| !self.is_running(now, *with)) {
+        self.record_view_hash(now, view.hash());
+        let live_len = view.live_len();
+        let spread = spread_time(live_len, context.config.gossip_interval);
+        if live_len > BROADCAST_MEMBERS_MAX && self.is_stable(now, spread) {
+            context.push(SwimAction::StartSyncWithConnected);
+        } else if let Some(with) = peer.filter(|with| !self.is_running(now, *with)) {
             self.start(with, now + interval * 2);
             request_sync(context, view, with);
         }

@@ -361,6 +361,12 @@ impl SwimCluster {
                     let to = index(&with);
                     self.schedule(self.latency * 2, NetworkEvent::Sync { from, to });
                 }
+                SwimAction::StartSyncWithConnected => {
+                    for with in self.nodes[from].swim.sample(1) {
+                        let to = index(&with);
+                        self.schedule(self.latency * 2, NetworkEvent::Sync { from, to });
+                    }
+                }
                 SwimAction::Send { to, body } => self.transmit(from, index(&to), body),
                 SwimAction::SendFrame { to, body } => {
                     let to = index(&to);

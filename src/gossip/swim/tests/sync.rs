@@ -287,3 +287,19 @@ fn periodic_sync_waits_for_unfinished_sync_to_expire() {
         assert!(expected.contains(&count), "{count} where ended is {ended}");
     }
 }
+
+#[test]
+fn periodic_sync_dials_only_while_view_changes() {
+    let others: Vec<_> = (0..100).map(|n| record(&format!("m{n}"), 1, 0)).collect();
+    let mut swim = swim_with_members(SwimConfig::lan(), &others);
+    swim.prober.schedule(START + Duration::from_secs(9));
+    for (secs, is_stable) in [(1, false), (5, true)] {
+        let now = START + Duration::from_secs(secs);
+        swim.syncs.schedule(now);
+        let actions = run_until(&mut swim, now);
+        let may_dial = |action: &SwimAction| matches!(action, SwimAction::StartSync { .. });
+        assert_eq!(actions.iter().any(may_dial), !is_stable);
+        let uses_connection = actions.contains(&SwimAction::StartSyncWithConnected);
+        assert_eq!(uses_connection, is_stable);
+    }
+}

@@ -6,6 +6,7 @@
 //! | `dials` | the members that are being dialed, and the jobs that wait for them |
 //! | `liveness` | the connections that owe an ack, and those that are stalled |
 //! | `messages` | message connections, which the driver takes over |
+//! | `monitoring` | the idle connections that show when a process ends |
 //! | `sync`, `sync_round` | the frames of a sync, and its progress |
 //! | `refusals` | the number of refusals for each reason |
 //! | `connectivity` | the connectivity check, in which all members dial each other |
@@ -33,6 +34,7 @@ mod dials;
 mod jobs;
 mod liveness;
 mod messages;
+mod monitoring;
 mod refusals;
 mod sync;
 mod sync_round;
@@ -67,9 +69,6 @@ use refusals::RefusalCounters;
 /// The maximum number of connections with members. Above it, this node closes the least recently
 /// used connection of the key group that has the most.
 const LINKS_MAX: usize = 128;
-/// The number of key groups to which this node keeps an idle connection, to detect when their
-/// processes end.
-const MONITORED_GROUPS_MAX: usize = 64;
 /// The maximum number of connections with one member. Both ends may dial two at the same time.
 const LINKS_PER_MEMBER_MAX: usize = 4;
 
@@ -195,15 +194,21 @@ impl PeerConnections {
         if self.members().count() <= LINKS_MAX {
             return None;
         }
+        self.least_needed(swim, self.open.keys().copied())
+    }
+
+    /// Returns the least recently used one of these connections in the key group that has the most.
+    fn least_needed(&self, swim: &Swim, links: impl IntoIterator<Item = LinkId>) -> Option<LinkId> {
         let groups = self.count_by_key_group(swim);
-        self.open
-            .iter()
-            .filter_map(|(link, open)| {
+        links
+            .into_iter()
+            .filter_map(|link| {
+                let open = self.open.get(&link)?;
                 let LinkUsage::Member { last_used } = open.purpose else {
                     return None;
                 };
                 let group_size = groups.get(&swim.key_group(open.peer.as_str()));
-                Some((Reverse(group_size), last_used, *link))
+                Some((Reverse(group_size), last_used, link))
             })
             .min()
             .map(|(.., link)| link)
@@ -433,25 +438,6 @@ impl PeerConnections {
             work: Vec::new(),
             jobs,
         });
-    }
-
-    /// Opens an idle connection with a member if the limit allows it. When it closes, the member's
-    /// process has probably ended. With UDP, a cluster that is small enough keeps a second
-    /// connection, on which this node sends no requests.
-    pub(super) fn ensure_monitored(&mut self, context: &mut MembershipContext<'_>, id: &MemberId) {
-        let is_needed = match self.member_links(id).count() {
-            0 => self.count_by_key_group(context.swim).len() < MONITORED_GROUPS_MAX,
-            1 => {
-                let member = context.swim.member(id.as_str());
-                let uses_udp =
-                    member.is_some_and(|it| it.record().udp) && context.options.local.udp;
-                uses_udp && context.swim.view().live_len() <= MONITORED_GROUPS_MAX
-            }
-            _ => false,
-        };
-        if is_needed {
-            self.dial_without_job(context, id);
-        }
     }
 
     /// Dials a member that is connected, but whose address is not validated. A response over the

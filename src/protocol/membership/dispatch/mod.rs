@@ -382,7 +382,10 @@ impl Membership {
                         .handle_port(context.now, check, PortState::NoResponse);
                 }
             }
-            SwimAction::Connect { to } => parts.connections.ensure_monitored(context, &to),
+            SwimAction::Connect { to } => {
+                parts.connections.ensure_monitored(context, &to);
+                parts.connections.close_unneeded(context);
+            }
             SwimAction::Event(event) => parts.handle_event(context, event, false),
             SwimAction::ProcessEnded(event) => parts.handle_event(context, event, true),
             SwimAction::FallbackProbe { to, probe } => {
@@ -410,6 +413,11 @@ impl Membership {
                 }
             }
             SwimAction::StartSync { with } => self.with_connection(&with, PendingPeerRequest::Sync),
+            SwimAction::StartSyncWithConnected => {
+                if let Some(with) = parts.connections.random_connected(context) {
+                    self.with_connection(&with, PendingPeerRequest::Sync);
+                }
+            }
             SwimAction::Validated(id) => {
                 if let Some(member) = context.swim.member(id.as_str()) {
                     parts.joining.handle_found(member.record());

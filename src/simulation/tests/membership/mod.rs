@@ -4,6 +4,7 @@ mod byzantine;
 mod cert_expiry;
 mod cert_renewal;
 mod flapping;
+mod idle_connections;
 mod impostor;
 mod key_rotation;
 mod messages;

@@ -1,0 +1,131 @@
+//! The idle connections that a node keeps, to detect when the processes of members end.
+//!
+//! A node dials until it has [`MONITORED_MAX`] connections, and counts those that others have
+//! dialed too. Jobs may dial more. The node closes these when they are idle, but only until it has
+//! as many dialed connections as it may need itself. So closing a connection never makes this node
+//! dial again, and a cluster at rest ends up with a fixed set of connections.
+
+use std::collections::BTreeMap;
+
+use rand::seq::IteratorRandom;
+
+use super::{LinkUsage, PeerConnections};
+use crate::membership::context::MembershipContext;
+use phalanx_gossip::member::MemberId;
+use phalanx_gossip::swim::{Member, Swim};
+
+/// The number of members with which this node keeps an idle connection.
+const MONITORED_MAX: usize = 64;
+
+impl PeerConnections {
+    /// Opens an idle connection with a member if the limit allows it. When it closes, the member's
+    /// process has probably ended. With UDP, a cluster that is small enough keeps a second
+    /// connection, on which this node sends no requests.
+    pub(in crate::membership) fn ensure_monitored(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        id: &MemberId,
+    ) {
+        let is_small = context.swim.view().live_len() <= MONITORED_MAX;
+        let member = context.swim.member(id.as_str());
+        let is_needed = match self.member_links(id).count() {
+            0 => is_small || self.has_room_for(context.swim, id),
+            1 => is_small && member.is_some_and(|member| uses_udp(context, member)),
+            _ => false,
+        };
+        if is_needed {
+            self.dial_without_job(context, id);
+        }
+    }
+
+    /// Returns whether one more connection with the key group of a member is within the limit. No
+    /// group counts for more than this one would have, so Sybil members cannot use up the limit.
+    fn has_room_for(&self, swim: &Swim, id: &MemberId) -> bool {
+        let groups = self.count_by_key_group(swim);
+        let in_group = groups.get(&swim.key_group(id.as_str()));
+        let share = in_group.map_or(1, |count| count + 1);
+        let counted: usize = groups.values().map(|count| share.min(*count)).sum();
+        counted < MONITORED_MAX
+    }
+
+    /// Closes one idle connection if this node has dialed more than it needs. Connections that
+    /// replace datagrams do not count, because the next probe would dial again.
+    pub(in crate::membership) fn close_unneeded(&mut self, context: &mut MembershipContext<'_>) {
+        let swim = &*context.swim;
+        let dialed = || self.members().filter(|(link, _)| link.is_dialed());
+        if swim.view().validated_len() <= MONITORED_MAX || dialed().count() <= MONITORED_MAX {
+            return;
+        }
+        let gets_datagrams =
+            |member: &Member| uses_udp(context, member) && !member.is_udp_unreachable();
+        let links: Vec<_> = dialed()
+            .filter(|(_, peer)| swim.member(peer.as_str()).is_some_and(gets_datagrams))
+            .map(|(link, _)| link)
+            .collect();
+        if links.len() <= MONITORED_MAX {
+            return;
+        }
+        let Some(link) = self.least_needed(swim, links) else {
+            return;
+        };
+        let idle_since = context.now - context.options.handshake_timeout;
+        let is_idle = matches!(self.open[&link].purpose, LinkUsage::Member { last_used } if last_used <= idle_since);
+        if is_idle && !self.work.contains_key(&link) && !self.checks.contains_key(&link) {
+            self.close(context, link, None);
+        }
+    }
+
+    /// Returns a random validated member with which there is a connection. Each key group has the
+    /// same chance.
+    pub(in crate::membership) fn random_connected(
+        &self,
+        context: &mut MembershipContext<'_>,
+    ) -> Option<MemberId> {
+        let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (_, peer) in self.members() {
+            let member = context.swim.member(peer.as_str());
+            if member.is_some_and(|it| it.state().is_live() && it.is_validated()) {
+                let group = context.swim.key_group(peer.as_str());
+                groups.entry(group).or_default().push(peer);
+            }
+        }
+        let group = groups.into_values().choose(context.rng)?;
+        group.into_iter().choose(context.rng).cloned()
+    }
+}
+
+/// Returns whether this node and a member both have a UDP socket.
+fn uses_udp(context: &MembershipContext<'_>, member: &Member) -> bool {
+    context.options.local.udp && member.record().udp
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admission::LinkId;
+    use crate::membership::tests::{NOW, add_member, node, record};
+
+    #[test]
+    fn key_groups_share_monitored_connections() {
+        let mut node = node(None);
+        let mut connections = PeerConnections::default();
+        // Offers connections with 100 members that have this key. Returns how many had room.
+        let mut connect_group = |key: u8| {
+            let mut count = 0;
+            for host in 0..100 {
+                let member = record(&format!("{key}-{host}"), host, 1);
+                add_member(&mut node, &member);
+                node.swim.set_key(member.id.as_str(), Some([key; 32]));
+                if connections.has_room_for(&node.swim, &member.id) {
+                    let link = LinkId::dialed(connections.open.len() as u64);
+                    connections.open_member(NOW, link, &member.id, member.generation);
+                    count += 1;
+                }
+            }
+            count
+        };
+        assert_eq!(connect_group(1), MONITORED_MAX);
+        // The first group has used up the limit, but the second one still gets about half of it.
+        assert_eq!(connect_group(2), MONITORED_MAX / 2);
+    }
+}

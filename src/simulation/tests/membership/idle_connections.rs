@@ -1,0 +1,126 @@
+//! The connections and syncs of a large cluster at rest.
+
+use std::time::Duration;
+
+use super::tls::{STEP, TestCa, cluster};
+use crate::tests::{formed, secs};
+use crate::{
+    FaultEffect, FaultRule, IpProtocol, LinkSet, Network, NetworkOptions, NodeId, PacketKind,
+    plain_options,
+};
+use phalanx_protocol::membership::{ByzantineNode, Membership, SwimConfig};
+
+const MEMBERS: u32 = 150;
+/// The number of connections that a node keeps to detect crashes.
+const MONITORED: usize = 64;
+/// The time in which all nodes open these connections.
+const SETTLE_TIME: Duration = secs(40);
+
+fn membership(network: &Network, node: NodeId) -> &Membership {
+    network.membership(node).unwrap()
+}
+
+/// Counts the open connections that a node has dialed.
+fn dialed(network: &Network, node: NodeId) -> usize {
+    let links = membership(network, node).connections().members();
+    links.filter(|(link, _)| link.is_dialed()).count()
+}
+
+/// Lets a cluster rest for two minutes. It must go on with its syncs, and neither open nor close
+/// a connection.
+fn assert_keeps_connections(network: &mut Network, nodes: &[NodeId]) {
+    const SYNCS: u32 = 12;
+    let counters = |network: &Network, node: NodeId| {
+        let segments = network.traffic(node).sent(PacketKind::Control).packets;
+        (segments, membership(network, node).stats().syncs.completed)
+    };
+    let before: Vec<_> = nodes.iter().map(|node| counters(network, *node)).collect();
+    let sync_interval = SwimConfig::lan().sync_interval;
+    network.run_for(sync_interval * SYNCS).unwrap();
+    let links = |node: &NodeId| membership(network, *node).stats().links;
+    println!(
+        "connections of a node: {} on average, and it has dialed at most {:?}",
+        nodes.iter().map(links).sum::<usize>() / nodes.len(),
+        nodes.iter().map(|node| dialed(network, *node)).max()
+    );
+    for (node, (segments_before, syncs_before)) in nodes.iter().zip(before) {
+        let (segments, syncs) = counters(network, *node);
+        assert_eq!(segments, segments_before, "{node:?} has had handshakes");
+        assert!(syncs - syncs_before >= u64::from(SYNCS - 1), "{node:?}");
+        assert!(dialed(network, *node) <= MONITORED, "{node:?}");
+        assert!(links(node) >= MONITORED, "{node:?}");
+    }
+}
+
+fn settled() -> (Network, Vec<NodeId>) {
+    let (mut network, nodes) = formed(MEMBERS, NetworkOptions::default(), 1);
+    network.run_for(SETTLE_TIME).unwrap();
+    (network, nodes)
+}
+
+/// Checks a cluster with TLS in which the members share this number of certificates.
+fn assert_tls_keeps_connections(certificates: u32) {
+    let authority = TestCa::new(1);
+    let trust = |number| authority.trust(number % certificates, 0);
+    let (mut network, nodes) = cluster(MEMBERS, 1, trust, |_| {});
+    network.run_for(SETTLE_TIME).unwrap();
+    assert_keeps_connections(&mut network, &nodes);
+}
+
+#[test]
+fn idle_cluster_opens_no_connections() {
+    let (mut network, nodes) = settled();
+    assert_keeps_connections(&mut network, &nodes);
+}
+
+#[test]
+fn idle_tls_cluster_opens_no_connections() {
+    assert_tls_keeps_connections(MEMBERS);
+}
+
+#[test]
+fn idle_shared_key_cluster_opens_no_connections() {
+    assert_tls_keeps_connections(1);
+}
+
+#[test]
+fn surplus_connections_close_when_idle() {
+    let (mut network, nodes) = settled();
+    let busy = nodes[1];
+    for number in 2..MEMBERS {
+        let with = plain_options(number).local.id;
+        network.command(busy, |core, now| ByzantineNode::new(core, now).sync(&with));
+    }
+    network.run_for(secs(1)).unwrap();
+    assert!(dialed(&network, busy) > MONITORED);
+    // A node closes at most two connections with each probe.
+    network.run_for(secs(60)).unwrap();
+    assert_keeps_connections(&mut network, &nodes);
+}
+
+/// One node at a time gets pings and acks, but no datagram that is long enough for an update.
+#[test]
+fn missed_update_arrives_with_next_probe() {
+    let (mut network, nodes) = settled();
+    let owner = nodes[1];
+    let hash = |network: &Network, node| membership(network, node).swim().view().hash();
+    let mut times = Vec::new();
+    for (number, victim) in (0..).zip(&nodes[2..12]) {
+        let rule = network.add_rule(FaultRule {
+            links: LinkSet::Into((*victim).into()),
+            protocol: Some(IpProtocol::Udp),
+            effect: FaultEffect::Mtu(100),
+        });
+        let value = Some(vec![number]);
+        let set = network.command(owner, |core, now| core.set_metadata(now, "key", value));
+        set.unwrap().unwrap();
+        let has_update = |network: &Network| hash(network, *victim) == hash(network, owner);
+        let limit = SwimConfig::lan().probe_interval * 2;
+        times.push(network.run_until(limit, STEP, has_update).unwrap());
+        network.remove_rule(rule);
+        network.run_for(secs(5)).unwrap();
+    }
+    times.sort();
+    println!("repaired after {times:?}");
+    assert!(times.iter().all(Option::is_some));
+}
