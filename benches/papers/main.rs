@@ -2,6 +2,7 @@
 //!
 //! | WHAT | |
 //! |---|---|
+//! | `cost [--tls]` | the traffic, connections and memory of one node with 10, 100 and 1,000 members |
 //! | `lifeguard [--full] [--at-once] [µs]` | Lifeguard's table: SWIM, each part alone, and all together |
 //! | `scale [MEMBERS] [--tls] [--uncut]` | about a thousand members join, are divided by a partition, and heal: time and memory |
 //! | `swim` | the SWIM paper's table: load, detection, dissemination, false detections |
@@ -32,13 +33,14 @@ fn main() -> ExitCode {
     let has = |flag: &str| args.iter().any(|arg| arg == flag);
     let number = |or: u32| args.iter().find_map(|arg| arg.parse().ok()).unwrap_or(or);
     match args.first().map(String::as_str) {
+        Some("cost") => scale::print_costs(has("--tls")),
         Some("lifeguard") => {
             lifeguard_table::run(has("--full"), has("--at-once"), number(5).into())
         }
         Some("scale") => scale::run(number(1_000), has("--tls"), has("--uncut")),
         Some("swim") => swim_table::run(),
         Some("verdicts") => return run_verdicts(&args[1..]),
-        _ => println!("choose one: lifeguard, scale, swim or verdicts"),
+        _ => println!("choose one: cost, lifeguard, scale, swim or verdicts"),
     }
     ExitCode::SUCCESS
 }
