@@ -72,7 +72,7 @@
 //!
 //! # Tests
 //!
-//! `cargo test -p phalanx-simulation --features scenarios` runs the tests. Name a test or a module
+//! `cargo test -p phalanx-simulation` runs the tests. Name a test or a module
 //! to run only a part, such as `scenario::tests` or `invariants`.
 //!
 //! # Mutation tests
@@ -86,7 +86,7 @@
 //! 2. For an invariant, add a row to `FAULTS` in `engine/invariants/tests.rs`, with the workload
 //!    that exposes the bug. For a scenario, add a row to `MUTATIONS` in
 //!    `scenario/mutation_tests.rs`. A test reports an invariant or a scenario without a row.
-//! 3. Run `cargo test -p phalanx-simulation --features scenarios --lib -- invariants mutation`.
+//! 3. Run `cargo test -p phalanx-simulation --lib -- invariants mutation`.
 //!
 //! If only a bug inside the state machine can violate an invariant, it needs a switch
 //! (`phalanx_gossip::fault_injection`). There are four switches, and there should be no more than
@@ -94,9 +94,7 @@
 
 mod engine;
 mod model;
-#[cfg(feature = "scenarios")]
 pub mod report;
-#[cfg(feature = "scenarios")]
 pub mod scenario;
 mod testbed;
 #[cfg(test)]

@@ -4,7 +4,6 @@
 //! or a new node does not change what other generators draw, and two runs that differ in one fault
 //! stay comparable.
 
-#[cfg(feature = "scenarios")]
 use std::time::Duration;
 
 use rand::RngExt;
@@ -98,13 +97,11 @@ impl SimRng {
     }
 
     /// Draws a number below `bound`, which is not 0.
-    #[cfg(feature = "scenarios")]
     pub(crate) fn below(&mut self, bound: usize) -> usize {
         self.0.random_range(0..bound)
     }
 
     /// Draws a time up to `max`, in whole microseconds.
-    #[cfg(feature = "scenarios")]
     pub(crate) fn up_to(&mut self, max: Duration) -> Duration {
         let max = u64::try_from(max.as_micros()).unwrap_or(u64::MAX);
         Duration::from_micros(self.between(0, max))

@@ -1,5 +1,5 @@
 //! Checks that scenarios of `cost: quick` are quick. This needs a release build: `cargo test
-//! --release -p phalanx-simulation --features scenarios --lib scenario::cost -- --ignored`.
+//! --release -p phalanx-simulation --lib scenario::cost -- --ignored`.
 
 use std::fs;
 use std::time::Duration;

@@ -26,7 +26,6 @@ fn are_views_complete(network: &Network) -> bool {
 }
 
 /// The joiner's contact point tells the others about it. Only the joiner has its metadata.
-#[cfg(feature = "scenarios")]
 #[test]
 fn joiner_with_metadata_becomes_live_within_second() {
     for (seed, has_tls) in (1..=SEEDS).flat_map(|seed| [(seed, false), (seed, true)]) {

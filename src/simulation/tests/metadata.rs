@@ -427,7 +427,6 @@ fn restart_reports_unchanged_keys_too() {
 }
 
 /// Deltas often arrive before their records, so the node verifies the signatures in them.
-#[cfg(feature = "scenarios")]
 #[test]
 fn signed_metadata_stays_fresh_at_any_rate() {
     let (mut network, nodes) = with_tls(5, NetworkOptions::default(), 3, valid_for(3_600));

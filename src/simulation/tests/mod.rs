@@ -1,31 +1,25 @@
 //! Tests of the network's parts. Most use two nodes, links of 10 ms, and one fault at a time.
 
-#[cfg(feature = "scenarios")]
 mod all_faults;
 mod cluster_origin;
-#[cfg(feature = "scenarios")]
 mod concurrent_start;
 mod contact_points;
 mod detection_time;
 mod fanout;
 pub(crate) mod fault_injection;
 mod live_view;
-#[cfg(feature = "scenarios")]
 mod membership;
 mod metadata;
 mod network;
 mod quorum;
-#[cfg(feature = "scenarios")]
 mod quorum_availability;
 mod slow_links;
-#[cfg(feature = "scenarios")]
 mod suspension;
 mod testbed;
 
 use std::time::Duration;
 
 use super::transcript::{TranscriptDetail, TranscriptEntry};
-#[cfg(feature = "scenarios")]
 use super::{CertValidity, CertificateAuthority, tls_options};
 use super::{Latency, LinkConfig, NodeId};
 use crate::engine::network::Network;
@@ -74,7 +68,6 @@ fn formed(count: u32, options: NetworkOptions, seed: u64) -> (Network, Vec<NodeI
 }
 
 /// Adds nodes with certificates of one CA. They do not run yet.
-#[cfg(feature = "scenarios")]
 fn with_tls(
     count: u32,
     options: NetworkOptions,
@@ -95,7 +88,6 @@ fn with_tls(
 }
 
 /// Returns a validity that begins at the start of every run and lasts for this number of seconds.
-#[cfg(feature = "scenarios")]
 fn valid_for(seconds: u64) -> CertValidity {
     CertValidity::lasting(NetworkOptions::default().start, secs(seconds))
 }

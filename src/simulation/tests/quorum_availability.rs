@@ -74,7 +74,7 @@ fn node_reaching_majority_never_reports_minority() {
     assert_quorum_is_available(0..6);
 }
 
-/// `cargo test --release -p phalanx-simulation --features scenarios --lib tests::quorum -- --ignored`
+/// `cargo test --release -p phalanx-simulation --lib tests::quorum -- --ignored`
 #[test]
 #[ignore = "takes minutes without --release"]
 fn node_reaching_majority_never_reports_minority_for_200_seeds() {

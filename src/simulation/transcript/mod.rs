@@ -56,7 +56,6 @@ impl Transcript {
     }
 
     /// Changes the name of a node, also in earlier entries.
-    #[cfg(feature = "scenarios")]
     pub(super) fn rename(&mut self, node: NodeId, name: MemberId) {
         self.names[node.index()] = name;
     }

@@ -36,7 +36,6 @@ fn plaintext_handshake_takes_one_round_trip() {
     assert_eq!(first_packets(&network, 4), expected);
 }
 
-#[cfg(feature = "scenarios")]
 #[test]
 fn simulated_tls_handshake_has_expected_timing_and_sizes() {
     use crate::TlsFlights;

@@ -77,7 +77,6 @@ fn joiner_does_not_regossip_existing_members() {
     assert!(sent.bytes < 200, "{sent:?}");
 }
 
-#[cfg(feature = "scenarios")]
 mod with_tls {
     use super::*;
     use crate::{ClockChange, ClockSelection, FaultRule, LinkSet, NodeCertificate};
