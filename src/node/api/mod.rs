@@ -5,3 +5,16 @@ pub(crate) mod events;
 pub(crate) mod live_view;
 pub(crate) mod node;
 pub(crate) mod quorum;
+
+use std::panic::Location;
+
+use tracing::Instrument;
+
+/// Runs a future that may wait for ever in the span `wait`, which names the caller. A simulation
+/// that reaches its time limit lists the open spans.
+#[track_caller]
+fn traced_wait<F: Future>(method: &str, future: F) -> impl Future<Output = F::Output> + use<F> {
+    let caller = Location::caller();
+    future
+        .instrument(tracing::trace_span!("wait", message = %format_args!("`{method}` at {caller}")))
+}

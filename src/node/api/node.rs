@@ -8,6 +8,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 
 use super::events::EventStream;
+use super::traced_wait;
 use crate::config::trimmed_elements;
 use crate::error::{NodeStopped, ReloadError, StopReason};
 use crate::messenger::Messenger;
@@ -88,16 +89,19 @@ impl Node {
     /// # Ok(())
     /// # }
     /// ```
-    pub async fn joined(&self) -> Result<(), NodeStopped> {
-        let mut progress = self.shared.status.subscribe();
-        let progress = progress
-            .wait_for(|progress| progress.is_ready || progress.stop_reason.is_some())
-            .await
-            .expect("the sender is in `shared`");
-        match (progress.is_ready, progress.stop_reason.clone()) {
-            (false, Some(reason)) => Err(NodeStopped(reason)),
-            _ => Ok(()),
-        }
+    #[track_caller]
+    pub fn joined(&self) -> impl Future<Output = Result<(), NodeStopped>> {
+        traced_wait("joined", async move {
+            let mut progress = self.shared.status.subscribe();
+            let progress = progress
+                .wait_for(|progress| progress.is_ready || progress.stop_reason.is_some())
+                .await
+                .expect("the sender is in `shared`");
+            match (progress.is_ready, progress.stop_reason.clone()) {
+                (false, Some(reason)) => Err(NodeStopped(reason)),
+                _ => Ok(()),
+            }
+        })
     }
 
     /// Returns the node itself, as others see it.

@@ -3,6 +3,7 @@
 use tokio::sync::{oneshot, watch};
 
 use super::node::Node;
+use super::traced_wait;
 use crate::error::NodeStopped;
 use crate::state::command::DriverCommand;
 use crate::state::shared::{NodeStatus, wait_stopped};
@@ -132,17 +133,20 @@ impl QuorumReceiver {
     ///
     /// [`NodeStopped`] if the node has stopped, and the condition does not hold for
     /// [`QuorumStatus::Minority`].
-    pub async fn wait_for(
+    #[track_caller]
+    pub fn wait_for(
         &mut self,
         mut condition: impl FnMut(&QuorumStatus) -> bool,
-    ) -> Result<QuorumStatus, NodeStopped> {
-        loop {
-            let status = self.borrow_and_update();
-            if condition(&status) {
-                return Ok(status);
+    ) -> impl Future<Output = Result<QuorumStatus, NodeStopped>> {
+        traced_wait("wait_for", async move {
+            loop {
+                let status = self.borrow_and_update();
+                if condition(&status) {
+                    return Ok(status);
+                }
+                self.changed().await?;
             }
-            self.changed().await?;
-        }
+        })
     }
 
     /// Returns the newest status.

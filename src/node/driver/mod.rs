@@ -547,7 +547,7 @@ impl Driver {
             shared.live.update_from(&core, &output);
             match output {
                 MembershipOutput::Wait(wakeup) => {
-                    shared.quorum.update_from(&core, self.clock.now());
+                    shared.quorum.update_from(&core, &self.clock);
                     break self.wakeup = wakeup.map(|wakeup| wakeup.at);
                 }
                 output => self.handle_output(&core, output),

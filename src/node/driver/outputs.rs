@@ -7,6 +7,7 @@ use super::Driver;
 use super::links::PendingDial;
 use crate::driver::tasks;
 use crate::error::{StopReason, unknown_issuer_detail};
+use crate::runtime::traits::NodeChange;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::{Event, Membership, MembershipOutput};
 
@@ -106,6 +107,7 @@ impl Driver {
                     .spawn(tasks::verify(self.runtime(), tls, id, identity, results));
             }
             MembershipOutput::SuppressedEvent(event) => {
+                self.clock.runtime.observe(NodeChange::Event(&event));
                 self.record_unknown_issuer(&event);
                 self.log.suppressed_event(&event);
             }
@@ -115,6 +117,7 @@ impl Driver {
 
     fn publish_event(&mut self, event: Event) {
         let now = self.clock.now();
+        self.clock.runtime.observe(NodeChange::Event(&event));
         self.record_unknown_issuer(&event);
         if !self.log.event(now, &event) {
             return;

@@ -17,6 +17,7 @@ use rustls::crypto::SecureRandom;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 
+use phalanx_protocol::membership::{Event, QuorumStatus};
 use phalanx_time::Timestamp;
 
 /// The interface between a node and its operating system.
@@ -75,6 +76,23 @@ pub trait NodeRuntime: fmt::Debug + Send + Sync {
     ///
     /// The I/O error. In most cases, the port is in use.
     fn bind(&self, addr: SocketAddr) -> io::Result<Box<dyn AsyncUdpSocket>>;
+
+    /// Receives each change of the node, so that a simulation can report it. The node may hold its
+    /// locks during the call.
+    fn observe(&self, _change: NodeChange<'_>) {}
+}
+
+/// A change of a node, for [`NodeRuntime::observe`].
+#[derive(Clone, Copy, Debug)]
+pub enum NodeChange<'a> {
+    /// The node starts in the current tokio runtime.
+    Started,
+    /// The node has an event. This includes the events that it suppresses for applications.
+    Event(&'a Event),
+    /// The node has a new quorum status.
+    Quorum(QuorumStatus),
+    /// The node has stopped.
+    Stopped,
 }
 
 impl dyn NodeRuntime + '_ {

@@ -19,7 +19,7 @@ use crate::driver::{Driver, DriverSetup};
 use crate::error::{ConfigField, StartError};
 use crate::messenger::MessagingState;
 use crate::runtime::clock::NodeClock;
-use crate::runtime::traits::NodeRuntime;
+use crate::runtime::traits::{NodeChange, NodeRuntime};
 use crate::security::rotation::CertRotation;
 use crate::state::shared::NodeState;
 use crate::transport::quic::QuicEndpoint;
@@ -184,6 +184,7 @@ pub(crate) async fn start(config: NodeConfig) -> Result<(Node, EventStream), Sta
     let resources = prepare(config.clone()).await?;
     let (node, driver) = assemble(&config, resources);
     let events = node.events();
+    node.shared.clock.runtime.observe(NodeChange::Started);
     let contacts = config.contact_points;
     tokio::spawn(driver.run(move |core, now| core.join(now, &contacts)));
     Ok((node, events))

@@ -7,6 +7,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use crate::runtime::clock::NodeClock;
+use crate::runtime::traits::NodeChange;
 use phalanx_gossip::member::MemberId;
 use phalanx_protocol::membership::{Membership, QuorumStatus, QuorumTracker};
 use phalanx_time::Timestamp;
@@ -77,12 +79,15 @@ impl QuorumPublisher {
     }
 
     /// Notifies all readers if the quorum status has changed.
-    pub(crate) fn update_from(&self, core: &Membership, now: Timestamp) {
+    pub(crate) fn update_from(&self, core: &Membership, clock: &NodeClock) {
+        let now = clock.now();
         let voters = core.quorum();
         self.warn_of_mismatch(voters, now);
         let status = voters.status(now);
-        self.latest
-            .send_if_modified(|latest| std::mem::replace(latest, status) != status);
+        let replace = |latest: &mut QuorumStatus| std::mem::replace(latest, status) != status;
+        if self.latest.send_if_modified(replace) {
+            clock.runtime.observe(NodeChange::Quorum(status));
+        }
         if !self.should_log(status) {
             return;
         }

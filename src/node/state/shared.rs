@@ -15,6 +15,7 @@ use super::quorum::QuorumPublisher;
 use crate::error::StopReason;
 use crate::messenger::MessagingState;
 use crate::runtime::clock::NodeClock;
+use crate::runtime::traits::NodeChange;
 use crate::security::rotation::CertRotation;
 use crate::telemetry::handshake_stats::HandshakeStats;
 use crate::transport::quic_fallback::QuicStats;
@@ -144,6 +145,9 @@ impl NodeState {
     pub(crate) fn set_stopped(&self, reason: StopReason) {
         self.live.stop();
         self.quorum.stop();
+        if self.status.borrow().stop_reason.is_none() {
+            self.clock.runtime.observe(NodeChange::Stopped);
+        }
         self.status.send_modify(|status| {
             status.stop_reason.get_or_insert(reason);
         });

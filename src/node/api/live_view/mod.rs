@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::node::Node;
+use super::traced_wait;
 use crate::error::NodeStopped;
 use crate::messenger::MessageError;
 use crate::state::shared::{LatestView, NodeState, NodeStatus, wait_stopped};
@@ -115,21 +116,24 @@ impl Node {
     /// # Errors
     ///
     /// [`NodeStopped`] if the node has stopped, or stops first.
-    pub async fn wait_until(
+    #[track_caller]
+    pub fn wait_until(
         &self,
         mut condition: impl FnMut(&LiveView) -> bool,
-    ) -> Result<Arc<LiveView>, NodeStopped> {
-        let mut views = self.watch();
-        loop {
-            views.changed().await?;
-            let view = views.borrow_and_update();
-            if self.shared.live.is_stopped() {
-                return Err(NodeStopped(self.stopped().await));
+    ) -> impl Future<Output = Result<Arc<LiveView>, NodeStopped>> {
+        traced_wait("wait_until", async move {
+            let mut views = self.watch();
+            loop {
+                views.changed().await?;
+                let view = views.borrow_and_update();
+                if self.shared.live.is_stopped() {
+                    return Err(NodeStopped(self.stopped().await));
+                }
+                if condition(&view) {
+                    return Ok(view);
+                }
             }
-            if condition(&view) {
-                return Ok(view);
-            }
-        }
+        })
     }
 
     /// Removes this node from the [`LiveView`] of all members and of itself, and waits until each
