@@ -59,6 +59,9 @@ pub use spec::timed::TimedEntry;
 pub use spec::timeline::{FaultSchedule, TimeRef, TimelineEntry};
 pub use spec::units::{BitRate, ByteSize, DurationSpec, Percentage, Ppm};
 
+pub(crate) use execution::shrink::drop_ranges;
+pub(crate) use spec::chaos::FaultKinds;
+
 use crate::NodeId;
 use phalanx_config::ConfigError;
 use spec::selector::NodeTable;
@@ -214,6 +217,18 @@ impl Scenario {
             }
         }
         lines
+    }
+}
+
+impl TimelineEntry {
+    /// Returns the entry as one line of YAML.
+    pub(crate) fn to_line(&self) -> String {
+        let mut written = json!(self);
+        if let Some(Json::Object(link)) = written.get_mut("link") {
+            link.retain(|_, value| *value != false);
+        }
+        prune(&mut written);
+        flow_style(&written)
     }
 }
 

@@ -197,28 +197,35 @@ impl ScenarioShrinker<'_> {
         self.try_candidate(smaller)
     }
 
-    /// Drops halves, quarters and so on, down to single parts, as long as the scenario fails in the
-    /// same way.
+    /// Drops parts of the best scenario, as long as it fails in the same way.
     fn drop_parts(
         &mut self,
         count: impl Fn(&LoadedScenario) -> usize,
         drop: impl Fn(&mut Scenario, Range<usize>),
     ) {
         let best = self.best.as_ref();
-        let mut count = best.map_or(0, |(loaded, _)| count(loaded));
-        let mut size = count.div_ceil(2);
-        while size > 0 {
-            let mut start = 0;
-            while start < count {
-                let part = start..count.min(start + size);
-                if self.try_change(|scenario, _| drop(scenario, part.clone())) {
-                    count -= part.len();
-                } else {
-                    start += size;
-                }
+        let count = best.map_or(0, |(loaded, _)| count(loaded));
+        drop_ranges(count, |part| {
+            self.try_change(|scenario, _| drop(scenario, part))
+        });
+    }
+}
+
+/// Tries to drop halves, quarters and so on of `count` parts, down to single parts. `try_drop`
+/// returns whether it has dropped the range, so that later parts have moved up.
+pub(crate) fn drop_ranges(mut count: usize, mut try_drop: impl FnMut(Range<usize>) -> bool) {
+    let mut size = count.div_ceil(2);
+    while size > 0 {
+        let mut start = 0;
+        while start < count {
+            let part = start..count.min(start + size);
+            if try_drop(part.clone()) {
+                count -= part.len();
+            } else {
+                start += size;
             }
-            size = if size == 1 { 0 } else { size.div_ceil(2) };
         }
+        size = if size == 1 { 0 } else { size.div_ceil(2) };
     }
 }
 

@@ -93,7 +93,7 @@ pub enum LatencySpec {
 /// The shortest and the longest time.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct LatencyRange(Duration, Duration);
+pub struct LatencyRange(pub(super) Duration, pub(super) Duration);
 
 impl TryFrom<String> for LatencyRange {
     type Error = String;
