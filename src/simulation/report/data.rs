@@ -45,6 +45,9 @@ pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value 
         "nodes": transcript.names().collect::<Vec<_>>(),
         "faults": fault_spans(transcript, meta),
         "activities": series.activities,
+        "quorums": series.quorums,
+        "views": meta.views,
+        "shows_whole_run": meta.shows_whole_run,
         "lanes": series.lanes,
         "curve": series.convergence,
         // Each entry has its time, its mark and its line.
@@ -92,7 +95,7 @@ fn fault_spans(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Vec<Value>
 }
 
 /// Returns the lines of the list, and their full number. If there are too many, early changes of
-/// views are left out.
+/// views and early log lines are left out.
 fn lines(
     transcript: &Transcript,
     meta: &HtmlReportMeta<'_>,
@@ -102,7 +105,11 @@ fn lines(
     let total = entries.len();
     let mut surplus = total.saturating_sub(LINES_MAX);
     entries.retain(|entry| {
-        let is_left_out = surplus > 0 && matches!(entry, TranscriptEntry::Change(_));
+        let is_left_out = surplus > 0
+            && matches!(
+                entry,
+                TranscriptEntry::Change(_) | TranscriptEntry::Log { .. }
+            );
         surplus -= usize::from(is_left_out);
         !is_left_out
     });
@@ -110,6 +117,7 @@ fn lines(
         let at = micros(transcript.elapsed(entry.at()));
         let mark = match entry {
             TranscriptEntry::Fault { .. } => "fault",
+            TranscriptEntry::Log { .. } => "log",
             TranscriptEntry::Violation { .. } => "violation",
             _ => "",
         };

@@ -2,7 +2,8 @@
 //!
 //! The result comes first, with the command that replays the run. Below it, one time axis is shared
 //! by the faults, the curve of convergence, and a lane for each node. A lane shows how many other
-//! nodes see the node as alive, suspect, dead or left. Messages are drawn on request, if the
+//! nodes see the node as alive, suspect, dead or left. A strip below it shows the node's quorum
+//! status, if the transcript has it. Messages are drawn on request, if the
 //! transcript has them. The list at the end shows the entries of the visible time. After a failed
 //! run, the page begins with the last seconds before the failure.
 //!
@@ -30,7 +31,7 @@ pub struct HtmlReportMeta<'a> {
     pub description: &'a str,
     /// The command that runs it again.
     pub replay_command: &'a str,
-    /// The expectations of the run besides the invariants, one line each.
+    /// The expectations of the run, one line each.
     pub expectations: Vec<String>,
     /// The failed invariant or expectation, or `None` if the run succeeded.
     pub failure: Option<&'a ScenarioFailure>,
@@ -38,6 +39,10 @@ pub struct HtmlReportMeta<'a> {
     pub duration: Duration,
     /// The faults of nodes. The faults that the transcript has are drawn anyway.
     pub fault_spans: Vec<FaultSpan>,
+    /// The view of each node at the end of the run, one line each.
+    pub views: Vec<String>,
+    /// True if the page begins with the whole run even after a failure.
+    pub shows_whole_run: bool,
 }
 
 /// Returns the HTML page of a run.

@@ -6,6 +6,8 @@ const whole = { from: 0, to: data.end };
 const view = { from: 0, to: data.end, messages: false, node: null };
 const messagesDrawn = 3000, linesShown = 500, left = 110, right = 12, curveHeight = 70, letterWidth = 6.5;
 const states = ["alive", "suspect", "dead", "left", "unknown"];
+/* The height of the strip below each lane that shows the quorum status. */
+const quorumHeight = data.quorums.some((steps) => steps.length > 1) ? 7 : 0;
 
 /* Faults of one row are drawn side by side. */
 const rows = [...new Set(data.faults.map((fault) => fault.row))];
@@ -60,7 +62,8 @@ function header() {
     const value = make(facts, "dd", {}, tag ? null : text);
     if (tag) make(value, tag, {}, text);
   };
-  fact("Expected", [...data.expectations, "at all times: the invariants of the protocol"].join("\n"));
+  if (data.expectations.length) fact("Expected", data.expectations.join("\n"));
+  if (data.views.length) fact("Views", data.views.join("\n"));
   fact("Seed", data.seed);
   if (data.replay) fact("Replay", data.replay, "code");
   fact("Trace hash", data.trace_hash, "code");
@@ -72,6 +75,7 @@ function header() {
 function legend() {
   const words = [["alive", "alive"], ["suspect", "suspect"], ["dead", "dead"], ["left", "left"],
     ["unknown", "unknown"], ["down", "not running"], ["paused", "paused"]];
+  if (quorumHeight) words.push(["majority", "quorum: majority"], ["minority", "quorum: minority"]);
   for (const [name, text] of words) {
     const item = make(byId("legend"), "li");
     make(item, "i", { class: name });
@@ -82,7 +86,7 @@ function legend() {
 /* Computes the positions of all parts of the chart. They depend on the size of the window. */
 function layout() {
   const width = Math.max(480, byId("chart").clientWidth);
-  const lane = data.nodes.length <= 40 ? 20 : data.nodes.length <= 200 ? 8 : 3;
+  const lane = (data.nodes.length <= 40 ? 20 : data.nodes.length <= 200 ? 8 : 3) + quorumHeight;
   const bars = 22 + 16 * (rows.length);
   const curve = bars + 14;
   const lanes = curve + curveHeight + 18;
@@ -151,7 +155,7 @@ function drawCurve(svg, geometry) {
 }
 
 function drawLane(svg, geometry, node) {
-  const top = geometry.lanes + geometry.lane * node, height = geometry.lane - (geometry.lane > 4 ? 3 : 0);
+  const top = geometry.lanes + geometry.lane * node, height = geometry.lane - quorumHeight - (geometry.lane > 4 ? 3 : 0);
   if (geometry.lane >= 8 || node % 50 === 0) {
     const name = make(svg, "text", { class: view.node === node ? "name chosen" : "name", x: 4,
       y: top + Math.min(14, height + 4), "font-size": geometry.lane < 20 ? 8 : 12, tabindex: 0, role: "button" }, nameOf(node));
@@ -178,6 +182,11 @@ function drawLane(svg, geometry, node) {
     const half = step[1] === "down" ? height : height / 2;
     make(svg, "rect", { class: step[1], x: geometry.x(from), y: top + height - half,
       width: Math.max(1, geometry.x(to) - geometry.x(from)), height: half, "fill-opacity": step[1] === "down" ? .55 : 1 });
+  });
+  eachSpan(data.quorums[node], (from, to, [, status]) => {
+    if (!status) return;
+    make(svg, "rect", { class: status, x: geometry.x(from), y: top + height + 1,
+      width: geometry.x(to) - geometry.x(from), height: quorumHeight - 2 });
   });
 }
 
@@ -266,6 +275,8 @@ function point(at, node) {
     const [, [alive, suspect, dead, gone]] = valueAt(data.lanes[node], at);
     const activity = { up: "running", down: "not running", paused: "paused" }[valueAt(data.activities[node], at)[1]];
     text += `; ${nameOf(node)} is ${activity}; others see it as: ${alive} alive, ${suspect} suspect, ${dead} dead, ${gone} left`;
+    const [, quorum] = valueAt(data.quorums[node], at);
+    if (quorum) text += `; its quorum is ${quorum}`;
   }
   byId("pointer").textContent = text;
 }
@@ -279,7 +290,7 @@ function list() {
   const shown = lines.slice(0, linesShown);
   const more = data.entries_total - data.entries.length;
   byId("shown").textContent = `${shown.length} of ${lines.length} lines in this part` +
-    (more > 0 ? `; ${more} early changes of views are not on this page` : "");
+    (more > 0 ? `; ${more} early changes of views and log lines are not on this page` : "");
   byId("entries").replaceChildren();
   for (const [, kind, line] of shown) make(byId("entries"), "li", { class: kind }, line);
 }
@@ -329,6 +340,7 @@ window.addEventListener("hashchange", applyUrlHash);
 
 header();
 legend();
-if (data.failure) aroundFailure();
-if (location.hash || !data.failure) applyUrlHash();
+const beginsAtFailure = data.failure && !data.shows_whole_run;
+if (beginsAtFailure) aroundFailure();
+if (location.hash || !beginsAtFailure) applyUrlHash();
 document.documentElement.dataset.drawn = "yes";

@@ -23,6 +23,8 @@ type TimeSeries<T> = Vec<(u64, T)>;
 pub(super) struct ChartSeries {
     /// The activity of each node.
     pub(super) activities: Vec<TimeSeries<ProcessState>>,
+    /// The quorum status of each node. It is empty while the node is down or has never had one.
+    pub(super) quorums: Vec<TimeSeries<&'static str>>,
     /// The number of running nodes that saw each node as alive, suspect, dead and left.
     pub(super) lanes: Vec<TimeSeries<[usize; 4]>>,
     /// The share of correct records among all ordered pairs whose first node is running. A record
@@ -39,6 +41,7 @@ impl ChartSeries {
         let mut views = ViewCounts::new(nodes);
         let mut series = Self {
             activities: vec![vec![(0, ProcessState::Down)]; nodes],
+            quorums: vec![vec![(0, "")]; nodes],
             lanes: vec![Vec::new(); nodes],
             convergence: Vec::new(),
         };
@@ -63,6 +66,13 @@ impl ChartSeries {
                 } => {
                     push_if_changed(&mut series.activities[node.index()], at, *activity);
                     views.set_up(node.index(), *activity != ProcessState::Down);
+                    if *activity == ProcessState::Down {
+                        push_if_changed(&mut series.quorums[node.index()], at, "");
+                    }
+                }
+                TranscriptEntry::Quorum { node, status, .. } => {
+                    push_if_changed(&mut series.quorums[node.index()], at, status.as_str());
+                    continue;
                 }
                 _ => continue,
             }

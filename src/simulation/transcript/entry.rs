@@ -13,6 +13,7 @@ use crate::model::violation::InvariantViolation;
 use phalanx_gossip::event::Event;
 use phalanx_gossip::member::{MemberState, MemberVersion};
 use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_protocol::membership::QuorumStatus;
 use phalanx_time::Timestamp;
 
 /// One event of a run.
@@ -39,6 +40,25 @@ pub enum TranscriptEntry {
         fault: RuleId,
         /// Tells whether the fault begins or ends.
         phase: FaultPhase,
+    },
+    /// A program in a [`Testbed`](crate::Testbed) wrote a log line. The trace hash does not cover
+    /// it.
+    Log {
+        /// The time.
+        at: Timestamp,
+        /// The node in whose process the program runs, or `None` for the test itself.
+        node: Option<NodeId>,
+        /// The level, the message and the other fields.
+        text: Box<str>,
+    },
+    /// A node in a [`Testbed`](crate::Testbed) has a new quorum status.
+    Quorum {
+        /// The time.
+        at: Timestamp,
+        /// The node.
+        node: NodeId,
+        /// The status.
+        status: QuorumStatus,
     },
     /// A node was started, stopped or changed.
     Node {
@@ -124,6 +144,7 @@ pub enum ChangeCause {
 /// The activity of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
+#[non_exhaustive]
 pub enum ProcessState {
     /// No process is running.
     Down,
@@ -227,7 +248,9 @@ impl TranscriptEntry {
             Self::Refusal(refusal) => refusal.at,
             Self::Fault { at, .. }
             | Self::Event { at, .. }
+            | Self::Log { at, .. }
             | Self::Node { at, .. }
+            | Self::Quorum { at, .. }
             | Self::Violation { at, .. } => *at,
         }
     }

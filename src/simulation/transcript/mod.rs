@@ -120,6 +120,12 @@ impl Transcript {
         }
     }
 
+    /// Adds a log line. The hash does not cover it, because it may contain random keys.
+    pub(super) fn record_log(&mut self, at: Timestamp, node: Option<NodeId>, text: &str) {
+        let text = text.into();
+        self.entries.push(TranscriptEntry::Log { at, node, text });
+    }
+
     /// Adds a packet that was sent. The hash covers it when it arrives.
     pub(super) fn record_sent(&mut self, sent: SentPacket) {
         if self.detail >= TranscriptDetail::Packets {
@@ -194,6 +200,12 @@ impl Transcript {
     /// Returns the names of all nodes, in the order in which they were added.
     pub fn names(&self) -> impl ExactSizeIterator<Item = &str> {
         self.names.iter().map(MemberId::as_str)
+    }
+
+    /// Returns the node with this name.
+    pub(super) fn find(&self, name: &str) -> Option<NodeId> {
+        let mut nodes = (0..).map(NodeId).zip(self.names());
+        nodes.find_map(|(node, known)| (known == name).then_some(node))
     }
 
     pub(super) fn id_of(&self, node: NodeId) -> &MemberId {

@@ -38,6 +38,13 @@ impl Transcript {
                 FaultPhase::Ends => format!("-- fault {} ends", fault.0),
             },
             TranscriptEntry::Node { node, text, .. } => format!("{}: {text}", self.name_of(*node)),
+            TranscriptEntry::Log { node, text, .. } => {
+                let name = node.map_or("test", |node| self.name_of(node));
+                format!("{name}: {text}")
+            }
+            TranscriptEntry::Quorum { node, status, .. } => {
+                format!("{}: quorum is {status}", self.name_of(*node))
+            }
             TranscriptEntry::Sent(sent) => self.format_sent(sent),
             TranscriptEntry::Refusal(refusal) => self.format_refusal(refusal),
             TranscriptEntry::Violation { violation, .. } => format!("!! {violation}"),

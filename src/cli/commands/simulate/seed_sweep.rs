@@ -128,14 +128,17 @@ fn write_page(
     runner: &SimRunner,
     outcome: &RunOutcome,
 ) -> Result<PathBuf, String> {
+    let mut expectations = case.scenario.describe_expectations();
+    expectations.push("at all times: the invariants of the protocol".to_owned());
     let meta = HtmlReportMeta {
         title: &case.scenario.name,
         description: &case.scenario.about,
         replay_command: &replay_command(&case.file, case.seed),
-        expectations: case.scenario.describe_expectations(),
+        expectations,
         failure: outcome.failure.as_ref(),
         duration: case.scenario.duration.0,
         fault_spans: case.fault_spans(),
+        ..HtmlReportMeta::default()
     };
     let file = dir.join(format!("{}-{}.html", case.scenario.name, case.seed));
     match fs::write(&file, page(runner.network().transcript(), &meta)) {
