@@ -228,8 +228,8 @@ pub mod options {
 pub mod simulation {
     #[doc(inline)]
     pub use phalanx_simulation::{
-        Bandwidth, FaultEffect, FaultRule, IpProtocol, Latency, LinkSet, LossModel, NodeGroups,
-        NodeId, NodeSet, Probability, RuleId, Testbed, for_each_seed,
+        Bandwidth, Chaos, FaultEffect, FaultRule, IpProtocol, Latency, LossModel, Probability,
+        ProcessState, RuleId, Testbed, for_each_seed,
     };
 }
 

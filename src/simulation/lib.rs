@@ -62,7 +62,7 @@
 //! | `model` | what both simulators share: nodes, links, fault rules, TCP flows, randomness, certificates, and the `NetworkFabric`, which delays or drops each packet |
 //! | `transcript` | [`Transcript`]: the events of a run, and the trace hash |
 //! | `engine` | [`Network`]: the event loop, hosts, TCP, UDP and the invariant checks |
-//! | `testbed` | [`Testbed`]: real nodes and programs on the same `NetworkFabric` |
+//! | `testbed` | [`Testbed`]: real nodes and programs on the same `NetworkFabric`, and [`Chaos`] tests of them |
 //! | `scenario` | scenarios in YAML: parsing, execution and shrinking |
 //! | `report` | the HTML report of a run |
 //!
@@ -115,7 +115,7 @@ pub use model::nodes::{LinkSet, NodeGroups, NodeId, NodeSet};
 pub use model::rng::Probability;
 pub use model::traffic::{NodeTraffic, PacketKind, TrafficCount};
 pub use model::violation::{Invariant, InvariantViolation};
-pub use testbed::{Testbed, for_each_seed};
+pub use testbed::{Chaos, Testbed, for_each_seed};
 pub use transcript::{
     ChangeCause, FaultPhase, PacketOutcome, ProcessState, RefusalEntry, RefusalKind, SentPacket,
     StateChange, Transcript, TranscriptDetail, TranscriptEntry,

@@ -106,6 +106,28 @@ impl FaultRule {
         is_total_loss && self.matches(from, to, protocol)
     }
 
+    /// Returns whether the rule can change any packet between these nodes. A rule for all paths
+    /// also affects nodes that are added later.
+    pub(crate) fn has_effect(&self, nodes: &[NodeId]) -> bool {
+        let changes_packets = match self.effect {
+            FaultEffect::Duplicate(_) | FaultEffect::Mtu(_)
+                if self.protocol == Some(IpProtocol::Tcp) =>
+            {
+                false
+            }
+            FaultEffect::Duplicate(rate)
+            | FaultEffect::Lose(LossModel::Uniform(rate))
+            | FaultEffect::Reorder(rate) => rate != Probability::NEVER,
+            _ => true,
+        };
+        let has_path = |from: &NodeId| {
+            nodes
+                .iter()
+                .any(|to| from != to && self.links.contains(*from, *to))
+        };
+        changes_packets && (self.links == LinkSet::All || nodes.iter().any(has_path))
+    }
+
     /// Returns whether the rule affects packets of this kind on this path.
     pub(crate) fn matches(&self, from: NodeId, to: NodeId, protocol: IpProtocol) -> bool {
         let matches_protocol = self.protocol.is_none_or(|kind| kind == protocol);

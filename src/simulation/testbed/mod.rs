@@ -8,37 +8,55 @@
 //! |---|---|
 //! | `net` | `SimNet`: the hosts, and the packets in flight between them |
 //! | `sockets` | `SimRuntime`: the network, clocks and threads that a node gets from its host |
-//! | `run` | [`for_each_seed`], and the time of all programs |
+//! | `run` | [`for_each_seed`], the time of all programs, and shrinking |
 //! | `processes` | `TestbedProcesses`: the programs that can be killed and paused |
+//! | `chaos` | [`Chaos`]: random faults, and the restarts of programs |
+//! | `nodes` | `RunningNodes`: the view and the quorum status of each node |
+//! | `logs` | `RunSubscriber`: log lines in virtual time, and the calls that are waiting |
+//! | `failure` | `FirstFailure`: the panic hook, and the first failure of a run |
+//! | `summary` | `FailedRun`: the text and the report page of a failure |
 
+mod chaos;
+mod failure;
+mod logs;
 mod net;
+mod nodes;
 mod processes;
 mod run;
 mod sockets;
+mod summary;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+pub use chaos::Chaos;
 pub use run::for_each_seed;
 
 use super::transcript::ProcessState;
 use crate::model::ca::NodeCertificate;
-use crate::model::fault_rule::{FaultRule, RuleId};
-use crate::model::nodes::NodeId;
+use crate::model::fault_rule::{FaultEffect, FaultRule, IpProtocol, RuleId};
+use crate::model::nodes::{LinkSet, NodeId};
 use crate::model::rng::SimRng;
+use crate::scenario::RunPlan;
 use phalanx_gossip::member::MemberId;
 use phalanx_node::{Node, NodeBuilder};
 use phalanx_trust::{InlinePem, SystemRoots, TlsConfig};
 use processes::TestbedProcesses;
 use sockets::{SharedNet, SimRuntime};
 
+/// The default limit of a run, in virtual time.
+const TIME_LIMIT: Duration = Duration::from_secs(600);
+
 /// A simulated network for unchanged nodes and programs. [`for_each_seed`] makes a new one for each
 /// run of a test. Clones are the same network.
 ///
-/// Members are named by their ids. A method panics if no member has the given id, and lists the
-/// members that exist.
+/// Members are always named by their ids, as any value that prints as the id. A method panics if no
+/// member has the given id, and lists the members that exist. A fault that would have no effect
+/// panics too, because the test would otherwise pass without having tested anything.
 ///
 /// # Examples
 ///
@@ -60,16 +78,30 @@ pub struct Testbed {
     network: SharedNet,
     processes: Arc<TestbedProcesses>,
     random: Arc<Mutex<SimRng>>,
+    time_limit: watch::Sender<Duration>,
+    /// The faults that replace those of a chaos test.
+    replay: Option<String>,
+    /// The plan of the chaos test, once its faults have begun.
+    chaos_plan: Arc<Mutex<Option<RunPlan>>>,
 }
 
 // Members.
 impl Testbed {
-    fn new(seed: u64) -> Self {
+    fn new(seed: u64, processes: Arc<TestbedProcesses>, replay: Option<String>) -> Self {
         Self {
             network: SharedNet::new(seed),
-            processes: Arc::default(),
+            processes,
             random: Arc::new(SimRng::new(seed, "test").into()),
+            time_limit: watch::Sender::new(TIME_LIMIT),
+            replay,
+            chaos_plan: Arc::default(),
         }
+    }
+
+    /// Returns the host of a member. Creates it if the member is new.
+    fn host(&self, id: &str) -> NodeId {
+        let id = MemberId::new(id).expect("a member id is printable ASCII");
+        self.network.lock().host(&id)
     }
 
     /// Returns the builder of a member with TLS and the settings of production. It joins through
@@ -90,9 +122,9 @@ impl Testbed {
     /// # }
     /// ```
     pub fn node(&self, id: impl ToString) -> NodeBuilder {
-        let id = MemberId::new(&id.to_string()).expect("a member id is printable ASCII");
-        let mut net = self.network.lock();
-        let node = net.host(&id);
+        let id = id.to_string();
+        let node = self.host(&id);
+        let net = self.network.lock();
         let NodeCertificate { chain, key } = net.certificate(node);
         let trust = TlsConfig {
             inline: InlinePem {
@@ -118,8 +150,22 @@ impl Testbed {
     /// the same member run in the same process. If the process is killed, the handle reports that
     /// the program was cancelled.
     ///
-    /// Each process costs some CPU time. Therefore run programs that need no process of their own
-    /// in the test itself.
+    /// The program must also start the member's node, because a node belongs to the process that
+    /// starts it. Each process costs some CPU time. Therefore run programs that need no process of
+    /// their own in the test itself.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # mod phalanx { pub use phalanx_simulation as simulation; }
+    /// # async fn example(network: phalanx::simulation::Testbed) -> Result<(), Box<dyn std::error::Error>> {
+    /// let node = network.spawn("2", network.node("2").start()).await??;
+    /// network.crash("2");
+    /// let restarted = network.spawn("2", network.node("2").start()).await??;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[track_caller]
     pub fn spawn<T: Send + 'static>(
         &self,
         id: impl ToString,
@@ -133,9 +179,10 @@ impl Testbed {
     ///
     /// # Panics
     ///
-    /// If the member has no process of its own.
+    /// If the member's process runs nothing, or if its node was started outside that process.
+    #[track_caller]
     pub fn crash(&self, id: impl ToString) {
-        let node = self.id_of(id);
+        let node = self.process_of(&id.to_string());
         self.network.lock().kill(node);
         self.processes.crash(node);
         self.network.lock().close_sockets(node);
@@ -145,7 +192,7 @@ impl Testbed {
     ///
     /// # Panics
     ///
-    /// If the member has no process of its own.
+    /// As [`Testbed::crash`], and if the process is paused already.
     ///
     /// # Examples
     ///
@@ -158,28 +205,81 @@ impl Testbed {
     /// # Ok(())
     /// # }
     /// ```
+    #[track_caller]
     pub fn pause(&self, id: impl ToString) {
-        self.set_paused(id, true);
+        let id = id.to_string();
+        let node = self.process_of(&id);
+        assert!(
+            !self.processes.is_paused(node),
+            "member {id} is paused already; resume it first"
+        );
+        self.set_paused(node, true, "pauses");
     }
 
     /// Resumes a paused process. It immediately sees how much time has passed.
     ///
     /// # Panics
     ///
-    /// If the member has no process of its own.
+    /// If the member is not paused.
+    #[track_caller]
     pub fn resume(&self, id: impl ToString) {
-        self.set_paused(id, false);
+        let id = id.to_string();
+        let node = self.id_of(&id);
+        assert!(
+            self.processes.is_paused(node),
+            "member {id} is not paused; pause it first"
+        );
+        self.set_paused(node, false, "resumes");
     }
 
-    fn set_paused(&self, id: impl ToString, is_paused: bool) {
-        let node = self.id_of(id);
+    fn set_paused(&self, node: NodeId, is_paused: bool, text: &str) {
         self.processes.set_paused(node, is_paused);
-        let (activity, text) = if is_paused {
-            (ProcessState::Paused, "pauses")
+        let state = self.state_of(node);
+        self.network.lock().record_activity(node, state, text);
+    }
+
+    /// Returns whether a member's node runs, is paused, or does not run.
+    #[must_use]
+    #[track_caller]
+    pub fn process_state(&self, id: impl ToString) -> ProcessState {
+        self.state_of(self.id_of(id))
+    }
+
+    fn state_of(&self, node: NodeId) -> ProcessState {
+        if self.processes.is_paused(node) {
+            ProcessState::Paused
+        } else if self.network.lock().running.contains(node) {
+            ProcessState::Up
         } else {
-            (ProcessState::Up, "resumes")
+            ProcessState::Down
+        }
+    }
+
+    /// Returns the host of a member, after checking that a fault of its process has an effect.
+    #[track_caller]
+    fn process_of(&self, id: &str) -> NodeId {
+        let node = self.id_of(id);
+        let runs_outside = self.network.lock().running.runs_outside_process(node);
+        assert!(
+            !runs_outside,
+            "the node of member {id} runs outside its process; call `start` within `Testbed::spawn`"
+        );
+        assert!(
+            self.processes.has_tasks(node),
+            "member {id} does not run; start it with `Testbed::spawn`, and keep its `Node`"
+        );
+        node
+    }
+
+    #[track_caller]
+    fn id_of(&self, id: impl ToString) -> NodeId {
+        let id = id.to_string();
+        let net = self.network.lock();
+        let Some(node) = net.find(&id) else {
+            let names: Vec<_> = net.transcript.names().collect();
+            panic!("there is no member {id}, only {}", names.join(", "));
         };
-        self.network.lock().record_activity(node, activity, text);
+        node
     }
 }
 
@@ -198,30 +298,126 @@ impl Testbed {
     /// # Ok(())
     /// # }
     /// ```
-    pub fn partition(&self, groups: &[&[&str]]) -> RuleId {
-        let of = |group: &&[&str]| group.iter().map(|id| self.id_of(id)).collect();
+    #[track_caller]
+    pub fn partition<T: ToString>(&self, groups: &[&[T]]) -> RuleId {
+        let of = |group: &&[T]| group.iter().map(|id| self.id_of(id.to_string())).collect();
         let groups: Vec<Vec<NodeId>> = groups.iter().map(of).collect();
         let groups: Vec<&[NodeId]> = groups.iter().map(Vec::as_slice).collect();
         self.add_rule(FaultRule::partition(&groups))
     }
 
-    /// Activates a rule until it is removed.
+    /// Drops all packets from one member to another. The opposite direction still works.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # mod phalanx { pub use phalanx_simulation as simulation; }
+    /// # fn example(network: phalanx::simulation::Testbed) {
+    /// network.cut_one_way("1", "2");
+    /// assert!(!network.can_reach("1", "2") && network.can_reach("2", "1"));
+    /// # }
+    /// ```
+    #[track_caller]
+    pub fn cut_one_way(&self, from: impl ToString, to: impl ToString) -> RuleId {
+        self.add_link_rule(from, to, None, FaultEffect::Cut)
+    }
+
+    /// Activates a rule for the packets from one member to another. `None` as the protocol stands
+    /// for both protocols.
+    #[track_caller]
+    pub fn add_link_rule(
+        &self,
+        from: impl ToString,
+        to: impl ToString,
+        protocol: Option<IpProtocol>,
+        effect: FaultEffect,
+    ) -> RuleId {
+        let from = self.id_of(from).into();
+        let to = self.id_of(to).into();
+        self.add_rule(FaultRule {
+            links: LinkSet::OneWay { from, to },
+            protocol,
+            effect,
+        })
+    }
+
+    /// Activates a rule until it is removed. [`FaultRule::everywhere`] makes one for all members.
+    ///
+    /// # Panics
+    ///
+    /// If the rule affects no packet between two members.
+    #[track_caller]
     pub fn add_rule(&self, rule: FaultRule) -> RuleId {
-        self.network.lock().add_rule(rule)
+        let mut net = self.network.lock();
+        let nodes: Vec<_> = net.nodes().collect();
+        assert!(
+            rule.has_effect(&nodes),
+            "the rule \"{}\" affects no packet; change its members or its effect",
+            rule.describe(&|node| net.transcript.names().nth(node.index()).unwrap_or("?"))
+        );
+        net.add_rule(rule)
     }
 
     /// Removes a rule. Stalled connections resume.
+    ///
+    /// # Panics
+    ///
+    /// If the rule was removed before.
+    #[track_caller]
     pub fn remove_rule(&self, rule: RuleId) {
-        self.network.lock().remove_rule(rule);
+        let mut net = self.network.lock();
+        let is_active = net.rules().any(|(active, _)| active == rule);
+        assert!(is_active, "the rule is not active; remove it only once");
+        net.remove_rule(rule);
     }
 
-    /// Returns the node of a member, for use in rules.
-    pub fn id_of(&self, id: impl ToString) -> NodeId {
+    /// Silently drops all packets of the TCP connections that a member has now, like a firewall
+    /// that forgets them. New connections and datagrams pass.
+    ///
+    /// # Panics
+    ///
+    /// If the member has no connection.
+    #[track_caller]
+    pub fn blackhole(&self, id: impl ToString) {
         let id = id.to_string();
+        let node = self.id_of(&id);
+        let had_connections = self.network.lock().blackhole(node);
+        assert!(
+            had_connections,
+            "member {id} has no connection; wait until it has joined"
+        );
+    }
+
+    /// Returns false if an active rule drops all packets from one member to another. This ignores
+    /// partial loss, forgotten connections, and whether the members run.
+    #[must_use]
+    #[track_caller]
+    pub fn can_reach(&self, from: impl ToString, to: impl ToString) -> bool {
+        let (from, to) = (self.id_of(from), self.id_of(to));
         let net = self.network.lock();
-        let names = || net.transcript.names().collect::<Vec<_>>().join(", ");
-        let found = net.find(&id);
-        found.unwrap_or_else(|| panic!("there is no member {id}, only {}", names()))
+        from == to || !net.rules().any(|(_, rule)| rule.blocks_all(from, to))
+    }
+}
+
+// Time and randomness.
+impl Testbed {
+    /// Returns the virtual time since the start of the run, in whole milliseconds.
+    #[must_use]
+    pub fn elapsed(&self) -> Duration {
+        let net = self.network.lock();
+        net.transcript.elapsed(net.now())
+    }
+
+    /// Sets the virtual time since its start at which the run fails. The default is 10 minutes. The
+    /// failure names the calls of `wait_until`, `joined` and `wait_for` that are still waiting.
+    pub fn set_time_limit(&self, limit: Duration) {
+        self.time_limit.send_replace(limit);
+    }
+
+    /// Lets the timers of processes fire up to this much late. The default is 1 ms, and 10 ms makes
+    /// idle time several times faster. Packets and the timers of the test itself stay exact.
+    pub fn set_timer_slack(&self, slack: Duration) {
+        self.processes.set_timer_slack(slack);
     }
 
     /// Draws a number below `bound`. All numbers are equally likely, and the seed of the run

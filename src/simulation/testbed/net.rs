@@ -22,6 +22,7 @@ use tokio::sync::Notify;
 use tokio::sync::mpsc::{Sender, UnboundedSender};
 use tokio::time::Instant;
 
+use super::nodes::RunningNodes;
 use crate::model::ca::{CertValidity, CertificateAuthority, NodeCertificate};
 use crate::model::fabric::{NetworkFabric, RETRANSMIT_TIMEOUT, SYN_RETRANSMIT_TIMEOUT};
 use crate::model::fault_rule::{FaultRule, RuleId};
@@ -32,6 +33,7 @@ use crate::model::tcp::{RetransmitMode, SegmentInfo, TcpEndpointId, TcpFlow, Tcp
 use crate::model::traffic::PacketKind;
 use crate::transcript::{ProcessState, Transcript, TranscriptDetail};
 use phalanx_gossip::member::MemberId;
+use phalanx_node::runtime::traits::NodeChange;
 use phalanx_time::Timestamp;
 
 /// The date at which every run starts.
@@ -49,6 +51,7 @@ pub(super) struct SimNet {
     authority: CertificateAuthority,
     fabric: NetworkFabric<InFlightPacket>,
     pub(super) transcript: Transcript,
+    pub(super) running: RunningNodes,
     hosts: Vec<TestbedHost>,
     connections: TcpTable<SocketState>,
     in_flight: BTreeMap<(Timestamp, u64), InFlightPacket>,
@@ -58,7 +61,6 @@ pub(super) struct SimNet {
 }
 
 struct TestbedHost {
-    id: MemberId,
     certificate: NodeCertificate,
     random: SimRng,
     last_port: u16,
@@ -103,6 +105,7 @@ impl SimNet {
             authority: CertificateAuthority::new(seed, "testbed", validity()),
             fabric: NetworkFabric::new(seed, LinkConfig::LAN),
             transcript: Transcript::new(seed, START, TranscriptDetail::Packets),
+            running: RunningNodes::default(),
             hosts: Vec::new(),
             connections: TcpTable::default(),
             in_flight: BTreeMap::new(),
@@ -119,7 +122,6 @@ impl SimNet {
         let node = NodeId(u32::try_from(self.hosts.len()).expect("fewer hosts than 2^32"));
         let ip = self.addr(node).ip().to_string();
         self.hosts.push(TestbedHost {
-            id: id.clone(),
             certificate: self.authority.issue(id.as_str(), validity(), &[&ip]),
             random: SimRng::new(self.transcript.seed(), &format!("randomness of {id}")),
             last_port: PORT,
@@ -133,8 +135,7 @@ impl SimNet {
     }
 
     pub(super) fn find(&self, id: &str) -> Option<NodeId> {
-        self.nodes()
-            .find(|node| self.hosts[node.index()].id.as_str() == id)
+        self.transcript.find(id)
     }
 
     pub(super) fn nodes(&self) -> impl Iterator<Item = NodeId> + use<> {
@@ -160,9 +161,15 @@ impl SimNet {
             .record_node_event(self.now(), node, Some(activity), text);
     }
 
+    pub(super) fn observe(&mut self, node: NodeId, change: NodeChange<'_>) {
+        let now = self.now();
+        self.running.apply(now, node, change, &mut self.transcript);
+    }
+
     /// Closes the ports of a process that is killed. The process sends nothing more.
     pub(super) fn kill(&mut self, node: NodeId) {
         self.record_activity(node, ProcessState::Down, "crashes");
+        self.running.remove(node);
         let host = &mut self.hosts[node.index()];
         host.listeners.clear();
         host.udp_sockets.clear();
@@ -230,6 +237,27 @@ impl SimNet {
     pub(super) fn add_rule(&mut self, rule: FaultRule) -> RuleId {
         let now = self.now();
         self.fabric.add_rule(now, rule, &mut self.transcript)
+    }
+
+    /// Returns the active rules.
+    pub(super) fn rules(&self) -> impl Iterator<Item = (RuleId, &FaultRule)> {
+        self.fabric.rules()
+    }
+
+    /// Drops all future segments of a host's connections. Returns whether it had a working one.
+    pub(super) fn blackhole(&mut self, node: NodeId) -> bool {
+        let text = "has all its connections blackholed";
+        self.transcript
+            .record_node_event(self.now(), node, None, text);
+        let ends = self.connections.ends(|SocketState { inbound, .. }| {
+            !inbound.is_blackholed && [inbound.from, inbound.to].contains(&node)
+        });
+        for end in &ends {
+            if let Some(end) = self.connections.end_mut(*end) {
+                end.inbound.is_blackholed = true;
+            }
+        }
+        !ends.is_empty()
     }
 
     pub(super) fn remove_rule(&mut self, rule: RuleId) {

@@ -1,9 +1,8 @@
-//! [`for_each_seed`]: runs a test with each seed, and reports a run that fails.
+//! [`for_each_seed`]: runs a test with each seed, and shrinks and reports a run that fails.
 
-use std::any::Any;
 use std::env;
 use std::error::Error;
-use std::fmt::Write as _;
+use std::ops::RangeInclusive;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::sync::Arc;
@@ -12,19 +11,27 @@ use std::time::Duration;
 
 use tokio::runtime::{Handle, Runtime};
 use tokio::time::{Instant, advance, timeout, timeout_at};
+use tracing::Dispatch;
+use tracing::subscriber::NoSubscriber;
 
 use super::Testbed;
-use super::processes::runtime;
+use super::chaos::fault_list;
+use super::failure::{Failure, FirstFailure};
+use super::logs::RunSubscriber;
+use super::processes::TestbedProcesses;
 use super::sockets::{SharedNet, seed_tls};
-use crate::transcript::{Transcript, TranscriptEntry};
+use super::summary::FailedRun;
+use crate::scenario::drop_ranges;
 
 /// The error of a test.
-type TestError = Box<dyn Error + Send + Sync>;
+pub(super) type TestError = Box<dyn Error + Send + Sync>;
 
 /// The environment variable with the only seed to run.
 const SEED_VAR: &str = "PHALANX_SEED";
-/// The longest run, in virtual time. A test that waits for an impossible event ends here.
-const RUN_MAX: Duration = Duration::from_secs(86_400);
+/// The environment variable with the number or the range of seeds to run.
+const SEEDS_VAR: &str = "PHALANX_SEEDS";
+/// The environment variable with the faults of a chaos test.
+const FAULTS_VAR: &str = "PHALANX_FAULTS";
 /// The difference between the virtual time and the system's time. The clock of a new process starts
 /// with the system's time, and can only be set forward.
 const VIRTUAL_CLOCK_LEAD: Duration = Duration::from_secs(7 * 86_400);
@@ -32,13 +39,27 @@ const VIRTUAL_CLOCK_LEAD: Duration = Duration::from_secs(7 * 86_400);
 /// Runs a test once for each seed, each time on a new [`Testbed`] in virtual time. The seed decides
 /// everything that is random, so the same seed gives the same run.
 ///
-/// If the environment variable `PHALANX_SEED` is set, only that seed runs.
+/// These environment variables change the runs:
+///
+/// | variable | effect |
+/// |---|---|
+/// | `PHALANX_SEED=7` | runs only this seed |
+/// | `PHALANX_SEEDS=1000` | runs the seeds 1 to 1000; `501..1000` runs this range, with both ends |
+/// | `PHALANX_FAULTS='[…]'` | replays these faults in a [`Chaos`](super::Chaos) test |
+///
+/// The testbed receives all `tracing` events of the run. It passes them on to the test's own
+/// subscriber, with the virtual time and the member in front of the message, but without spans.
 ///
 /// # Panics
 ///
-/// Within a tokio runtime, and if the test panics or returns an error. The text tells how to repeat
-/// the run, and which faults the test has caused. A seed that fails is run twice. If the two runs
-/// differ, the text shows the first difference.
+/// Within a tokio runtime, and if a run fails. It fails if the test returns an error or reaches its
+/// [time limit](Testbed::set_time_limit). It also fails if any task, handler or blocking work of
+/// the run panics, even if the program catches that panic.
+///
+/// The text has the faults, each member's view, the path of a report page, and the command that
+/// repeats the run. The faults of a chaos test are first shrunk, until the failure needs each of
+/// them. A seed that fails is run twice. If the two runs differ, the text shows the first
+/// difference.
 ///
 /// # Examples
 ///
@@ -61,72 +82,178 @@ pub fn for_each_seed(
         Handle::try_current().is_err(),
         "`for_each_seed` has a runtime of its own: use `#[test]`, not `#[tokio::test]`"
     );
-    let seeds: Vec<u64> = match env::var(SEED_VAR) {
-        Ok(seed) => vec![seed.parse().expect("PHALANX_SEED is a number")],
-        Err(_) => seeds.into_iter().collect(),
+    let seeds: Vec<u64> = match (env::var(SEED_VAR), env::var(SEEDS_VAR)) {
+        (Ok(seed), _) => vec![seed.parse().expect("PHALANX_SEED is a number")],
+        (_, Ok(seeds)) => parse_seeds(&seeds)
+            .expect("PHALANX_SEEDS is a count such as 1000, or a range such as 501..1000")
+            .collect(),
+        _ => seeds.into_iter().collect(),
     };
+    let faults = env::var(FAULTS_VAR).ok();
     for seed in seeds {
-        let Err((failure, transcript)) = run(seed, &test) else {
-            continue;
-        };
-        eprintln!("seed {seed} fails, and is run once more");
-        let again = run(seed, &test).map_err(|(_, transcript)| transcript);
-        let name = thread::current().name().unwrap_or_default().to_owned();
-        let difference = difference(&transcript, again.err().as_ref());
-        panic!(
-            "seed {seed}: {failure}\n{}{difference}repeat it with {SEED_VAR}={seed} cargo test {name}",
-            faults(&transcript)
-        );
+        if let Some(failed) = run(seed, faults.clone(), false, &test) {
+            eprintln!("seed {seed} fails, and is run again to explain the failure");
+            let rerun =
+                |other: Option<String>| run(seed, other.or_else(|| faults.clone()), true, &test);
+            panic!("seed {seed}: {}", explain(failed, rerun));
+        }
     }
 }
 
-/// Runs a test with one seed.
+fn parse_seeds(text: &str) -> Option<RangeInclusive<u64>> {
+    let (first, last) = text.split_once("..").unwrap_or(("1", text));
+    Some(first.parse().ok()?..=last.parse().ok()?).filter(|seeds| !seeds.is_empty())
+}
+
+/// Repeats and shrinks a failed run, and writes its report. Returns the text of the failure.
+/// `rerun` runs the same seed, with other faults if it gets some.
+fn explain(mut failed: FailedRun, rerun: impl Fn(Option<String>) -> Option<FailedRun>) -> String {
+    let difference = failed.difference(rerun(None).as_ref());
+    let drawn = failed.chaos_faults().map_or(0, |faults| faults.len());
+    failed = shrink(failed, |faults| rerun(Some(fault_list(faults))));
+
+    let test = thread::current().name().unwrap_or_default().to_owned();
+    let seed = failed.transcript.seed();
+    let faults = failed.chaos_faults();
+    let faults = faults.map(|faults| format!(" {FAULTS_VAR}='{}'", fault_list(&faults)));
+    let faults = faults.unwrap_or_default();
+    let command = format!("{SEED_VAR}={seed}{faults} cargo test {test}");
+    let mut lines = vec![failed.describe(drawn)];
+    lines.extend(difference);
+    lines.push(match failed.write_report(&test, &command) {
+        Ok(file) => format!("report: {}", file.display()),
+        Err(error) => format!("cannot write the report: {error}"),
+    });
+    lines.push(format!("repeat it with {command}"));
+    lines.join("\n")
+}
+
+/// Drops faults as long as the run fails in the same way. The result needs each of its faults.
+fn shrink(mut failed: FailedRun, rerun: impl Fn(&[String]) -> Option<FailedRun>) -> FailedRun {
+    let kind = failed.failure.kind();
+    let mut faults = failed.chaos_faults().unwrap_or_default();
+    loop {
+        let count = faults.len();
+        drop_ranges(count, |part| {
+            let mut fewer = faults.clone();
+            fewer.drain(part);
+            let Some(smaller) = rerun(&fewer).filter(|run| run.failure.kind() == kind) else {
+                return false;
+            };
+            (failed, faults) = (smaller, fewer);
+            true
+        });
+        if faults.len() == count {
+            return failed;
+        }
+    }
+}
+
+/// Runs a test with one seed. Returns the run if it fails. `faults` replace those of a chaos test.
+/// A quiet run prints neither panics nor log lines.
 fn run(
     seed: u64,
+    faults: Option<String>,
+    is_quiet: bool,
     test: &impl AsyncFn(Testbed) -> Result<(), TestError>,
-) -> Result<(), (String, Transcript)> {
+) -> Option<FailedRun> {
     seed_tls(seed);
-    let runtime = runtime();
+    let first_failure = FirstFailure::new(is_quiet);
+    FirstFailure::set_current(Some(Arc::clone(&first_failure)));
+    let processes = Arc::new(TestbedProcesses::default());
+    let runtime = processes.test_runtime();
     let testbed = runtime.block_on(async {
         advance(VIRTUAL_CLOCK_LEAD).await;
-        Testbed::new(seed)
+        Testbed::new(seed, processes, faults)
     });
-    let ended = catch_unwind(AssertUnwindSafe(|| drive(&runtime, &testbed, test)));
-    let transcript = testbed.network.lock().transcript.clone();
-    testbed.processes.shutdown();
-    let failure = match ended {
-        Ok(Ok(())) => return Ok(()),
-        Ok(Err(failure)) => failure.to_string(),
-        Err(panic) => panic_message(&*panic),
+    // While only one subscriber exists, tracing lets any thread disable a log line for all threads.
+    let _second_subscriber = Dispatch::new(NoSubscriber::new());
+    let subscriber = Arc::new(RunSubscriber::new(testbed.network.clone(), is_quiet));
+    let _logs = tracing::subscriber::set_default(Arc::clone(&subscriber));
+
+    let context = runtime.enter();
+    runtime.spawn(deliver(testbed.network.clone()));
+    let test = async {
+        tokio::select! {
+            biased;
+            () = first_failure.wait() => {}
+            ended = test(testbed.clone()) => if let Err(error) = ended {
+                first_failure.record(Failure::new(error));
+            },
+        }
     };
-    Err((failure, transcript))
+    runtime.spawn(enforce_time_limit(
+        testbed.clone(),
+        subscriber,
+        Arc::clone(&first_failure),
+    ));
+    let drive = AssertUnwindSafe(|| drive(&runtime, &testbed.processes, test));
+    if let Err(panic) = catch_unwind(drive) {
+        first_failure.record(Failure::from_panic(&*panic));
+    }
+    FirstFailure::set_current(None);
+    let failed = first_failure.get().map(|failure| {
+        let at = testbed.elapsed();
+        let net = testbed.network.lock();
+        FailedRun {
+            failure,
+            at,
+            transcript: net.transcript.clone(),
+            views: net.running.describe(&net.transcript),
+            chaos_plan: testbed.chaos_plan.lock().take(),
+        }
+    });
+    drop(context);
+    testbed.processes.shutdown();
+    drop(runtime);
+    failed
 }
 
 /// Lets the test and all processes take turns, until the test ends.
-fn drive(
-    runtime: &Runtime,
-    testbed: &Testbed,
-    test: &impl AsyncFn(Testbed) -> Result<(), TestError>,
-) -> Result<(), TestError> {
-    let _context = runtime.enter();
-    let mut test = pin!(timeout(RUN_MAX, test(testbed.clone())));
-    runtime.spawn(deliver(testbed.network.clone()));
-    loop {
-        let ended = runtime.block_on(async {
-            tokio::select! {
-                biased;
-                ended = &mut test => Some(ended),
-                () = testbed.processes.wait_runnable() => None,
-            }
-        });
-        match ended {
-            Some(ended) => {
-                let waits = "the test still waits for something after a day of virtual time";
-                return ended.unwrap_or_else(|_| Err(waits.into()));
-            }
-            None => testbed.processes.run_until(Instant::now()),
+fn drive(runtime: &Runtime, processes: &TestbedProcesses, test: impl Future<Output = ()>) {
+    let mut test = pin!(test);
+    while runtime.block_on(async {
+        tokio::select! {
+            biased;
+            () = &mut test => false,
+            () = processes.wait_runnable() => true,
         }
+    }) {
+        processes.run_until(Instant::now());
     }
+}
+
+/// Fails the run at its time limit, and names the calls that are waiting.
+async fn enforce_time_limit(
+    testbed: Testbed,
+    subscriber: Arc<RunSubscriber>,
+    first_failure: Arc<FirstFailure>,
+) {
+    let mut limits = testbed.time_limit.subscribe();
+    let limit = loop {
+        let limit = *limits.borrow_and_update();
+        let left = limit.saturating_sub(testbed.elapsed());
+        if timeout(left, limits.changed()).await.is_err() {
+            break limit;
+        }
+    };
+    let mut lines = vec![format!(
+        "the test still waits after {limit:?} of virtual time; `set_time_limit` allows more"
+    )];
+    let net = testbed.network.lock();
+    lines.extend(
+        subscriber
+            .waits()
+            .into_iter()
+            .map(|(node, call)| match node {
+                Some(node) => format!("  member {} waits in {call}", net.transcript.name_of(node)),
+                None => format!("  the test waits in {call}"),
+            }),
+    );
+    if lines.len() == 1 {
+        lines.push("  it waits for something other than a view, a join or a quorum".to_owned());
+    }
+    first_failure.record(Failure::new(lines.join("\n")));
 }
 
 /// Delivers each datagram and segment when it is due.
@@ -141,44 +268,16 @@ async fn deliver(network: SharedNet) {
     }
 }
 
-fn panic_message(panic: &(dyn Any + Send)) -> String {
-    let text = panic
-        .downcast_ref::<String>()
-        .cloned()
-        .or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string));
-    text.unwrap_or_else(|| "the test has panicked".to_owned())
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// Returns the faults that the test has caused.
-fn faults(transcript: &Transcript) -> String {
-    let mut text = String::new();
-    let entries = transcript.entries().iter();
-    for entry in entries.filter(|entry| !matches!(entry, TranscriptEntry::Sent(_))) {
-        let _ = writeln!(text, "{}", transcript.format_entry(entry));
+    #[test]
+    fn seeds_are_count_or_inclusive_range() {
+        assert_eq!(parse_seeds("1000"), Some(1..=1000));
+        assert_eq!(parse_seeds("501..1000"), Some(501..=1000));
+        for invalid in ["", "0", "9..3", "many", "1.."] {
+            assert_eq!(parse_seeds(invalid), None, "{invalid}");
+        }
     }
-    text
-}
-
-/// Returns the first difference between two runs of a seed.
-fn difference(first: &Transcript, second: Option<&Transcript>) -> String {
-    let entries = second.map_or(&[][..], Transcript::entries);
-    if first.entries() == entries {
-        return String::new();
-    }
-    let same = first
-        .entries()
-        .iter()
-        .zip(entries)
-        .take_while(|(one, other)| one == other)
-        .count();
-    let at = first
-        .entries()
-        .get(same)
-        .map(|entry| first.format_entry(entry));
-    format!(
-        "a second run differs from here on: {}\n\
-         so something in the program does not follow the seed, such as `select!` without `biased`, \
-         a `HashMap`, a thread, or the clock of `std`\n",
-        at.unwrap_or_else(|| "the end".to_owned())
-    )
 }

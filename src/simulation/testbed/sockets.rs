@@ -23,7 +23,7 @@ use crate::model::nodes::NodeId;
 use crate::model::rng::SimRng;
 use crate::model::tcp::TcpEndpointId;
 use phalanx_node::runtime::traits::{
-    AsyncTcpListener, AsyncTcpStream, AsyncUdpSocket, BoxedTcpStream, NodeRuntime,
+    AsyncTcpListener, AsyncTcpStream, AsyncUdpSocket, BoxedTcpStream, NodeChange, NodeRuntime,
 };
 use phalanx_time::Timestamp;
 
@@ -120,6 +120,10 @@ impl NodeRuntime for SimRuntime {
         let (sender, datagrams) = channel(DATAGRAMS_MAX);
         let addr = self.0.lock().bind(self.1, addr.port(), sender)?;
         Ok(Box::new(SimUdpSocket(self.clone(), addr, datagrams.into())))
+    }
+
+    fn observe(&self, change: NodeChange<'_>) {
+        self.0.lock().observe(self.1, change);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests of the network's parts. Most use two nodes, links of 10 ms, and one fault at a time.
 
 mod all_faults;
+mod chaos;
 mod cluster_origin;
 mod concurrent_start;
 mod contact_points;
@@ -16,6 +17,7 @@ mod quorum_availability;
 mod slow_links;
 mod suspension;
 mod testbed;
+mod testbed_failures;
 
 use std::time::Duration;
 

@@ -10,9 +10,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::secs;
-use crate::{
-    FaultEffect, FaultRule, IpProtocol, Latency, LinkSet, LossModel, Testbed, for_each_seed,
-};
+use crate::{FaultEffect, FaultRule, IpProtocol, Latency, LossModel, Testbed, for_each_seed};
 use phalanx_gossip::event::Event;
 use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_gossip::wire::hash::sha256;
@@ -148,20 +146,11 @@ fn testbed_applies_delay_loss_and_protocol_rules() {
         network.remove_rule(lossy);
 
         // Requests do not need datagrams.
-        let [one, two] = [1, 2].map(|id| network.id_of(id));
-        let path = LinkSet::OneWay {
-            from: one.into(),
-            to: two.into(),
-        };
-        let cut = |protocol| FaultRule {
-            links: path.clone(),
-            protocol: Some(protocol),
-            effect: FaultEffect::Cut,
-        };
-        let datagrams = network.add_rule(cut(IpProtocol::Udp));
+        let cut = |protocol| network.add_link_rule(1, 2, Some(protocol), FaultEffect::Cut);
+        let datagrams = cut(IpProtocol::Udp);
         assert_eq!(timed_echo(&nodes[0], "2").await.0, Ok(()));
         network.remove_rule(datagrams);
-        network.add_rule(cut(IpProtocol::Tcp));
+        cut(IpProtocol::Tcp);
         assert!(timed_echo(&nodes[0], "2").await.0.is_err());
         Ok(())
     });
@@ -242,8 +231,9 @@ fn testbed_failure_reports_seed_and_nondeterminism() {
         let failed = catch_unwind(|| {
             for_each_seed(3..=9, async |network| {
                 network.node("a").start().await?;
+                network.node("b").start().await?;
                 if is_random {
-                    let map: HashMap<u64, u64> = (0..100).map(|key| (key, key)).collect();
+                    let map: HashMap<u64, u64> = (0..10_000).map(|key| (key, key)).collect();
                     let first = *map.keys().next().expect("it has keys");
                     sleep(Duration::from_millis(first)).await;
                 }

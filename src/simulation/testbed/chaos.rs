@@ -1,0 +1,305 @@
+//! [`Chaos`]: runs a program on several members under random faults.
+//!
+//! The faults are the timeline of a scenario. So they are drawn, written, checked and expanded
+//! into steps as in scenarios.
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::time::Duration;
+
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
+
+use super::Testbed;
+use super::run::TestError;
+use crate::model::nodes::NodeId;
+use crate::model::rng::SimRng;
+use crate::scenario::{
+    ChaosSpec, DurationSpec, FaultAction, FaultKinds, FaultSpec, LoadedScenario, RestartSpec,
+    RunPlan, TimelineEntry,
+};
+use phalanx_node::NodeBuilder;
+
+/// The timer slack of a chaos test. It is small compared with every timeout of a node.
+const TIMER_SLACK: Duration = Duration::from_millis(10);
+
+/// A chaos test: a program runs on several members, and the seed draws their faults.
+/// [`Testbed::chaos`] creates it.
+///
+/// The faults are partitions, isolated members, one-way cuts, loss of up to 50 %, latency of up to
+/// 500 ms, connections that a firewall forgets, crashes with restarts, and pauses. Each lasts at
+/// most 15 s. If a seed fails, [`for_each_seed`](super::for_each_seed) shrinks its faults.
+///
+/// # Examples
+///
+/// ```
+/// # mod phalanx { pub use phalanx_simulation as simulation; }
+/// phalanx::simulation::for_each_seed(1..=2, async |network| {
+///     let chaos = network.chaos(3);
+///     let nodes = chaos.run(|_, node| async { Ok(node.start().await?) }).await?;
+///     for node in nodes {
+///         node.wait_until(|live| live.len() == 3).await?;
+///     }
+///     Ok(())
+/// });
+/// ```
+#[derive(Debug)]
+#[must_use = "nothing happens until you call `run`"]
+pub struct Chaos {
+    testbed: Testbed,
+    members: u32,
+    duration: Duration,
+    mean_gap: Duration,
+    max_at_once: u32,
+    replay: Option<String>,
+}
+
+impl Testbed {
+    /// Prepares a chaos test with the members `n1`, `n2` and so on. This sets the
+    /// [timer slack](Testbed::set_timer_slack) to 10 ms.
+    ///
+    /// # Panics
+    ///
+    /// If `members` is less than 2.
+    #[track_caller]
+    pub fn chaos(&self, members: u32) -> Chaos {
+        assert!(members >= 2, "a chaos test needs at least 2 members");
+        self.set_timer_slack(TIMER_SLACK);
+        Chaos {
+            testbed: self.clone(),
+            members,
+            duration: Duration::from_secs(30),
+            mean_gap: Duration::from_secs(3),
+            max_at_once: 2,
+            replay: None,
+        }
+    }
+
+    /// Returns the faults of the chaos test, one line each.
+    #[cfg(test)]
+    pub(crate) fn chaos_faults(&self) -> Vec<String> {
+        self.chaos_plan
+            .lock()
+            .iter()
+            .flat_map(fault_lines)
+            .collect()
+    }
+}
+
+impl Chaos {
+    /// Sets the virtual time during which there are faults. The default is 30 s.
+    pub const fn duration(mut self, duration: Duration) -> Self {
+        self.duration = duration;
+        self
+    }
+
+    /// Sets the average time from the start of one fault to the start of the next. The default is
+    /// 3 s, and the minimum is 1 ms.
+    pub fn mean_gap(mut self, gap: Duration) -> Self {
+        self.mean_gap = gap.max(Duration::from_millis(1));
+        self
+    }
+
+    /// Sets the most faults at the same time. The default is 2.
+    pub const fn max_at_once(mut self, faults: u32) -> Self {
+        self.max_at_once = faults;
+        self
+    }
+
+    /// Replaces the random faults by those that a failure has printed. The text is the timeline of
+    /// a scenario, with one fault on each line or all in one list. Times count from the start of
+    /// the run. The environment variable `PHALANX_FAULTS` does the same, and takes precedence.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # mod phalanx { pub use phalanx_simulation as simulation; }
+    /// # fn example(network: phalanx::simulation::Testbed) {
+    /// let chaos = network.chaos(3).replay(
+    ///     "- {at: 5s, for: 12s, partition: [n1, [n2, n3]]}
+    ///      - {at: 9s, for: 2s, crash: n1}",
+    /// );
+    /// # }
+    /// ```
+    pub fn replay(mut self, faults: &str) -> Self {
+        self.replay = Some(faults.to_owned());
+        self
+    }
+
+    /// Runs a program on each member under faults, and returns after all faults have ended.
+    ///
+    /// `program` gets the id of a member and the builder of its node. It is called for each member,
+    /// and again after each crash. Its future runs in the member's process. The future starts the
+    /// node, gives longer work to `tokio::spawn`, and returns a handle for the test. The faults
+    /// begin at the next full second after all first futures have returned.
+    ///
+    /// The result has the handle from each member's current process, in the order of the ids. The
+    /// processes keep running, and their nodes may still need some seconds to find each other.
+    ///
+    /// # Errors
+    ///
+    /// If the testbed already has other members, or if the text of [`Chaos::replay`] is invalid or
+    /// has a fault that never ends. An error of `program` fails the run immediately.
+    pub async fn run<T, F>(
+        self,
+        program: impl Fn(String, NodeBuilder) -> F,
+    ) -> Result<Vec<T>, Box<dyn Error + Send + Sync>>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, Box<dyn Error + Send + Sync>>> + Send + 'static,
+    {
+        let testbed = &self.testbed;
+        // All hosts exist before the first start, so that each node has all others as contacts.
+        for node in NodeId::first(self.members) {
+            if testbed.host(&name(node)) != node {
+                return Err("start other members only after the members of the chaos test".into());
+            }
+        }
+        let start = |node| {
+            let id = name(node);
+            let started = program(id.clone(), testbed.node(&id));
+            testbed.spawn(id, async {
+                let fail = |error| panic!("the program has returned an error: {error}");
+                started.await.unwrap_or_else(fail)
+            })
+        };
+        let mut handles = Vec::new();
+        for started in NodeId::first(self.members).map(start).collect::<Vec<_>>() {
+            handles.push(started.await?);
+        }
+        let begin = Duration::from_secs(testbed.elapsed().as_secs() + 1);
+        let plan = self.plan(begin)?;
+        *testbed.chaos_plan.lock() = Some(plan.clone());
+        let restarts = self.execute(plan, start).await?;
+        sleep((begin + self.duration).saturating_sub(testbed.elapsed())).await;
+        for (node, started) in restarts {
+            handles[node.index()] = started.await?;
+        }
+        Ok(handles)
+    }
+
+    /// Returns the steps of the faults, which are drawn or replayed.
+    fn plan(&self, begin: Duration) -> Result<RunPlan, TestError> {
+        let seed = self.testbed.network.lock().transcript.seed();
+        let replay = self.testbed.replay.clone().or_else(|| self.replay.clone());
+        let faults = replay.unwrap_or_else(|| fault_list(&self.draw(begin, seed)));
+        let lines: Vec<_> = faults.lines().map(str::trim).collect();
+        let end = begin + self.duration;
+        let scenario = format!(
+            "timeline:\n  {}\nversion: 1\nname: faults\nabout: chaos\ncost: quick\nduration: {}\n\
+             nodes: {{count: {}}}\nexpect: {{only_invariants: true}}",
+            lines.join("\n  "),
+            String::from(DurationSpec(end)),
+            self.members,
+        );
+        let plan = LoadedScenario::parse(&scenario, "faults".as_ref())?
+            .case(seed)
+            .plan;
+        let now = self.testbed.elapsed();
+        if let Some(span) = plan
+            .spans
+            .iter()
+            .find(|span| !(now..=end).contains(&span.start))
+        {
+            let at = span.start;
+            return Err(format!("move the fault at {at:?} between {begin:?} and {end:?}").into());
+        }
+        if plan.spans.iter().any(|span| span.end.is_none()) {
+            return Err("a fault never ends; give it a length with `for`".into());
+        }
+        Ok(plan)
+    }
+
+    /// Draws the faults, one line each. It leaves out those that would have no effect.
+    fn draw(&self, begin: Duration, seed: u64) -> Vec<String> {
+        let spec = ChaosSpec {
+            mean_gap: DurationSpec(self.mean_gap),
+            max_at_once: self.max_at_once,
+            until: DurationSpec(begin + self.duration),
+        };
+        let nodes: Vec<_> = NodeId::first(self.members).collect();
+        let mut rng = SimRng::new(seed, "chaos");
+        let mut faults: Vec<TimelineEntry> = Vec::new();
+        for mut fault in spec.entries(begin, &nodes, FaultKinds::All, &mut rng) {
+            // The clocks of the testbed count whole milliseconds.
+            for DurationSpec(time) in fault.when.at.iter_mut().chain(&mut fault.when.lasts) {
+                *time = Duration::new(time.as_secs(), time.subsec_millis() * 1_000_000);
+            }
+            let at = fault.when.at.unwrap_or_default().0;
+            let mut active = faults.iter().filter(|other| other.end() >= at);
+            let is_stopped = process_of(&fault).is_some_and(|process| {
+                active.any(|other| process_of(other).as_ref() == Some(&process))
+            });
+            let cuts_nothing = matches!(&fault.what, FaultSpec::Partition(sets) if sets.len() < 2);
+            if !is_stopped && !cuts_nothing {
+                faults.push(fault);
+            }
+        }
+        faults.iter().map(TimelineEntry::to_line).collect()
+    }
+
+    /// Executes each step at its time. Returns the last start of each member that was restarted.
+    async fn execute<T>(
+        &self,
+        plan: RunPlan,
+        start: impl Fn(NodeId) -> JoinHandle<T>,
+    ) -> Result<BTreeMap<NodeId, JoinHandle<T>>, TestError> {
+        let testbed = &self.testbed;
+        let mut rules = BTreeMap::new();
+        let mut restarts = BTreeMap::new();
+        for step in plan.steps.into_iter().filter(|step| step.entry.is_some()) {
+            sleep(step.at.saturating_sub(testbed.elapsed())).await;
+            let names = |nodes: Vec<NodeId>| nodes.into_iter().map(name);
+            match step.action {
+                FaultAction::AddRule(number, rule) => {
+                    rules.insert(number, testbed.add_rule(rule));
+                }
+                FaultAction::RemoveRule(number) => testbed.remove_rule(rules[&number]),
+                FaultAction::Blackhole(nodes) => {
+                    // Nobody can know in advance whether the member has a connection now.
+                    for node in nodes {
+                        testbed.network.lock().blackhole(node);
+                    }
+                }
+                FaultAction::Crash(nodes) => names(nodes).for_each(|id| testbed.crash(id)),
+                FaultAction::Pause(nodes) => names(nodes).for_each(|id| testbed.pause(id)),
+                FaultAction::Resume(nodes) => names(nodes).for_each(|id| testbed.resume(id)),
+                FaultAction::Start(nodes) => {
+                    restarts.extend(nodes.into_iter().map(|node| (node, start(node))));
+                }
+                action => {
+                    let remedy = "use faults of links, blackhole, crash, pause or restart";
+                    return Err(format!("a testbed cannot do {action:?}; {remedy}").into());
+                }
+            }
+        }
+        Ok(restarts)
+    }
+}
+
+/// Returns the id of a member, as in scenarios.
+fn name(node: NodeId) -> String {
+    format!("n{}", node.index() + 1)
+}
+
+/// Returns the member whose process a fault needs.
+fn process_of(fault: &TimelineEntry) -> Option<String> {
+    match &fault.what {
+        FaultSpec::Blackhole(nodes)
+        | FaultSpec::Crash(nodes)
+        | FaultSpec::Pause(nodes)
+        | FaultSpec::Restart(RestartSpec { nodes, .. }) => Some(nodes.to_string()),
+        _ => None,
+    }
+}
+
+/// Returns the faults of a plan, one line each.
+pub(super) fn fault_lines(plan: &RunPlan) -> Vec<String> {
+    let faults = plan.faults.iter();
+    faults.map(|(_, fault)| fault.to_line()).collect()
+}
+
+/// Joins faults into the text that [`Chaos::replay`] reads.
+pub(super) fn fault_list(faults: &[String]) -> String {
+    format!("[{}]", faults.join(", "))
+}

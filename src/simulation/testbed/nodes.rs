@@ -1,0 +1,151 @@
+//! [`RunningNodes`]: the nodes that run, with the view and the quorum status that each has
+//! reported.
+
+use std::collections::BTreeMap;
+
+use super::processes::current_process;
+use crate::model::nodes::NodeId;
+use crate::transcript::{ChangeCause, ProcessState, StateChange, Transcript, TranscriptEntry};
+use phalanx_gossip::event::{Event, Severity};
+use phalanx_gossip::member::{MemberState, MemberVersion};
+use phalanx_node::runtime::traits::NodeChange;
+use phalanx_protocol::membership::QuorumStatus;
+use phalanx_time::Timestamp;
+
+/// The nodes that run, by their hosts.
+#[derive(Debug, Default)]
+pub(super) struct RunningNodes(BTreeMap<NodeId, RunningNode>);
+
+#[derive(Debug, Default)]
+struct RunningNode {
+    /// The process that has started it, or `None` for the test itself.
+    process: Option<NodeId>,
+    /// `None` until the status first changes, which it never does without voters.
+    quorum: Option<QuorumStatus>,
+    view: BTreeMap<NodeId, MemberState>,
+}
+
+impl RunningNodes {
+    pub(super) fn contains(&self, node: NodeId) -> bool {
+        self.0.contains_key(&node)
+    }
+
+    /// Returns whether a member's node runs, but not in the member's process.
+    pub(super) fn runs_outside_process(&self, node: NodeId) -> bool {
+        let running = self.0.get(&node);
+        running.is_some_and(|running| running.process != Some(node))
+    }
+
+    /// Forgets a node that was killed, so that its last events are ignored.
+    pub(super) fn remove(&mut self, node: NodeId) {
+        self.0.remove(&node);
+    }
+
+    /// Applies a change of a node, and records it in the transcript.
+    pub(super) fn apply(
+        &mut self,
+        at: Timestamp,
+        node: NodeId,
+        change: NodeChange<'_>,
+        transcript: &mut Transcript,
+    ) {
+        match (change, self.0.get_mut(&node)) {
+            (NodeChange::Started, _) => {
+                let running = RunningNode {
+                    process: current_process(),
+                    ..RunningNode::default()
+                };
+                self.0.insert(node, running);
+                transcript.record_node_event(at, node, Some(ProcessState::Up), "starts");
+            }
+            (NodeChange::Event(event), Some(running)) => {
+                running.apply_event(at, node, event, transcript);
+            }
+            (NodeChange::Quorum(status), Some(running)) => {
+                running.quorum = Some(status);
+                transcript.push(TranscriptEntry::Quorum { at, node, status });
+            }
+            (NodeChange::Stopped, Some(_)) => {
+                self.remove(node);
+                transcript.record_node_event(at, node, Some(ProcessState::Down), "stops");
+            }
+            (_, None) => {}
+        }
+    }
+
+    /// Returns one line for each member, with its view and its quorum status.
+    pub(super) fn describe(&self, transcript: &Transcript) -> Vec<String> {
+        let describe = |(node, name)| {
+            let Some(running) = self.0.get(&node) else {
+                return format!("{name} does not run");
+            };
+            let seen =
+                |(other, state): (&NodeId, _)| format!("{} {state}", transcript.name_of(*other));
+            let seen: Vec<_> = running.view.iter().map(seen).collect();
+            let seen = if seen.is_empty() {
+                "no other member".to_owned()
+            } else {
+                seen.join(", ")
+            };
+            match running.quorum {
+                Some(status) => format!("{name} sees {seen}; its quorum is {status}"),
+                None => format!("{name} sees {seen}"),
+            }
+        };
+        let members = (0..).map(NodeId).zip(transcript.names());
+        members.map(describe).collect()
+    }
+}
+
+impl RunningNode {
+    fn apply_event(
+        &mut self,
+        at: Timestamp,
+        observer: NodeId,
+        event: &Event,
+        transcript: &mut Transcript,
+    ) {
+        use MemberState::{Alive, Dead, Left, Suspect};
+        let (record, state, cause) = match event {
+            Event::MemberDied { record, by } => {
+                let cause = match transcript.find(by.as_str()) {
+                    Some(by) if by == observer => ChangeCause::SuspicionExpired,
+                    _ if *by == record.id => ChangeCause::Replaced,
+                    by => ChangeCause::DeclaredDead(by),
+                };
+                (record, Dead, cause)
+            }
+            Event::MemberJoined(record) => (record, Alive, ChangeCause::Joined),
+            Event::MemberLeft(record) => (record, Left, ChangeCause::Left),
+            Event::MemberRefuted(record) => (record, Alive, ChangeCause::Refuted),
+            Event::MemberSuspected { record, by } => {
+                let by = transcript.find(by.as_str());
+                (record, Suspect, ChangeCause::Accused(by))
+            }
+            Event::MemberUpdated(record) => (record, Alive, ChangeCause::Updated),
+            // The node's log line about a warning or an error is in the transcript already.
+            _ if event.details().severity == Severity::Info => {
+                return transcript.record_event(at, observer, event, None);
+            }
+            _ => return,
+        };
+        let Some(subject) = transcript.find(record.id.as_str()) else {
+            return;
+        };
+        let from = self.view.insert(subject, state);
+        if from != Some(state) {
+            transcript.record_change(StateChange {
+                at,
+                observer,
+                subject,
+                from,
+                to: MemberVersion {
+                    state,
+                    ..record.version()
+                },
+                cause,
+                reported_by: None,
+            });
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! [`FailedRun`]: what is known about a run that has failed, as text and as a report page.
+
+use std::fmt::Write as _;
+use std::path::PathBuf;
+use std::time::Duration;
+use std::{env, fs, io};
+
+use super::chaos::fault_lines;
+use super::failure::Failure;
+use crate::report::{HtmlReportMeta, page};
+use crate::scenario::{RunPlan, ScenarioFailure};
+use crate::transcript::{Transcript, TranscriptEntry};
+
+/// The most faults and starts that the text lists.
+const FAULTS_SHOWN: usize = 30;
+/// The most log lines that the text lists.
+const LOG_LINES_SHOWN: usize = 5;
+
+/// A run that has failed.
+pub(super) struct FailedRun {
+    pub(super) failure: Failure,
+    /// The virtual time of the failure since the start.
+    pub(super) at: Duration,
+    pub(super) transcript: Transcript,
+    /// The view of each member at the time of the failure.
+    pub(super) views: Vec<String>,
+    /// The plan of the chaos test, if its faults have begun.
+    pub(super) chaos_plan: Option<RunPlan>,
+}
+
+impl FailedRun {
+    /// Returns the faults of the chaos test, one line each.
+    pub(super) fn chaos_faults(&self) -> Option<Vec<String>> {
+        self.chaos_plan.as_ref().map(fault_lines)
+    }
+
+    /// Describes the failure, the faults, the views and the last log lines. `drawn` is the number
+    /// of faults before shrinking.
+    pub(super) fn describe(&self, drawn: usize) -> String {
+        let Self { failure, at, .. } = self;
+        let mut text = format!("{}\nafter {at:?}", failure.message);
+        if let Some(node) = failure.node {
+            let _ = write!(text, ", in member {}", self.transcript.name_of(node));
+        }
+        if let Some(location) = &failure.location {
+            let _ = write!(text, ", at {location}");
+        }
+        let mut section = |title: &str, lines: &[String]| {
+            if !lines.is_empty() {
+                let _ = write!(text, "\n{title}:\n  {}", lines.join("\n  "));
+            }
+        };
+        match self.chaos_faults() {
+            Some(faults) if faults.is_empty() => section("faults", &["none is needed".to_owned()]),
+            Some(faults) => {
+                let lines: Vec<_> = faults.iter().map(|fault| format!("- {fault}")).collect();
+                section(&format!("{} of {drawn} faults", lines.len()), &lines);
+            }
+            None => {
+                let lines = self.last_lines(FAULTS_SHOWN, |entry| {
+                    matches!(
+                        entry,
+                        TranscriptEntry::Fault { .. } | TranscriptEntry::Node { .. }
+                    )
+                });
+                section("last faults and starts", &lines);
+            }
+        }
+        section("views", &self.views);
+        section("last log lines", &self.last_lines(LOG_LINES_SHOWN, is_log));
+        text
+    }
+
+    fn last_lines(&self, count: usize, is_wanted: fn(&TranscriptEntry) -> bool) -> Vec<String> {
+        let entries = self.transcript.entries().iter().rev();
+        let last: Vec<_> = entries
+            .filter(|entry| is_wanted(entry))
+            .take(count)
+            .collect();
+        let line = |entry| self.transcript.format_entry(entry).trim_start().to_owned();
+        last.into_iter().rev().map(line).collect()
+    }
+
+    /// Describes the first difference from a second run of the seed. `None` as the second run means
+    /// that it has passed.
+    pub(super) fn difference(&self, second: Option<&Self>) -> Option<String> {
+        let mut others = second.into_iter().flat_map(Self::repeatable_entries);
+        let differing = self
+            .repeatable_entries()
+            .find(|entry| others.next() != Some(*entry));
+        let at = match differing {
+            _ if second.is_none() => "passes".to_owned(),
+            Some(entry) => format!(
+                "differs from here on: {}",
+                self.transcript.format_entry(entry)
+            ),
+            None => others.next().map(|_| "takes longer".to_owned())?,
+        };
+        Some(format!(
+            "a second run {at}\n\
+             so something in the program does not follow the seed, such as `select!` without \
+             `biased`, a `HashMap`, a thread, or the clock of `std`"
+        ))
+    }
+
+    fn repeatable_entries(&self) -> impl Iterator<Item = &TranscriptEntry> {
+        self.transcript
+            .entries()
+            .iter()
+            .filter(|entry| !is_log(entry))
+    }
+
+    /// Writes the report page into the build directory of the test. Returns its path.
+    pub(super) fn write_report(&self, test: &str, replay_command: &str) -> io::Result<PathBuf> {
+        let seed = self.transcript.seed();
+        let rule = self.failure.location.as_deref().unwrap_or("the test");
+        let failure = ScenarioFailure {
+            rule: rule.to_owned(),
+            at: self.at,
+            node: self.failure.node,
+            message: self.failure.message.clone(),
+            seed,
+        };
+        let plan = self.chaos_plan.as_ref();
+        let meta = HtmlReportMeta {
+            title: test,
+            replay_command,
+            failure: Some(&failure),
+            duration: self.at,
+            fault_spans: plan
+                .map(|plan| plan.fault_spans.clone())
+                .unwrap_or_default(),
+            views: self.views.clone(),
+            shows_whole_run: true,
+            ..HtmlReportMeta::default()
+        };
+        // A test is in `target/debug/deps`, and an example in `target/debug/examples`.
+        let program = env::current_exe()?;
+        let directory = program.ancestors().nth(2).unwrap_or(&program);
+        let directory = directory.join("phalanx-reports");
+        fs::create_dir_all(&directory)?;
+        let name = test
+            .replace("::", "-")
+            .replace(|c: char| !c.is_alphanumeric() && c != '_', "-");
+        let file = directory.join(format!("{name}-{seed}.html"));
+        fs::write(&file, page(&self.transcript, &meta))?;
+        Ok(file)
+    }
+}
+
+const fn is_log(entry: &TranscriptEntry) -> bool {
+    matches!(entry, TranscriptEntry::Log { .. })
+}

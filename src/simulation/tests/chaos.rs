@@ -1,0 +1,298 @@
+//! Chaos tests of programs: the effect of each fault, the heal, shrinking and replay.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::secs;
+use super::testbed_failures::{TestResult, assert_contains, failure_of};
+use crate::{ProcessState, Testbed, for_each_seed};
+use phalanx_gossip::member::MemberId;
+use phalanx_node::{Node, NodeBuilder, Request};
+
+const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
+
+async fn echo_server(builder: NodeBuilder) -> TestResult<Node> {
+    let node = builder.start().await?;
+    let echo = async |request: Request| request.into_payload();
+    node.messenger().handle("echo", echo).forever();
+    node.wait_until(|live| live.len() > 1).await?;
+    Ok(node)
+}
+
+/// Returns the time of a request, or `None` if it has no reply within a second.
+async fn round_trip(from: &Node, to: &str) -> Option<Duration> {
+    let (began, to) = (Instant::now(), MemberId::new(to).unwrap());
+    let reply = timeout(secs(1), from.messenger().request(&to, "echo", "")).await;
+    reply.ok()?.ok().map(|_| began.elapsed())
+}
+
+/// Replays a fault that begins at 3 s on three members, and calls `check` with their first nodes
+/// right after that. Then checks that the cluster heals. Returns the members in the order of their
+/// starts.
+fn during_fault(fault: &str, check: impl AsyncFn(&Testbed, &[Node])) -> Vec<String> {
+    let starts = Mutex::new(Vec::new());
+    for_each_seed([1], async |network| {
+        let first = Arc::new(Mutex::new(Vec::new()));
+        let program = |id, builder| {
+            starts.lock().push(id);
+            let first = Arc::clone(&first);
+            async move {
+                let node = echo_server(builder).await?;
+                first.lock().push(node.clone());
+                Ok(node)
+            }
+        };
+        let observe = async {
+            sleep(secs(2)).await;
+            let mut nodes: Vec<Node> = first.lock().clone();
+            nodes.sort_by_key(|node| node.local().id().clone());
+            for to in ["n2", "n3"] {
+                assert!(round_trip(&nodes[0], to).await.is_some());
+            }
+            sleep(Duration::from_millis(3_010) - network.elapsed()).await;
+            check(&network, &nodes).await;
+        };
+        let chaos = network.chaos(3).duration(secs(6));
+        let chaos = chaos.replay(&format!("- {{at: 3s, {fault}}}"));
+        let (nodes, ()) = tokio::join!(biased; chaos.run(program), observe);
+        let nodes = nodes?;
+        for node in &nodes {
+            node.wait_until(|live| live.len() == 3).await?;
+        }
+        while round_trip(&nodes[0], "n2").await.is_none() {
+            sleep(secs(1)).await;
+        }
+        Ok(())
+    });
+    starts.into_inner()
+}
+
+#[test]
+fn chaos_partition_cuts_only_between_sides() {
+    for fault in ["partition: [[n1, n3], n2], for: 3s", "isolate: n2, for: 3s"] {
+        during_fault(fault, async |_, nodes| {
+            assert_eq!(round_trip(&nodes[0], "n2").await, None);
+            assert!(round_trip(&nodes[0], "n3").await.is_some());
+        });
+    }
+}
+
+#[test]
+fn chaos_one_way_cut_keeps_other_direction() {
+    during_fault(
+        "oneway: {from: n2, to: n1}, for: 3s",
+        async |network, nodes| {
+            assert!(network.can_reach("n1", "n2") && !network.can_reach("n2", "n1"));
+            let (sender, mut received) = tokio::sync::mpsc::unbounded_channel();
+            let messenger = nodes[1].messenger();
+            let _handler = messenger.handle_with("news", sender, async |sender, _| {
+                sender.send(()).unwrap();
+            });
+            let (messenger, to) = (nodes[0].messenger(), nodes[1].local());
+            let reply = timeout(secs(1), messenger.request(to.id(), "news", "")).await;
+            assert!(reply.is_err() && received.try_recv().is_ok(), "{reply:?}");
+        },
+    );
+}
+
+#[test]
+fn chaos_loss_causes_retransmissions() {
+    during_fault("link: {loss: 40%}, for: 5s", async |_, nodes| {
+        let is_fast = |took| took < Duration::from_millis(200);
+        let mut slow = 0;
+        for _ in 0..5 {
+            slow += usize::from(!round_trip(&nodes[0], "n2").await.is_some_and(is_fast));
+        }
+        assert!(slow > 0);
+    });
+}
+
+#[test]
+fn chaos_latency_delays_requests() {
+    during_fault("link: {latency: 100ms}, for: 3s", async |_, nodes| {
+        let took = round_trip(&nodes[0], "n2").await.unwrap();
+        assert!((200..=210).contains(&took.as_millis()), "{took:?}");
+    });
+}
+
+#[test]
+fn chaos_blackhole_silences_existing_connections() {
+    during_fault("blackhole: n2", async |network, nodes| {
+        assert!(network.can_reach("n1", "n2"));
+        assert_eq!(round_trip(&nodes[0], "n2").await, None);
+        assert!(round_trip(&nodes[0], "n3").await.is_some());
+    });
+}
+
+#[test]
+fn chaos_crash_restarts_program() {
+    let starts = during_fault("crash: n2, for: 3s", async |network, nodes| {
+        assert_eq!(network.process_state("n2"), ProcessState::Down);
+        assert!(!nodes[1].health_check().await);
+    });
+    assert_eq!(starts, ["n1", "n2", "n3", "n2"]);
+    let starts = during_fault("restart: {nodes: n2}", async |network, nodes| {
+        assert_eq!(network.process_state("n2"), ProcessState::Up);
+        assert!(!nodes[1].health_check().await);
+    });
+    assert_eq!(starts, ["n1", "n2", "n3", "n2"]);
+}
+
+#[test]
+fn chaos_pause_stops_program_without_restart() {
+    let starts = during_fault("pause: n2, for: 3s", async |network, nodes| {
+        assert_eq!(network.process_state("n2"), ProcessState::Paused);
+        assert_eq!(round_trip(&nodes[0], "n2").await, None);
+    });
+    assert_eq!(starts, MEMBERS);
+}
+
+/// A program without a node, which makes a run cheap.
+async fn idle() -> TestResult {
+    tokio::spawn(std::future::pending::<()>());
+    Ok(())
+}
+
+#[test]
+fn chaos_draws_every_kind_and_heals() {
+    let kinds = Mutex::new(BTreeSet::new());
+    for_each_seed(1..=3, async |network| {
+        let chaos = network.chaos(3).mean_gap(Duration::from_millis(200));
+        let chaos = chaos.max_at_once(50).duration(secs(10));
+        let nodes = chaos.run(|_, builder| echo_server(builder)).await?;
+        for from in MEMBERS {
+            assert_eq!(network.process_state(from), ProcessState::Up);
+            assert!(MEMBERS.iter().all(|to| network.can_reach(from, to)));
+        }
+        for node in &nodes {
+            node.wait_until(|live| live.len() == 3).await?;
+        }
+        let faults = network.chaos_faults().join(" ");
+        let words = faults.split([' ', '{']);
+        kinds
+            .lock()
+            .extend(words.filter_map(|word| Some(word.strip_suffix(':')?.to_owned())));
+        Ok(())
+    });
+    let kinds = kinds.into_inner();
+    for kind in [
+        "blackhole",
+        "crash",
+        "isolate",
+        "latency",
+        "loss",
+        "oneway",
+        "partition",
+        "pause",
+        "restart",
+    ] {
+        assert!(kinds.contains(kind), "{kind} is not among {kinds:?}");
+    }
+}
+
+/// Fails if the first member has been restarted and the second one has been paused.
+async fn needs_two_faults(network: Testbed, replay: Option<&str>) -> TestResult {
+    let starts = Mutex::new(0);
+    let chaos = network.chaos(2).mean_gap(Duration::from_millis(300));
+    let mut chaos = chaos.max_at_once(50).duration(secs(20));
+    if let Some(faults) = replay {
+        chaos = chaos.replay(faults);
+    }
+    network.set_timer_slack(secs(1));
+    let run = chaos.run(|id, _| {
+        *starts.lock() += usize::from(id == "n1");
+        idle()
+    });
+    let mut was_paused = false;
+    let observe = async {
+        while network.process_state("n2") != ProcessState::Paused {
+            sleep(Duration::from_millis(50)).await;
+        }
+        was_paused = true;
+        std::future::pending().await
+    };
+    tokio::select! { biased; ran = run => drop(ran?), () = observe => {} }
+    assert!(!was_paused || *starts.lock() == 1, "both have happened");
+    Ok(())
+}
+
+#[test]
+fn failing_seed_shrinks_to_replayable_faults() {
+    let text = failure_of(async |network| needs_two_faults(network, None).await);
+    let faults: Vec<_> = text
+        .lines()
+        .filter(|line| line.starts_with("  - {"))
+        .collect();
+    assert_eq!(faults.len(), 2, "{text}");
+    assert_contains(&text, &["both have happened", "\n2 of ", "pause: n2"]);
+    assert!(!text.contains("2 of 2 faults"), "{text}");
+
+    let (_, variable) = text.split_once("PHALANX_FAULTS='").unwrap();
+    for printed in [&faults.join("\n"), variable.split('\'').next().unwrap()] {
+        let again = failure_of(async |network| needs_two_faults(network, Some(printed)).await);
+        assert_contains(&again, &["both have happened", "2 of 2 faults", variable]);
+    }
+    for fault in faults {
+        for_each_seed([1], async |network| {
+            needs_two_faults(network, Some(fault)).await
+        });
+    }
+}
+
+#[test]
+fn invalid_replay_fails_seed() {
+    for (faults, expected) in [
+        ("- {at: 2s, crash: n9, for: 1s}", "n9 has no nodes"),
+        ("- {at: 2s, crash: n1}", "a fault never ends"),
+        ("- {at: 99s, crash: n1, for: 1s}", "move the fault at 99s"),
+        (
+            "- {at: 2s, rotate_keys: n1}",
+            "a testbed cannot do RotateKeys",
+        ),
+    ] {
+        let text = failure_of(async |network| {
+            network.chaos(2).replay(faults).run(|_, _| idle()).await?;
+            Ok(())
+        });
+        assert_contains(&text, &[expected]);
+    }
+}
+
+#[test]
+fn error_of_program_fails_seed() {
+    let text = failure_of(async |network| {
+        let program = |_, _| async { TestResult::<()>::Err("no disk".into()) };
+        network.chaos(2).run(program).await?;
+        Ok(())
+    });
+    assert_contains(&text, &["returned an error: no disk", "in member n1"]);
+}
+
+#[test]
+fn timer_slack_delays_only_timers_of_processes() {
+    for_each_seed([1], async |network| {
+        drop(network.node("a"));
+        network.set_timer_slack(Duration::from_millis(50));
+        for millis in [1, 7, 49, 50, 51, 333] {
+            let began = network.elapsed();
+            let clock = network.clone();
+            let timed = network.spawn("a", async move {
+                let started = clock.elapsed();
+                sleep(Duration::from_millis(millis)).await;
+                (started, clock.elapsed())
+            });
+            let (started, woken) = timed.await?;
+            assert_eq!(started, began, "a woken process runs immediately");
+            let took = u64::try_from((woken - started).as_millis())?;
+            assert!(
+                (millis..=millis + 50).contains(&took),
+                "{took} ms for {millis} ms"
+            );
+        }
+        Ok(())
+    });
+}

@@ -1,0 +1,257 @@
+//! What makes a run of the testbed fail, and what the failure says.
+
+use std::error::Error;
+use std::fs;
+use std::future::pending;
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::thread;
+
+use parking_lot::Mutex;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use super::secs;
+use crate::{FaultEffect, FaultRule, LossModel, Testbed, for_each_seed};
+use phalanx_node::{Node, Request};
+
+pub(super) type TestResult<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
+
+/// Runs a test that must fail with the seed 1. Returns the text of the failure.
+#[track_caller]
+pub(super) fn failure_of(test: impl AsyncFn(Testbed) -> TestResult) -> String {
+    let failed = catch_unwind(AssertUnwindSafe(|| for_each_seed([1], test)));
+    *failed.expect_err("the test fails").downcast().unwrap()
+}
+
+#[track_caller]
+pub(super) fn assert_contains(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(text.contains(part), "{part:?} is missing in:\n{text}");
+    }
+}
+
+/// Starts the member `a` in the test, and the member `b` in its own process.
+async fn pair(network: &Testbed) -> TestResult<[Node; 2]> {
+    let a = network.node("a").start().await?;
+    let b = network.spawn("b", network.node("b").start()).await??;
+    for node in [&a, &b] {
+        node.wait_until(|live| live.len() == 2).await?;
+    }
+    Ok([a, b])
+}
+
+fn explode() {
+    panic!("it explodes");
+}
+
+#[test]
+fn panic_in_any_task_fails_seed() {
+    let starts: [(fn(&Testbed), &str); 5] = [
+        (|_| drop(tokio::spawn(async { explode() })), "s, at "),
+        (|_| drop(spawn_blocking(explode)), "s, at "),
+        (
+            |network| drop(network.spawn("b", async { explode() })),
+            "in member b, at ",
+        ),
+        (
+            |network| drop(network.spawn("b", async { drop(tokio::spawn(async { explode() })) })),
+            "in member b, at ",
+        ),
+        (
+            |network| drop(network.spawn("b", async { drop(spawn_blocking(explode)) })),
+            "s, at ",
+        ),
+    ];
+    for (start, place) in starts {
+        let text = failure_of(async |network| {
+            let _nodes = pair(&network).await?;
+            start(&network);
+            sleep(secs(1)).await;
+            Ok(())
+        });
+        assert_contains(&text, &["seed 1: it explodes\n", place, file!()]);
+    }
+}
+
+#[test]
+fn panic_in_handler_fails_seed() {
+    let text = failure_of(async |network| {
+        let [a, b] = pair(&network).await?;
+        let _handler = b.messenger().handle("boom", async |_: Request| explode());
+        let _ = a.messenger().request(b.local().id(), "boom", "").await;
+        Ok(())
+    });
+    assert_contains(&text, &["seed 1: it explodes\n"]);
+}
+
+#[test]
+fn panic_of_other_thread_is_ignored() {
+    for_each_seed([1], async |_| {
+        assert!(thread::spawn(explode).join().is_err());
+        let other_run = thread::spawn(|| failure_of(async |_| panic!("it explodes")));
+        assert_contains(&other_run.join().unwrap(), &["it explodes"]);
+        Ok(())
+    });
+}
+
+#[test]
+fn fault_without_effect_fails_seed() {
+    let faults: [(fn(&Testbed), &str); 11] = [
+        (|network| network.crash("a"), "a runs outside its process"),
+        (
+            |network| {
+                network.spawn("a", pending::<()>());
+                network.pause("a");
+            },
+            "a runs outside its process",
+        ),
+        (
+            |network| (0..2).for_each(|_| network.crash("b")),
+            "b does not run",
+        ),
+        (
+            |network| (0..2).for_each(|_| network.pause("b")),
+            "b is paused already",
+        ),
+        (|network| network.resume("b"), "b is not paused"),
+        (|network| network.crash("c"), "no member c, only a, b"),
+        (
+            |network| _ = network.partition(&[&["a", "b"]]),
+            "affects no packet",
+        ),
+        (
+            |network| _ = network.cut_one_way("a", "a"),
+            "affects no packet",
+        ),
+        (
+            |network| {
+                let no_loss = FaultEffect::Lose(LossModel::percent(0));
+                network.add_rule(FaultRule::everywhere(None, no_loss));
+            },
+            "affects no packet",
+        ),
+        (
+            |network| {
+                let cut = network.cut_one_way("a", "b");
+                (0..2).for_each(|_| network.remove_rule(cut));
+            },
+            "the rule is not active",
+        ),
+        (
+            |network| (0..2).for_each(|_| network.blackhole("b")),
+            "b has no connection",
+        ),
+    ];
+    for (fault, expected) in faults {
+        let text = failure_of(async |network| {
+            let _nodes = pair(&network).await?;
+            fault(&network);
+            Ok(())
+        });
+        assert_contains(&text, &[expected, file!()]);
+    }
+}
+
+#[test]
+fn time_limit_names_waits_views_and_faults() {
+    let text = failure_of(async |network| {
+        network.set_time_limit(secs(20));
+        let [a, _] = pair(&network).await?;
+        network.crash("b");
+        let b = network.spawn("b", network.node("b").start()).await??;
+        b.joined().await?;
+        network.spawn(
+            "b",
+            async move { b.wait_until(|live| live.len() == 3).await },
+        );
+        network.partition(&[&["a"], &["b"]]);
+        a.wait_until(|live| live.len() == 3).await?;
+        Ok(())
+    });
+    assert_contains(
+        &text,
+        &[
+            "the test still waits after 20s of virtual time",
+            &format!("the test waits in `wait_until` at {}:", file!()),
+            &format!("member b waits in `wait_until` at {}:", file!()),
+            "a sees b dead",
+            "packets cut between a | b",
+        ],
+    );
+    assert!(!text.contains("`joined`"), "{text}");
+    let (_, after_crash) = text.split_once("b: crashes").unwrap();
+    assert_contains(after_crash, &["b: starts"]);
+}
+
+#[derive(Clone, Default)]
+struct SharedLog(Arc<Mutex<Vec<u8>>>);
+
+impl io::Write for SharedLog {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.lock().write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[test]
+fn own_subscriber_gets_virtual_time_and_member() {
+    let log = SharedLog::default();
+    let writer = log.clone();
+    let subscriber = tracing_subscriber::fmt()
+        .with_ansi(false)
+        .with_max_level(tracing::Level::DEBUG)
+        .with_writer(move || writer.clone());
+    tracing::subscriber::with_default(subscriber.finish(), || {
+        for_each_seed([1], async |network| {
+            drop(network.node("a"));
+            sleep(secs(7)).await;
+            tracing::info!("it begins");
+            network
+                .spawn("a", async { tracing::debug!(count = 3, "it works") })
+                .await?;
+            tracing::trace!("it is filtered");
+            Ok(())
+        });
+    });
+    let log = String::from_utf8(log.0.lock().clone()).unwrap();
+    assert_contains(
+        &log,
+        &["7.000s test: it begins", "7.000s a: it works count=3"],
+    );
+    assert!(!log.contains("filtered"), "{log}");
+}
+
+#[test]
+fn report_has_faults_views_quorum_and_logs() {
+    let text = failure_of(async |network| {
+        let start = |id| network.node(id).voters(["a", "b", "c"]).start();
+        let _nodes = (start("a").await?, start("b").await?, start("c").await?);
+        sleep(secs(5)).await;
+        network.partition(&[&["a", "b"], &["c"]]);
+        sleep(secs(20)).await;
+        network
+            .spawn("c", async { tracing::info!("it is lonely") })
+            .await?;
+        Err("it went wrong".into())
+    });
+    let file = text.lines().find_map(|line| line.strip_prefix("report: "));
+    let page = fs::read_to_string(file.unwrap()).unwrap();
+    assert_contains(
+        &page,
+        &[
+            "it went wrong",
+            "packets cut between a, b | c",
+            "a: c was suspect, is dead",
+            "a sees b alive, c dead; its quorum is majority",
+            "c: quorum is minority",
+            r#","minority"]]]"#,
+            "25.000000 c: INFO it is lonely",
+        ],
+    );
+    assert!(!text.contains("a second run"), "{text}");
+}
