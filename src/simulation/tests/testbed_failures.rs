@@ -18,6 +18,9 @@ use phalanx_node::{Node, Request};
 
 pub(super) type TestResult<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
+/// An action that fails a run, and a part of the failure's text.
+type Case = (fn(&Testbed), &'static str);
+
 /// Runs a test that must fail with the seed 1. Returns the text of the failure.
 #[track_caller]
 pub(super) fn failure_of(test: impl AsyncFn(Testbed) -> TestResult) -> String {
@@ -48,7 +51,7 @@ fn explode() {
 
 #[test]
 fn panic_in_any_task_fails_seed() {
-    let starts: [(fn(&Testbed), &str); 5] = [
+    let starts: [Case; 5] = [
         (|_| drop(tokio::spawn(async { explode() })), "s, at "),
         (|_| drop(spawn_blocking(explode)), "s, at "),
         (
@@ -98,7 +101,7 @@ fn panic_of_other_thread_is_ignored() {
 
 #[test]
 fn fault_without_effect_fails_seed() {
-    let faults: [(fn(&Testbed), &str); 11] = [
+    let faults: [Case; 11] = [
         (|network| network.crash("a"), "a runs outside its process"),
         (
             |network| {
