@@ -5,13 +5,16 @@
 //! * A member drains before it leaves. From then on it accepts no writes, and hands its keys over.
 //! * A crash loses the keys of one member. `LiveView::owners` returns the members that would store
 //!   replicas.
+//! * If a member returns after a partition, a pause or a crash, the cache is cleared. Its keys may
+//!   have had two owners, and nobody knows whose value is newer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use phalanx::MessageError::{NoHandler, NotAMember, Refused};
 use phalanx::RefusalCode::Leaving;
+use phalanx::members::Lifecycle;
 use phalanx::{HandlerError, LiveMember, LiveView, Member, Node, Request};
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
@@ -22,6 +25,12 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay before a retry. Retries are needed because the views of two members can differ for a
 /// moment.
 const RETRY_DELAY: Duration = Duration::from_millis(5);
+
+#[cfg(test)]
+thread_local! {
+    /// Takes the fix of the tutorial out, so that a test can show that it finds the bug.
+    pub(crate) static HAS_BUG: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+}
 
 pub(crate) struct Cache {
     node: Node,
@@ -39,8 +48,16 @@ impl Cache {
         let handle = |subject| messenger.handle_with(subject, cache.clone(), Self::handle_request);
         handle("hand over").forever();
         handle("take").forever();
-        cache.gather(&LiveView::default()).await;
+        handle("clear").forever();
+        cache
+            .request_others("hand over", &LiveView::default())
+            .await;
         handle("access").forever();
+        #[cfg(test)]
+        if HAS_BUG.get() {
+            return Ok(cache);
+        }
+        tokio::spawn(cache.clone().clear_after_returns());
         Ok(cache)
     }
 
@@ -69,6 +86,7 @@ impl Cache {
         let payload = request.payload();
         match request.subject() {
             "access" => return self.handle_access(serde_json::from_slice(payload)?).await,
+            "clear" => self.entries.lock().await.clear(),
             "take" => {
                 self.handle_transfer(serde_json::from_slice(payload)?)
                     .await?
@@ -86,7 +104,7 @@ impl Cache {
         let live = self.live();
         if !self.entries.lock().await.contains_key(&key) {
             // A draining member may still have it.
-            self.gather(&live).await;
+            self.request_others("hand over", &live).await;
         }
         let mut entries = self.entries.lock().await;
         if !self.owns(&key) || live != self.live() {
@@ -115,8 +133,38 @@ impl Cache {
         self.live().owner(key).map(LiveMember::id) == Some(self.node.local().id())
     }
 
-    /// Asks the members that are not in `except` to hand over the keys that now belong to others.
-    async fn gather(&self, except: &LiveView) {
+    /// Clears the cache whenever a member returns that had disappeared without draining.
+    async fn clear_after_returns(self: Arc<Self>) {
+        let mut views = self.node.watch();
+        let mut before = self.live();
+        let mut lost = BTreeSet::new();
+        let is_active = |member: Member| member.record().lifecycle == Lifecycle::Active;
+        while views.changed().await.is_ok() {
+            let live = self.live();
+            for id in before.iter().map(LiveMember::id) {
+                if live.get(id).is_none() && self.node.member(id).is_none_or(is_active) {
+                    lost.insert(id.clone());
+                }
+            }
+            if live
+                .iter()
+                .filter(|member| lost.remove(member.id()))
+                .count()
+                > 0
+            {
+                tokio::spawn(self.clone().clear());
+            }
+            before = live;
+        }
+    }
+
+    async fn clear(self: Arc<Self>) {
+        self.entries.lock().await.clear();
+        self.request_others("clear", &LiveView::default()).await;
+    }
+
+    /// Repeats a request until all other members that are not in `except` have handled it.
+    async fn request_others(&self, subject: &str, except: &LiveView) {
         let is_target = |member: &&Member| except.get(member.id()).is_none();
         // A member that leaves has handed over what it had.
         let is_done = |reply: &_| {
@@ -129,7 +177,7 @@ impl Cache {
             let messenger = self.node.messenger();
             let members = self.node.members();
             let targets = members.iter().skip(1).filter(is_target).map(Member::id);
-            let replies = messenger.request_all(targets, "hand over", "").await;
+            let replies = messenger.request_all(targets, subject, "").await;
             if replies.iter().all(|(_, reply)| is_done(reply)) {
                 return;
             }

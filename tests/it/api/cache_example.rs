@@ -1,10 +1,12 @@
 //! Tests of the cache in `examples/cache.rs`. Members join and leave while clients write and read,
-//! and no write may be lost.
+//! and no write may be lost. After faults, no value may be stale.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
+use std::thread;
 use std::time::Duration;
 
+use phalanx::NodeBuilder;
 use phalanx::simulation::{self, Testbed};
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;
@@ -118,24 +120,111 @@ fn cache_keeps_writes_during_membership_churn() {
 }
 
 #[test]
-fn example_cache_keeps_writes_across_partition() {
-    simulation::for_each_seed(1..=5, async |network| {
+fn cache_drops_value_overwritten_during_partition() {
+    simulation::for_each_seed(1..=3, async |network| {
         let mut caches = Vec::new();
         for id in ["1", "2", "3"] {
-            let node = network.node(id).start().await?;
-            node.joined().await?;
-            caches.push(Cache::join(node).await?);
+            caches.push(Cache::join(network.node(id).start().await?).await?);
         }
-        caches[0].access("apple", Some("red")).await?;
+        let fruits = [
+            "apple", "cherry", "grape", "pear", "pepper", "plum", "tomato",
+        ];
+        for fruit in fruits {
+            caches[0].access(fruit, Some("green")).await?;
+        }
 
-        let cut = network.partition(&[&["1", "2"], &["3"]]);
-        sleep(Duration::from_secs(30)).await;
+        let cut = network.partition(&[&["1"], &["2", "3"]]);
+        for fruit in fruits {
+            caches[0].access(fruit, Some("red")).await?;
+        }
         network.remove_rule(cut);
         sleep(Duration::from_secs(30)).await;
 
-        for cache in &caches {
-            assert_eq!(cache.access("apple", None).await?, "red");
+        for fruit in fruits {
+            let value = caches[1].access(fruit, None).await?;
+            assert!(value != "green", "the {fruit} is still green");
         }
         Ok(())
     });
+}
+
+#[test]
+fn cache_returns_no_stale_value_after_heal() {
+    let keys = |id: &str| (0..15).map(|n| format!("{id}/{n}")).collect::<Vec<_>>();
+    let program = |id: String, node: NodeBuilder| async move {
+        let cache = Cache::join(node.start().await?).await?;
+        let client = Arc::clone(&cache);
+        let writer = tokio::spawn(async move {
+            for (value, pause) in [("old", 0), ("new", 2)] {
+                for key in keys(&id) {
+                    client.access(&key, Some(value)).await.unwrap();
+                    tracing::info!("{key} is {value}");
+                    sleep(Duration::from_secs(pause)).await;
+                }
+            }
+            keys(&id)
+        });
+        Ok((cache, writer))
+    };
+    simulation::for_each_seed(1..=4, async |network| {
+        let members = network.chaos(3).run(program).await?;
+        sleep(Duration::from_secs(15)).await;
+        for (cache, writer) in members {
+            for key in writer.await? {
+                assert!(cache.access(&key, None).await? != "old", "{key} is stale");
+            }
+        }
+        Ok(())
+    });
+}
+
+/// Runs a test on the cache without its fix. Returns the text of the failure, which takes the name
+/// of the test from the thread.
+fn failure_without_fix(name: &str, test: fn()) -> String {
+    let thread = thread::Builder::new().name(format!("api::cache_example::{name}"));
+    let running = thread.spawn(move || {
+        example::HAS_BUG.set(true);
+        test();
+    });
+    let failure = running.unwrap().join().expect_err("the test finds the bug");
+    *failure.downcast().unwrap()
+}
+
+#[test]
+fn partition_test_finds_stale_value() {
+    let text = failure_without_fix(
+        "cache_drops_value_overwritten_during_partition",
+        cache_drops_value_overwritten_during_partition,
+    );
+    assert!(text.contains(" is still green"), "{text}");
+}
+
+/// The tutorial shows the failure and the report of this run.
+#[test]
+fn browser_shows_stale_value_of_chaos_tutorial() {
+    let text = failure_without_fix(
+        "cache_returns_no_stale_value_after_heal",
+        cache_returns_no_stale_value_after_heal,
+    );
+    let tutorial = include_str!("../../../docs/tutorial/chaos-test.md");
+    let shown = tutorial.split("```text\n").nth(1).unwrap();
+    for line in shown.lines().take_while(|line| *line != "```") {
+        let is_printed = line.split('…').all(|part| text.contains(part));
+        assert!(is_printed, "{line:?} is not in:\n{text}");
+    }
+
+    #[cfg(feature = "daemon")]
+    if let Some(browser) = crate::support::browser::HeadlessBrowser::find() {
+        let file = text.lines().find_map(|line| line.strip_prefix("report: "));
+        let file = std::path::Path::new(file.unwrap());
+        let drawn = browser.dump(file, "");
+        for expected in [
+            r#"class="fail">FAIL<"#,
+            "<dt>Views</dt>",
+            r#"<li class="log">"#,
+        ] {
+            assert!(drawn.contains(expected), "{expected} is missing");
+        }
+        crate::support::browser::save_screenshot("chaos", &browser.screenshot(file, 630));
+    }
 }
