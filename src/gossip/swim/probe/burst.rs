@@ -20,6 +20,7 @@
 //! suspicions have started a burst, only timeouts of two key groups start another one within ten
 //! probe intervals. After timeouts have caused a false alarm, no burst starts within that time.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::order::KeyGroup;
@@ -176,7 +177,7 @@ impl ProbeHandler<'_> {
             burst.next_suspicion_burst_at = now + interval * FAILURE_WINDOW_INTERVALS;
             burst.is_after_suspicions = true;
             // A larger sample would be filled with further members of a key group, and silent
-            // Sybil members could then cause one burst after another.
+            // Sybil members would then look like a mass failure.
             self.start_burst(BURST_SIZE_AFTER_SUSPICIONS.min(self.order.len()));
         }
     }
@@ -248,7 +249,13 @@ impl ProbeHandler<'_> {
             // Acks to older pings show that this node is slow.
             let is_late = self.prober.late_ack_at.is_some_and(|at| at > burst.start);
             let is_useful = burst.acked > 0 || (!is_late && burst.size < BURST_SIZE_MAX);
-            if 2 * burst.unacked.len() > burst.size && is_useful {
+            // Key groups count, because silent Sybil members would cause one burst after another.
+            let silent = burst
+                .unacked
+                .iter()
+                .map(|index| self.order.key_group(*index));
+            let silent = silent.collect::<BTreeSet<_>>().len();
+            if 2 * silent > burst.size.min(self.order.len()) && is_useful {
                 self.start_burst(BURST_SIZE_MAX);
             }
             return;
