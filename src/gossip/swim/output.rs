@@ -70,8 +70,8 @@ pub enum SwimAction {
         /// The other member.
         with: MemberId,
     },
-    /// Start a sync with a random member with which there is a connection already. Do nothing if
-    /// there is none.
+    /// Start a sync with a random member with which there is a connection already. If there is
+    /// none, dial a random member.
     StartSyncWithConnected,
     /// This node has validated the address of this member for the first time.
     Validated(MemberId),

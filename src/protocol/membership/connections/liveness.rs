@@ -141,6 +141,9 @@ impl PeerConnections {
         peer: &MemberId,
         frame: &Frame,
     ) {
+        if let Some(open) = self.open.get_mut(&link) {
+            open.last_frame_at = context.now;
+        }
         let Some(check) = self.checks.get_mut(&link) else {
             return;
         };

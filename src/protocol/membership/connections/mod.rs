@@ -83,6 +83,8 @@ pub struct PeerConnections {
     checks: BTreeMap<LinkId, LivenessCheck>,
     /// The round-trip times of the members that are connected.
     round_trips: BTreeMap<MemberId, RoundTripSamples>,
+    /// The members that have closed a connection that this node dialed, and have had no new one.
+    closed_by: BTreeSet<MemberId>,
     pub(super) dials: PendingDials,
     unfinished: VecDeque<UnfinishedWork>,
     sync_stats: SyncStats,
@@ -94,6 +96,8 @@ struct PeerLink {
     peer: MemberId,
     generation: Generation,
     purpose: LinkUsage,
+    /// When the last frame arrived on it.
+    last_frame_at: Timestamp,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -186,7 +190,14 @@ impl PeerConnections {
         generation: Generation,
     ) -> Vec<PendingPeerRequest> {
         self.open(link, id, generation, LinkUsage::Member { last_used: now });
+        self.closed_by.remove(id);
         self.dials.succeed(id)
+    }
+
+    /// Removes the state about a forgotten member.
+    pub(super) fn forget(&mut self, id: &MemberId) {
+        self.dials.forget(id);
+        self.closed_by.remove(id);
     }
 
     /// Returns a connection to close if there are too many.
@@ -250,6 +261,7 @@ impl PeerConnections {
             peer: id.clone(),
             generation,
             purpose,
+            last_frame_at: Timestamp::ZERO,
         });
         open.purpose = purpose;
     }
@@ -293,6 +305,7 @@ impl PeerConnections {
             peer,
             generation,
             purpose,
+            ..
         } = connection;
         if !self.is_connected(&peer) {
             self.round_trips.remove(&peer);

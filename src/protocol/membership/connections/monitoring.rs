@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use rand::seq::IteratorRandom;
 
 use super::{LinkUsage, PeerConnections};
+use crate::admission::LinkId;
 use crate::membership::context::MembershipContext;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::swim::{Member, Swim};
@@ -41,11 +42,28 @@ impl PeerConnections {
     /// Returns whether one more connection with the key group of a member is within the limit. No
     /// group counts for more than this one would have, so Sybil members cannot use up the limit.
     fn has_room_for(&self, swim: &Swim, id: &MemberId) -> bool {
+        // A member with too many connections would close a new one, or another one instead.
+        if self.closed_by.contains(id) && self.members().count() >= MONITORED_MAX / 2 {
+            return false;
+        }
         let groups = self.count_by_key_group(swim);
         let in_group = groups.get(&swim.key_group(id.as_str()));
         let share = in_group.map_or(1, |count| count + 1);
         let counted: usize = groups.values().map(|count| share.min(*count)).sum();
         counted < MONITORED_MAX
+    }
+
+    /// Closes a connection on which the peer has sent `Bye`.
+    pub(in crate::membership) fn handle_bye(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        link: LinkId,
+    ) {
+        let open = self.open.get(&link).filter(|open| open.is_member_link());
+        if let Some(open) = open.filter(|_| link.is_dialed()) {
+            self.closed_by.insert(open.peer.clone());
+        }
+        self.close(context, link, None);
     }
 
     /// Closes one idle connection if this node has dialed more than it needs. Connections that
@@ -69,7 +87,9 @@ impl PeerConnections {
             return;
         };
         let idle_since = context.now - context.options.handshake_timeout;
-        let is_idle = matches!(self.open[&link].purpose, LinkUsage::Member { last_used } if last_used <= idle_since);
+        let open = &self.open[&link];
+        let is_idle = open.last_frame_at <= idle_since
+            && matches!(open.purpose, LinkUsage::Member { last_used } if last_used <= idle_since);
         if is_idle && !self.work.contains_key(&link) && !self.checks.contains_key(&link) {
             self.close(context, link, None);
         }
@@ -102,7 +122,6 @@ fn uses_udp(context: &MembershipContext<'_>, member: &Member) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admission::LinkId;
     use crate::membership::tests::{NOW, add_member, node, record};
 
     #[test]

@@ -23,7 +23,7 @@ impl Membership {
         let context = &mut context;
         let connections = &mut parts.connections;
         if frame == Frame::Bye {
-            connections.close(context, link, None);
+            connections.handle_bye(context, link);
             return Ok(());
         }
         if let (Frame::WantIdentities(digests), true) = (&frame, context.is_tls()) {

@@ -396,7 +396,7 @@ impl Membership {
                     parts.joining.forget(id);
                 }
                 parts.identities.forget(id);
-                parts.connections.dials.forget(id);
+                parts.connections.forget(id);
                 parts.datagrams.forget(id);
                 parts.metadata.forget(id);
                 parts.quorum.forget(id);
@@ -414,7 +414,8 @@ impl Membership {
             }
             SwimAction::StartSync { with } => self.with_connection(&with, PendingPeerRequest::Sync),
             SwimAction::StartSyncWithConnected => {
-                if let Some(with) = parts.connections.random_connected(context) {
+                let connected = parts.connections.random_connected(context);
+                if let Some(with) = connected.or_else(|| context.swim.sample(1).pop()) {
                     self.with_connection(&with, PendingPeerRequest::Sync);
                 }
             }

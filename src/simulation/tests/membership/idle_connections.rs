@@ -83,6 +83,22 @@ fn idle_shared_key_cluster_opens_no_connections() {
     assert_tls_keeps_connections(1);
 }
 
+/// All others want a connection with the only member of a key group, which has no room for them.
+#[test]
+fn member_at_connection_limit_is_not_redialed() {
+    let authority = TestCa::new(1);
+    let trust = |number| authority.trust(if number == 1 { 3 } else { number % 3 }, 0);
+    let (mut network, nodes) = cluster(140, 1, trust, |_| {});
+    network.run_for(secs(90)).unwrap();
+    let popular = nodes[1];
+    assert!(membership(&network, popular).stats().links > 120);
+    let segments = |network: &Network| network.traffic(popular).sent(PacketKind::Control).packets;
+    network.run_for(secs(240)).unwrap();
+    let before = segments(&network);
+    network.run_for(secs(60)).unwrap();
+    assert_eq!(segments(&network), before);
+}
+
 #[test]
 fn surplus_connections_close_when_idle() {
     let (mut network, nodes) = settled();
