@@ -48,8 +48,8 @@ pub struct HtmlReportMeta<'a> {
 /// Returns the HTML page of a run.
 #[must_use]
 pub fn page(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> String {
-    // Within a script element, only this sequence could end the data early.
-    let json = data(transcript, meta).to_string().replace("</", r"<\/");
+    // Within a script element, `</script>` would end the data early, and `<!--<script>` too late.
+    let json = data(transcript, meta).to_string().replace('<', r"\u003c");
     include_str!("page.html")
         .replace("{title}", &escape(meta.title))
         .replace("{style}", include_str!("page.css"))
@@ -89,7 +89,7 @@ mod tests {
     fn report_page_is_escaped_and_self_contained() {
         let meta = HtmlReportMeta {
             title: "halves <of four>",
-            description: "</script><b>not a tag</b>",
+            description: "</script><b>not a tag</b> <!--<script>",
             replay_command: "phalanx simulate halves.yaml --seeds 3",
             ..HtmlReportMeta::default()
         };
@@ -100,7 +100,7 @@ mod tests {
             2,
             "of the data and of the script"
         );
-        for left_over in ["{title}", "{style}", "{script}", "{data}"] {
+        for left_over in ["{title}", "{style}", "{script}", "{data}", "<!--<script>"] {
             assert!(!page.contains(left_over), "{left_over}");
         }
         for outside in ["http://", "https://", "src=", "@import", "url("] {
