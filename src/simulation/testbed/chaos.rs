@@ -5,12 +5,14 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::future::pending;
 use std::time::Duration;
 
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::Testbed;
+use super::failure::{Failure, FirstFailure};
 use super::run::TestError;
 use crate::model::nodes::NodeId;
 use crate::model::rng::SimRng;
@@ -22,6 +24,8 @@ use phalanx_node::NodeBuilder;
 
 /// The timer slack of a chaos test. It is small compared with every timeout of a node.
 const TIMER_SLACK: Duration = Duration::from_millis(10);
+/// The most attempts to draw at least one fault.
+const DRAWS_MAX: usize = 1_000;
 
 /// A chaos test: a program runs on several members, and the seed draws their faults.
 /// [`Testbed::chaos`] creates it.
@@ -138,8 +142,9 @@ impl Chaos {
     ///
     /// # Errors
     ///
-    /// If the testbed already has other members, or if the text of [`Chaos::replay`] is invalid or
-    /// has a fault that never ends. An error of `program` fails the run immediately.
+    /// If the testbed already has other members, if the settings allow no fault, or if the text of
+    /// [`Chaos::replay`] is invalid or has a fault that never ends. An error of `program` fails the
+    /// run immediately.
     pub async fn run<T, F>(
         self,
         program: impl Fn(String, NodeBuilder) -> F,
@@ -159,8 +164,14 @@ impl Chaos {
             let id = name(node);
             let started = program(id.clone(), testbed.node(&id));
             testbed.spawn(id, async {
-                let fail = |error| panic!("the program has returned an error: {error}");
-                started.await.unwrap_or_else(fail)
+                let error = match started.await {
+                    Ok(handle) => return handle,
+                    Err(error) => format!("the program has returned an error: {error}"),
+                };
+                // A panic here would give all errors one location, and shrinking would mix them up.
+                let run = FirstFailure::current().expect("a process runs within a run");
+                run.record(Failure::new(error));
+                pending().await
             })
         };
         let mut handles = Vec::new();
@@ -182,7 +193,17 @@ impl Chaos {
     fn plan(&self, begin: Duration) -> Result<RunPlan, TestError> {
         let seed = self.testbed.network.lock().transcript.seed();
         let replay = self.testbed.replay.clone().or_else(|| self.replay.clone());
-        let faults = replay.unwrap_or_else(|| fault_list(&self.draw(begin, seed)));
+        let faults = match replay {
+            Some(faults) => faults,
+            None => {
+                let mut rng = SimRng::new(seed, "chaos");
+                let mut draws = (0..DRAWS_MAX).map(|_| self.draw(begin, &mut rng));
+                fault_list(&draws.find(|faults| !faults.is_empty()).ok_or(
+                    "the chaos test has no faults; raise `duration` or `max_at_once`, or lower \
+                     `mean_gap`",
+                )?)
+            }
+        };
         let lines: Vec<_> = faults.lines().map(str::trim).collect();
         let end = begin + self.duration;
         let scenario = format!(
@@ -211,16 +232,15 @@ impl Chaos {
     }
 
     /// Draws the faults, one line each. It leaves out those that would have no effect.
-    fn draw(&self, begin: Duration, seed: u64) -> Vec<String> {
+    fn draw(&self, begin: Duration, rng: &mut SimRng) -> Vec<String> {
         let spec = ChaosSpec {
             mean_gap: DurationSpec(self.mean_gap),
             max_at_once: self.max_at_once,
             until: DurationSpec(begin + self.duration),
         };
         let nodes: Vec<_> = NodeId::first(self.members).collect();
-        let mut rng = SimRng::new(seed, "chaos");
         let mut faults: Vec<TimelineEntry> = Vec::new();
-        for mut fault in spec.entries(begin, &nodes, FaultKinds::All, &mut rng) {
+        for mut fault in spec.entries(begin, &nodes, FaultKinds::All, rng) {
             // The clocks of the testbed count whole milliseconds.
             for DurationSpec(time) in fault.when.at.iter_mut().chain(&mut fault.when.lasts) {
                 *time = Duration::new(time.as_secs(), time.subsec_millis() * 1_000_000);

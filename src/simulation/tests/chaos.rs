@@ -273,6 +273,47 @@ fn error_of_program_fails_seed() {
 }
 
 #[test]
+fn shrinking_keeps_error_of_program() {
+    let text = failure_of(async |network| {
+        let chaos = network.chaos(2).duration(secs(5)).replay(
+            "- {at: 2s, restart: {nodes: n1}}
+             - {at: 3s, restart: {nodes: n2}}",
+        );
+        let starts = Mutex::new(0);
+        let program = |id: String, _| {
+            *starts.lock() += 1;
+            let error = match (id.as_str(), *starts.lock()) {
+                ("n2", 3) => Some("only one restart"),
+                ("n2", 4) => Some("both restarts"),
+                _ => None,
+            };
+            async move {
+                error.map_or(Ok(()), Err)?;
+                idle().await
+            }
+        };
+        chaos.run(program).await?;
+        Ok(())
+    });
+    assert_contains(&text, &["both restarts", "2 of 2 faults"]);
+}
+
+#[test]
+fn chaos_never_runs_without_faults() {
+    for_each_seed(1..=10, async |network| {
+        let chaos = network.chaos(2).duration(secs(2));
+        chaos.run(|_, _| idle()).await?;
+        assert!(!network.chaos_faults().is_empty());
+        Ok(())
+    });
+    let text = failure_of(async |network| {
+        network.chaos(2).max_at_once(0).run(|_, _| idle()).await?;
+        Ok(())
+    });
+    assert_contains(&text, &["the chaos test has no faults"]);
+}
+
+#[test]
 fn timer_slack_delays_only_timers_of_processes() {
     for_each_seed([1], async |network| {
         drop(network.node("a"));
