@@ -2,13 +2,14 @@
 //!
 //! Tokio and the node catch the panics of tasks and handlers, so only a panic hook sees them all.
 //! The hook is global, but it reports only to the run that owns the panicking thread. It then calls
-//! the previous hook.
+//! the previous hook. If the program replaces the hook, the next run installs it again.
 
 use std::any::Any;
 use std::cell::RefCell;
 use std::panic::{self, PanicHookInfo};
-use std::sync::{Arc, Once, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::processes::current_process;
@@ -60,25 +61,37 @@ pub(super) struct FirstFailure {
     has_failed: Notify,
     /// True if panics are not printed, because the run only repeats a known failure.
     is_quiet: bool,
+    /// Alive as long as the panic hook exists.
+    hook: Weak<()>,
+}
+
+/// Installs the panic hook unless it exists. The result is alive until the hook is replaced.
+fn install_hook() -> Weak<()> {
+    static INSTALLED: Mutex<Weak<()>> = Mutex::new(Weak::new());
+    let mut installed = INSTALLED.lock();
+    if installed.strong_count() == 0 {
+        let alive = Arc::new(());
+        *installed = Arc::downgrade(&alive);
+        let previous = panic::take_hook();
+        panic::set_hook(Box::new(move |info| {
+            let _owned_by_hook = &alive;
+            let run = FirstFailure::current();
+            if run.as_ref().is_none_or(|run| !run.is_quiet) {
+                previous(info);
+            }
+            if let Some(run) = run {
+                run.record_panic(info);
+            }
+        }));
+    }
+    installed.clone()
 }
 
 impl FirstFailure {
     pub(super) fn new(is_quiet: bool) -> Arc<Self> {
-        static INSTALL_HOOK: Once = Once::new();
-        INSTALL_HOOK.call_once(|| {
-            let previous = panic::take_hook();
-            panic::set_hook(Box::new(move |info| {
-                let run = Self::current();
-                if run.as_ref().is_none_or(|run| !run.is_quiet) {
-                    previous(info);
-                }
-                if let Some(run) = run {
-                    run.record_panic(info);
-                }
-            }));
-        });
         Arc::new(Self {
             is_quiet,
+            hook: install_hook(),
             ..Self::default()
         })
     }
@@ -106,7 +119,14 @@ impl FirstFailure {
         self.has_failed.notify_one();
     }
 
+    /// Returns the failure. A run without the panic hook has failed, because it may have missed one.
     pub(super) fn get(&self) -> Option<Failure> {
+        if self.hook.strong_count() == 0 {
+            self.record(Failure::new(
+                "the panic hook was replaced during the run, so panics of tasks would be lost; set \
+                 your hook before the first run, or let it call the hook from `take_hook`",
+            ));
+        }
         self.failure.get().cloned()
     }
 

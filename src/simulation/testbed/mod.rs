@@ -150,6 +150,9 @@ impl Testbed {
     /// the same member run in the same process. If the process is killed, the handle reports that
     /// the program was cancelled.
     ///
+    /// A panic of the program fails the run. An error that it returns only goes to the handle. So
+    /// await the handle, or let the program panic on errors.
+    ///
     /// The program must also start the member's node, because a node belongs to the process that
     /// starts it. Each process costs some CPU time. Therefore run programs that need no process of
     /// their own in the test itself.
@@ -165,6 +168,7 @@ impl Testbed {
     /// # Ok(())
     /// # }
     /// ```
+    #[must_use = "only the handle gets the program's error; await it, or `drop` it if there is none"]
     #[track_caller]
     pub fn spawn<T: Send + 'static>(
         &self,
@@ -276,8 +280,10 @@ impl Testbed {
         let id = id.to_string();
         let net = self.network.lock();
         let Some(node) = net.find(&id) else {
-            let names: Vec<_> = net.transcript.names().collect();
-            panic!("there is no member {id}, only {}", names.join(", "));
+            let names = net.transcript.names().collect::<Vec<_>>().join(", ");
+            // A panic hook may log, which needs the lock.
+            drop(net);
+            panic!("there is no member {id}, only {names}");
         };
         node
     }
@@ -350,11 +356,12 @@ impl Testbed {
     pub fn add_rule(&self, rule: FaultRule) -> RuleId {
         let mut net = self.network.lock();
         let nodes: Vec<_> = net.nodes().collect();
-        assert!(
-            rule.has_effect(&nodes),
-            "the rule \"{}\" affects no packet; change its members or its effect",
-            rule.describe(&|node| net.transcript.names().nth(node.index()).unwrap_or("?"))
-        );
+        if !rule.has_effect(&nodes) {
+            let text =
+                rule.describe(&|node| net.transcript.names().nth(node.index()).unwrap_or("?"));
+            drop(net);
+            panic!("the rule \"{text}\" affects no packet; change its members or its effect");
+        }
         net.add_rule(rule)
     }
 
@@ -365,10 +372,9 @@ impl Testbed {
     /// If the rule was removed before.
     #[track_caller]
     pub fn remove_rule(&self, rule: RuleId) {
-        let mut net = self.network.lock();
-        let is_active = net.rules().any(|(active, _)| active == rule);
+        let is_active = self.network.lock().rules().any(|(id, _)| id == rule);
         assert!(is_active, "the rule is not active; remove it only once");
-        net.remove_rule(rule);
+        self.network.lock().remove_rule(rule);
     }
 
     /// Silently drops all packets of the TCP connections that a member has now, like a firewall

@@ -52,9 +52,10 @@ const VIRTUAL_CLOCK_LEAD: Duration = Duration::from_secs(7 * 86_400);
 ///
 /// # Panics
 ///
-/// Within a tokio runtime, and if a run fails. It fails if the test returns an error or reaches its
-/// [time limit](Testbed::set_time_limit). It also fails if any task, handler or blocking work of
-/// the run panics, even if the program catches that panic.
+/// Within a tokio runtime, without seeds, and if a run fails. It fails if the test returns an error
+/// or reaches its [time limit](Testbed::set_time_limit). It also fails if any task, handler or
+/// blocking work of the run panics, even if the program catches that panic. The tasks that are left
+/// when the test returns are cancelled, so await each task that checks something.
 ///
 /// The text has the faults, each member's view, the path of a report page, and the command that
 /// repeats the run. The faults of a chaos test are first shrunk, until the failure needs each of
@@ -89,6 +90,10 @@ pub fn for_each_seed(
             .collect(),
         _ => seeds.into_iter().collect(),
     };
+    assert!(
+        !seeds.is_empty(),
+        "`for_each_seed` needs at least one seed; give it a range such as `1..=10`"
+    );
     let faults = env::var(FAULTS_VAR).ok();
     for seed in seeds {
         if let Some(failed) = run(seed, faults.clone(), false, &test) {
@@ -191,9 +196,8 @@ fn run(
     if let Err(panic) = catch_unwind(drive) {
         first_failure.record(Failure::from_panic(&*panic));
     }
-    FirstFailure::set_current(None);
-    let failed = first_failure.get().map(|failure| {
-        let at = testbed.elapsed();
+    let at = testbed.elapsed();
+    let failed_run = |failure| {
         let net = testbed.network.lock();
         FailedRun {
             failure,
@@ -202,11 +206,14 @@ fn run(
             views: net.running.describe(&net.transcript),
             chaos_plan: testbed.chaos_plan.lock().take(),
         }
-    });
+    };
+    let failed = first_failure.get().map(failed_run);
     drop(context);
+    // Destructors and blocking work can still panic during the shutdown.
     testbed.processes.shutdown();
     drop(runtime);
-    failed
+    FirstFailure::set_current(None);
+    failed.or_else(|| first_failure.get().map(failed_run))
 }
 
 /// Lets the test and all processes take turns, until the test ends.

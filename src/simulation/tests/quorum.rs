@@ -150,7 +150,7 @@ async fn run_quorum_faults(network: Testbed, voters: usize) -> TestResult<()> {
         #[expect(unreachable_code, reason = "it gives the program a type")]
         Ok::<_, Box<dyn Error + Send + Sync>>(())
     };
-    network.spawn(&last, program);
+    drop(network.spawn(&last, program));
     let is_back = async || {
         while seen.lock().expect("nobody panics").last() != Some(&Majority) {
             sleep(POLL_INTERVAL).await;

@@ -162,12 +162,12 @@ fn paused_simulated_task_sees_time_jump_on_resume() {
         cluster(&network, 2).await?;
         let ticks = Arc::new(Mutex::new(vec![Instant::now()]));
         let written = Arc::clone(&ticks);
-        network.spawn(2, async move {
+        drop(network.spawn(2, async move {
             loop {
                 sleep(Duration::from_millis(100)).await;
                 written.lock().expect("nobody panics").push(Instant::now());
             }
-        });
+        }));
         sleep(secs(1)).await;
         network.pause(2);
         sleep(secs(7)).await;

@@ -1,11 +1,13 @@
 //! What makes a run of the testbed fail, and what the failure says.
 
+use std::env;
 use std::error::Error;
 use std::fs;
 use std::future::pending;
 use std::io;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
+use std::panic::{self, AssertUnwindSafe, catch_unwind};
+use std::process::Command;
+use std::sync::{Arc, mpsc};
 use std::thread;
 
 use parking_lot::Mutex;
@@ -89,6 +91,108 @@ fn panic_in_handler_fails_seed() {
     assert_contains(&text, &["seed 1: it explodes\n"]);
 }
 
+struct ExplodesOnDrop;
+
+impl Drop for ExplodesOnDrop {
+    fn drop(&mut self) {
+        explode();
+    }
+}
+
+#[test]
+fn panic_during_shutdown_fails_seed() {
+    async fn hold<T>(_value: T) {
+        pending().await
+    }
+    let starts: [fn(&Testbed); 3] = [
+        |_| drop(tokio::spawn(hold(ExplodesOnDrop))),
+        |network| drop(network.spawn("a", hold(ExplodesOnDrop))),
+        |_| {
+            // The blocking work has begun, and continues when the runtime drops its tasks.
+            let (sender, receiver) = mpsc::sync_channel(0);
+            spawn_blocking(move || {
+                while receiver.recv().is_ok() {}
+                explode();
+            });
+            sender.send(()).unwrap();
+            tokio::spawn(hold(sender));
+        },
+    ];
+    for start in starts {
+        let text = failure_of(async |network| {
+            drop(network.node("a"));
+            start(&network);
+            Ok(())
+        });
+        assert_contains(&text, &["seed 1: it explodes\n"]);
+    }
+}
+
+/// Runs the current test again in a process of its own, because the panic hook is global.
+fn in_own_process(test: impl FnOnce()) {
+    const IS_CHILD: &str = "PHALANX_TEST_IS_CHILD";
+    if env::var_os(IS_CHILD).is_some() {
+        return test();
+    }
+    let output = Command::new(env::current_exe().unwrap())
+        .args(["--exact", thread::current().name().unwrap()])
+        .env(IS_CHILD, "1")
+        .output()
+        .unwrap();
+    assert_contains(&String::from_utf8_lossy(&output.stdout), &["ok. 1 passed"]);
+}
+
+#[test]
+fn replaced_panic_hook_hides_no_panic() {
+    async fn explode_in_task(_: Testbed) -> TestResult {
+        let _ = tokio::spawn(async { explode() }).await;
+        Ok(())
+    }
+    let replace_hook = || panic::set_hook(Box::new(|info| println!("{info}")));
+    in_own_process(|| {
+        for_each_seed([1], async |_| Ok(()));
+        replace_hook();
+        assert_contains(&failure_of(explode_in_task), &["it explodes"]);
+        let text = failure_of(async |network| {
+            replace_hook();
+            explode_in_task(network).await
+        });
+        assert_contains(&text, &["the panic hook was replaced"]);
+    });
+}
+
+#[test]
+fn logging_panic_hook_does_not_deadlock() {
+    in_own_process(|| {
+        panic::set_hook(Box::new(|info| tracing::error!("{info}")));
+        let faults: [Case; 3] = [
+            (|network| network.crash("c"), "there is no member c"),
+            (|network| _ = network.cut_one_way("a", "a"), "affects no"),
+            (
+                |network| {
+                    let cut = network.add_rule(FaultRule::everywhere(None, FaultEffect::Cut));
+                    (0..2).for_each(|_| network.remove_rule(cut));
+                },
+                "the rule is not active",
+            ),
+        ];
+        for (fault, expected) in faults {
+            let text = failure_of(async |network| {
+                drop(network.node("a"));
+                fault(&network);
+                Ok(())
+            });
+            assert_contains(&text, &[expected]);
+        }
+    });
+}
+
+#[test]
+#[should_panic(expected = "needs at least one seed")]
+fn empty_seed_range_panics() {
+    for_each_seed(1..1, async |_| Ok(()));
+}
+
 #[test]
 fn panic_of_other_thread_is_ignored() {
     for_each_seed([1], async |_| {
@@ -105,7 +209,7 @@ fn fault_without_effect_fails_seed() {
         (|network| network.crash("a"), "a runs outside its process"),
         (
             |network| {
-                network.spawn("a", pending::<()>());
+                drop(network.spawn("a", pending::<()>()));
                 network.pause("a");
             },
             "a runs outside its process",
@@ -165,10 +269,8 @@ fn time_limit_names_waits_views_and_faults() {
         network.crash("b");
         let b = network.spawn("b", network.node("b").start()).await??;
         b.joined().await?;
-        network.spawn(
-            "b",
-            async move { b.wait_until(|live| live.len() == 3).await },
-        );
+        let wait = async move { b.wait_until(|live| live.len() == 3).await };
+        drop(network.spawn("b", wait));
         network.partition(&[&["a"], &["b"]]);
         a.wait_until(|live| live.len() == 3).await?;
         Ok(())
