@@ -6,7 +6,8 @@
 //! * A crash loses the keys of one member. `LiveView::owners` returns the members that would store
 //!   replicas.
 //! * If a member returns after a partition, a pause or a crash, the cache is cleared. Its keys may
-//!   have had two owners, and nobody knows whose value is newer.
+//!   have had two owners, and nobody knows whose value is newer. This needs a member that has seen
+//!   it disappear. If all of them have left meanwhile, its old values stay.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
