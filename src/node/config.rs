@@ -277,11 +277,6 @@ impl NodeConfig {
                 ConfigFieldError::QuicWithoutTls,
             ));
         }
-        if self.transport == Transport::Quic && self.runtime.is_some() {
-            return Err(ConfigField::Transport.invalid()(
-                ConfigFieldError::QuicSimulated,
-            ));
-        }
         not_zero(!self.handshake_timeout.is_zero())
             .map_err(ConfigField::HandshakeTimeout.invalid())?;
         if self.voters.len() > VOTERS_MAX {

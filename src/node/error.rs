@@ -145,9 +145,6 @@ pub enum ConfigFieldError {
     /// Some parameters contradict each other.
     #[error(transparent)]
     Swim(#[from] SwimConfigError),
-    /// The node uses a simulated network, which has no QUIC.
-    #[error("a simulated network does not support QUIC. Use tcp")]
-    QuicSimulated,
     /// The node uses QUIC without TLS.
     #[error("QUIC requires TLS. Set certificates, or use tcp")]
     QuicWithoutTls,

@@ -92,4 +92,3 @@ pub use x509::peer_role::PeerRole;
 pub use x509::pem::PemError;
 #[cfg(any(test, feature = "issue"))]
 pub use x509::pem::certificates_to_pem;
-pub use x509::signature::fill_random;

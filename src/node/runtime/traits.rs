@@ -1,9 +1,8 @@
 //! [`NodeRuntime`]: the interface between a node and its operating system.
 //!
-//! The default is the real system. It has sockets with the buffers of
-//! [`SocketOptions`](crate::transport::tcp::SocketOptions), and its resolver, clock, randomness and
-//! threads. A simulated network can replace it, and the node does not notice. The node gets its
-//! monotonic time and its timers from tokio.
+//! The default is the real system. It has sockets with the buffers of [`SocketOptions`], and its
+//! resolver, clock, randomness and threads. A simulated network can replace it, and the node does
+//! not notice. The node gets its monotonic time and its timers from tokio.
 
 use std::any::Any;
 use std::fmt;
@@ -17,6 +16,7 @@ use rustls::crypto::SecureRandom;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 
+use crate::transport::tcp::SocketOptions;
 use phalanx_protocol::membership::{Event, QuorumStatus};
 use phalanx_time::Timestamp;
 
@@ -25,7 +25,8 @@ pub trait NodeRuntime: fmt::Debug + Send + Sync {
     /// Returns the wall clock. It decides whether certificates are valid.
     fn wall_clock(&self) -> Timestamp;
 
-    /// Returns random bytes. All randomness in a node comes from them, except that of TLS.
+    /// Returns random bytes. All randomness in a node comes from them, except that of TLS and
+    /// some of quinn's.
     ///
     /// # Errors
     ///
@@ -76,6 +77,12 @@ pub trait NodeRuntime: fmt::Debug + Send + Sync {
     ///
     /// The I/O error. In most cases, the port is in use.
     fn bind(&self, addr: SocketAddr) -> io::Result<Box<dyn AsyncUdpSocket>>;
+
+    /// Returns the options of sockets if this runtime is the operating system. QUIC then uses
+    /// quinn's faster socket instead of one from [`NodeRuntime::bind`].
+    fn system_sockets(&self) -> Option<&SocketOptions> {
+        None
+    }
 
     /// Receives each change of the node, so that a simulation can report it. The node may hold its
     /// locks during the call.

@@ -286,7 +286,7 @@ fn bind_quic(
     let next = || config.bind_port.checked_add(1).filter(|port| *port > 1);
     let port = config.quic_port.or_else(next).unwrap_or(0);
     let addr = SocketAddr::new(bound.ip(), port);
-    let endpoint = QuicEndpoint::bind(addr, &config.sockets, tls).map_err(StartError::BindQuic)?;
+    let endpoint = QuicEndpoint::bind(addr, config.runtime(), tls).map_err(StartError::BindQuic)?;
     let endpoint = endpoint.with_stream_window(config.messaging.stream_window.get());
     Ok(Some(Arc::new(QuicDialer::new(endpoint))))
 }

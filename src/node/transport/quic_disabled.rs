@@ -4,6 +4,7 @@
 use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use phalanx_gossip::wire::hello::ConnectionSide;
@@ -14,7 +15,8 @@ use super::LinkError;
 use super::handshake::SecuredStream;
 use super::messages::{FrameSink, QuicFrameReceiver};
 use super::pending_handshakes::HandshakePermit;
-use super::tcp::{BindError, SocketOptions};
+use super::tcp::BindError;
+use crate::runtime::traits::NodeRuntime;
 
 /// No endpoint.
 #[derive(Clone, Debug)]
@@ -38,7 +40,11 @@ impl QuicEndpoint {
     /// # Errors
     ///
     /// [`BindError`], always.
-    pub fn bind(addr: SocketAddr, _: &SocketOptions, _: &TlsContext) -> Result<Self, BindError> {
+    pub fn bind(
+        addr: SocketAddr,
+        _: Arc<dyn NodeRuntime>,
+        _: &TlsContext,
+    ) -> Result<Self, BindError> {
         let text = "this program was built without the feature `quic` of phalanx";
         Err(BindError {
             protocol: "UDP (QUIC)",

@@ -59,6 +59,10 @@ impl NodeRuntime for SocketOptions {
     fn bind(&self, addr: SocketAddr) -> io::Result<Box<dyn AsyncUdpSocket>> {
         Ok(Box::new(SystemUdpSocket::bind(addr, self)?))
     }
+
+    fn system_sockets(&self) -> Option<&SocketOptions> {
+        Some(self)
+    }
 }
 
 impl AsyncTcpStream for TcpStream {

@@ -35,7 +35,7 @@ pub enum PacketKind {
     Keys,
     /// A frame that requests or carries metadata.
     Metadata,
-    /// Bytes on a connection of a [`Testbed`](crate::Testbed), which has TLS.
+    /// Bytes on a connection of a [`Testbed`](crate::Testbed), over TLS or QUIC.
     Application,
 }
 

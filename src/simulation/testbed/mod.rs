@@ -426,6 +426,12 @@ impl Testbed {
         self.processes.set_timer_slack(slack);
     }
 
+    /// Returns the events and packets of the run so far.
+    #[cfg(test)]
+    pub(crate) fn transcript(&self) -> crate::Transcript {
+        self.network.lock().transcript.clone()
+    }
+
     /// Draws a number below `bound`. All numbers are equally likely, and the seed of the run
     /// decides them.
     pub fn random(&self, bound: u64) -> u64 {

@@ -331,7 +331,11 @@ impl SimNet {
         let Some(recipient) = host.filter(|_| is_open) else {
             return;
         };
-        let kind = PacketKind::of_datagram(payload);
+        let kind = match PacketKind::of_datagram(payload) {
+            // A real node sends no malformed gossip, so this is a packet of QUIC.
+            PacketKind::Malformed => PacketKind::Application,
+            kind => kind,
+        };
         let (held_by, copies) = self.fabric.send_datagram(
             now,
             node,

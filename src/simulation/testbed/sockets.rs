@@ -315,3 +315,93 @@ impl Drop for SimTcpStream {
         self.0.lock().close(self.1, is_unread);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::{
+        FaultEffect, FaultRule, IpProtocol, LossModel, Testbed, TranscriptEntry, for_each_seed,
+    };
+    use phalanx_node::transport::Transport;
+    use phalanx_node::{Node, Request};
+
+    type TestResult<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+    async fn start_with_quic(network: &Testbed, id: &str) -> TestResult<Node> {
+        let start = network.node(id).transport(Transport::Quic).start();
+        let node = network.spawn(id, start).await??;
+        let echo = async |request: Request| request.into_payload();
+        node.messenger().handle("echo", echo).forever();
+        Ok(node)
+    }
+
+    /// Sends a request of many packets from member 1 to member 2.
+    async fn echo(network: &Testbed, one: &Node) -> TestResult<()> {
+        let one = one.clone();
+        let request = async move {
+            one.wait_until(|live| live.len() == 2).await?;
+            let payload = Bytes::from_iter((0..=250).cycle().take(50_000));
+            let (messenger, to) = (one.messenger(), "2".parse()?);
+            assert!(messenger.request(&to, "echo", payload.clone()).await? == payload);
+            assert_eq!(one.quic_fallbacks(), 0);
+            Ok(())
+        };
+        network.spawn("1", request).await?
+    }
+
+    #[test]
+    fn quic_requests_need_no_tcp() {
+        for_each_seed([1], async |network| {
+            let one = start_with_quic(&network, "1").await?;
+            let _two = start_with_quic(&network, "2").await?;
+            one.wait_until(|live| live.len() == 2).await?;
+            sleep(Duration::from_secs(1)).await;
+            let tcp = Some(IpProtocol::Tcp);
+            network.add_rule(FaultRule::everywhere(tcp, FaultEffect::Cut));
+            echo(&network, &one).await
+        });
+    }
+
+    /// Returns all packets of a run with handshakes, loss, restarts and a pause.
+    fn quic_transcript(seed: u64) -> Vec<TranscriptEntry> {
+        let entries = Mutex::new(Vec::new());
+        for_each_seed([seed], async |network| {
+            let one = start_with_quic(&network, "1").await?;
+            for _ in 0..2 {
+                let _two = start_with_quic(&network, "2").await?;
+                echo(&network, &one).await?;
+                let loss = FaultEffect::Lose(LossModel::percent(10));
+                let loss = network.add_rule(FaultRule::everywhere(None, loss));
+                for _ in 0..5 {
+                    echo(&network, &one).await?;
+                }
+                network.remove_rule(loss);
+                network.crash("2");
+                one.wait_until(|live| live.len() == 1).await?;
+            }
+            // The dialer gives up, and then gets responses to the packets that have waited.
+            let _two = start_with_quic(&network, "2").await?;
+            one.wait_until(|live| live.len() == 2).await?;
+            network.pause("2");
+            let (messenger, to) = (one.messenger(), "2".parse()?);
+            network.spawn("1", async move { messenger.request(&to, "echo", "").await });
+            sleep(Duration::from_millis(3_100)).await;
+            assert_eq!(one.quic_fallbacks(), 1);
+            network.resume("2");
+            sleep(Duration::from_secs(1)).await;
+            *entries.lock() = network.transcript().entries().to_vec();
+            Ok(())
+        });
+        entries.into_inner()
+    }
+
+    #[test]
+    fn quic_packets_are_deterministic_per_seed() {
+        let first = quic_transcript(1);
+        assert!(first.len() > 1_000, "{} entries", first.len());
+        assert!(first == quic_transcript(1));
+        assert!(first != quic_transcript(2));
+    }
+}

@@ -129,15 +129,6 @@ pub(crate) fn belongs_to(key: &dyn SigningKey, certificate: &ParsedCertificate) 
         .is_some_and(|spki| spki == *certificate.spki())
 }
 
-/// Fills `bytes` from the source of randomness that TLS uses.
-///
-/// # Errors
-///
-/// If the system has no randomness.
-pub fn fill_random(bytes: &mut [u8]) -> Result<(), rustls::Error> {
-    Ok(provider().secure_random.fill(bytes)?)
-}
-
 /// Returns a description of a key that cannot sign handshakes, or `None` if it can.
 pub(crate) fn unusable_key(spki: &SubjectPublicKeyInfoDer<'_>) -> Option<String> {
     let parsed = SubjectPublicKeyInfo::from_der(spki.as_ref());

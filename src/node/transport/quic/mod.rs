@@ -16,9 +16,14 @@
 //!   (`carrier`). Therefore a lost packet delays only one of them.
 //! * If a certificate is refused, the peer receives the same code as over TCP. It is the error code
 //!   that closes the connection.
+//! * The socket, the clock and the randomness that decides the lengths and times of packets come
+//!   from the [`NodeRuntime`], so a simulated run can be repeated. The secrets of TLS, the key of
+//!   stateless resets and quinn's connection ids do not, because their values decide nothing.
 
 mod first_stream;
+mod runtime;
 mod streams;
+mod token_key;
 
 use std::any::Any;
 use std::io;
@@ -36,22 +41,23 @@ use rustls::crypto::aws_lc_rs::cipher_suite;
 use rustls::pki_types::CertificateDer;
 use rustls::quic::Suite;
 use rustls::{AlertDescription, Tls13CipherSuite};
-use socket2::{Domain, Protocol, Socket, Type};
 use tokio::time::timeout;
 
 use super::handshake::{SecuredStream, attach_correlation, with_handshake_timeout};
 use super::pending_handshakes::{HandshakePermit, PendingHandshakes};
-use super::socket_options::set_dual_stack;
-use super::tcp::{BindError, PENDING_HANDSHAKES_MAX, SocketOptions};
+use super::tcp::{BindError, PENDING_HANDSHAKES_MAX};
 use super::tls::session::TlsSession;
 use super::tls::{EXPORTER_LABEL, alert_code, certificate_code};
 use super::{LinkError, canonical};
+use crate::runtime::traits::NodeRuntime;
 use first_stream::QuicControlStream;
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::hash::sha256;
 use phalanx_gossip::wire::hello::{ConnectionSide, LinkSecurity};
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_trust::{ALPN_QUIC, PeerVerdict, TlsContext, VerifiedPeer, VerifyError, fill_random};
+use phalanx_trust::{ALPN_QUIC, PeerVerdict, TlsContext, VerifiedPeer, VerifyError};
+use runtime::{WallClock, bind};
+use token_key::TokenKey;
 
 /// The supported version of QUIC (RFC 9000).
 const VERSION: u32 = 1;
@@ -86,6 +92,7 @@ pub struct QuicEndpoint {
     server: ServerConfig,
     transport: Arc<TransportConfig>,
     pending: PendingHandshakes,
+    runtime: Arc<dyn NodeRuntime>,
 }
 
 /// An incoming connection whose address is validated.
@@ -118,7 +125,7 @@ impl QuicEndpoint {
     /// [`BindError`]. Nothing stays bound.
     pub fn bind(
         addr: SocketAddr,
-        options: &SocketOptions,
+        runtime: Arc<dyn NodeRuntime>,
         trust: &TlsContext,
     ) -> Result<Self, BindError> {
         let failed = |source| BindError {
@@ -128,26 +135,35 @@ impl QuicEndpoint {
         };
         let transport = Arc::new(transport_config(STREAM_WINDOW_MIN));
         let (crypto, _) = server_crypto(trust).map_err(failed)?;
-        let mut server = ServerConfig::with_crypto(crypto);
+        let token_key = TokenKey::new(&runtime.random_bytes().map_err(failed)?);
+        let mut server = ServerConfig::new(crypto, Arc::new(token_key));
         server
             .transport_config(Arc::clone(&transport))
             .validation_token_config(ValidationTokenConfig::default().sent(0).clone())
+            .time_source(Arc::new(WallClock(Arc::clone(&runtime))))
             .migration(false)
             .max_incoming(INCOMING_MAX)
             .incoming_buffer_size(INCOMING_LEN_MAX)
             .incoming_buffer_size_total(INCOMING_MAX as u64 * INCOMING_LEN_MAX / 4);
         let mut config = EndpointConfig::default();
-        config.supported_versions(vec![VERSION]);
-        let socket = bind(addr, options).map_err(failed)?;
-        let runtime = Arc::new(TokioRuntime);
-        let inner =
-            quinn::Endpoint::new(config, Some(server.clone()), socket, runtime).map_err(failed)?;
+        config
+            .supported_versions(vec![VERSION])
+            .rng_seed(Some(runtime.random_bytes().map_err(failed)?));
+        let socket = bind(addr, &*runtime).map_err(failed)?;
+        let inner = quinn::Endpoint::new_with_abstract_socket(
+            config,
+            Some(server.clone()),
+            socket,
+            Arc::new(TokioRuntime),
+        )
+        .map_err(failed)?;
         Ok(Self {
             port: inner.local_addr().map_err(failed)?.port(),
             inner,
             server,
             transport,
             pending: PendingHandshakes::new(PENDING_HANDSHAKES_MAX),
+            runtime,
         })
     }
 
@@ -207,11 +223,11 @@ impl QuicEndpoint {
         let crypto = QuicClientConfig::with_initial(tls, initial_suite())
             .map_err(|_| setup_error(QuicSetupError))?;
         let mut config = ClientConfig::new(Arc::new(crypto));
-        let mut first_id = [0; FIRST_ID_LEN];
-        fill_random(&mut first_id).map_err(setup_error)?;
+        let random = self.runtime.random_bytes().map_err(setup_error)?;
+        let first_id = &random[..FIRST_ID_LEN];
         let (first_id, correlation) = (
-            ConnectionId::new(&first_id),
-            CorrelationId::from_random(&first_id),
+            ConnectionId::new(first_id),
+            CorrelationId::from_random(first_id),
         );
         config
             .transport_config(Arc::clone(&self.transport))
@@ -238,9 +254,10 @@ impl QuicEndpoint {
         let Ok(addr) = self.inner.local_addr() else {
             return;
         };
+        let runtime = Arc::clone(&self.runtime);
         // quinn closes the socket in a separate task.
         drop(self);
-        let is_free = || bind(addr, &SocketOptions::default()).is_ok();
+        let is_free = || runtime.bind(addr).is_ok();
         let free = async {
             while !is_free() {
                 tokio::time::sleep(PORT_POLL_INTERVAL).await;
@@ -424,14 +441,6 @@ fn transport_config(stream_window: u32) -> TransportConfig {
         .send_window(without_reserve(WINDOW))
         .max_idle_timeout(None);
     config
-}
-
-fn bind(addr: SocketAddr, options: &SocketOptions) -> io::Result<std::net::UdpSocket> {
-    let socket = Socket::new(Domain::for_address(addr), Type::DGRAM, Some(Protocol::UDP))?;
-    set_dual_stack(&socket, addr)?;
-    options.apply(&socket)?;
-    socket.bind(&addr.into())?;
-    Ok(socket.into())
 }
 
 /// Returns the QUIC address of a member, in the form that a socket with the address `source` can

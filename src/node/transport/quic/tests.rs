@@ -7,6 +7,7 @@ use tokio::task::JoinHandle;
 
 use super::*;
 use crate::transport::handshake;
+use crate::transport::tcp::SocketOptions;
 use crate::transport::{TransportSecurity, link, tcp};
 use phalanx_gossip::wire::frame::{FRAME_MAGIC, Frame};
 use phalanx_time::Timestamp;
@@ -52,7 +53,7 @@ impl QuicTestCa {
 
 fn endpoint(trust: &TlsContext) -> (QuicEndpoint, SocketAddr) {
     let any = "127.0.0.1:0".parse().unwrap();
-    let endpoint = QuicEndpoint::bind(any, &SocketOptions::default(), trust).unwrap();
+    let endpoint = QuicEndpoint::bind(any, Arc::new(SocketOptions::default()), trust).unwrap();
     let port = endpoint.port();
     (endpoint, SocketAddr::new([127, 0, 0, 1].into(), port))
 }

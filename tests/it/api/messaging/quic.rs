@@ -137,7 +137,7 @@ async fn unauthenticated_quic_peer_cannot_send_requests() {
     let (one, _two) = fixture.pair().await;
     let trust = self_signed_context(&fixture.ca_pem().unwrap());
     let any = "127.0.0.1:0".parse().unwrap();
-    let endpoint = QuicEndpoint::bind(any, &SocketOptions::default(), &trust).unwrap();
+    let endpoint = QuicEndpoint::bind(any, Arc::new(SocketOptions::default()), &trust).unwrap();
     let addr = SocketAddr::new(one.addr().ip(), one.quic_port().unwrap());
     let dialed = endpoint.dial(addr, &[], &trust, TIMEOUT);
     let secured = with_timeout(dialed).await.unwrap();
@@ -197,7 +197,7 @@ async fn connect(stream_window: u32) -> (SecuredStream, SecuredStream) {
     let trust = TlsContext::from_pem(&pem, crate::support::now()).unwrap().0;
     let any: SocketAddr = "127.0.0.1:0".parse().unwrap();
     let [dialer, listener] = [(); 2].map(|()| {
-        let endpoint = QuicEndpoint::bind(any, &SocketOptions::default(), &trust).unwrap();
+        let endpoint = QuicEndpoint::bind(any, Arc::new(SocketOptions::default()), &trust).unwrap();
         endpoint.with_stream_window(stream_window)
     });
     let dial = async {

@@ -1,0 +1,94 @@
+//! Gives quinn the socket and the wall clock of a [`NodeRuntime`].
+//!
+//! quinn's timers and its monotonic clock are those of tokio, like the node's own.
+
+use std::io::{self, IoSliceMut};
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use quinn::udp::{RecvMeta, Transmit};
+use quinn::{Runtime, TimeSource, TokioRuntime, UdpPoller};
+use socket2::{Domain, Protocol, Socket, Type};
+
+use crate::runtime::traits::{AsyncUdpSocket, NodeRuntime};
+use crate::transport::socket_options::set_dual_stack;
+use phalanx_time::Timestamp;
+
+/// Binds a UDP socket. On the operating system it is quinn's own, which has segmentation offload
+/// and ECN.
+pub(super) fn bind(
+    addr: SocketAddr,
+    runtime: &dyn NodeRuntime,
+) -> io::Result<Arc<dyn quinn::AsyncUdpSocket>> {
+    let Some(options) = runtime.system_sockets() else {
+        return Ok(Arc::new(RuntimeSocket(runtime.bind(addr)?)));
+    };
+    let socket = Socket::new(Domain::for_address(addr), Type::DGRAM, Some(Protocol::UDP))?;
+    set_dual_stack(&socket, addr)?;
+    options.apply(&socket)?;
+    socket.bind(&addr.into())?;
+    TokioRuntime.wrap_udp_socket(socket.into())
+}
+
+/// The clock by which the tokens of address validation expire.
+pub(super) struct WallClock(pub(super) Arc<dyn NodeRuntime>);
+
+impl TimeSource for WallClock {
+    fn now(&self) -> SystemTime {
+        UNIX_EPOCH + self.0.wall_clock().saturating_since(Timestamp::ZERO)
+    }
+}
+
+/// A socket of a runtime that is not the operating system.
+#[derive(Debug)]
+struct RuntimeSocket(Box<dyn AsyncUdpSocket>);
+
+impl quinn::AsyncUdpSocket for RuntimeSocket {
+    fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
+        Box::pin(AlwaysWritable)
+    }
+
+    fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+        // An error would end the connection's task, but it only means that a datagram is lost.
+        let _ = self.0.send(transmit.destination, transmit.contents);
+        Ok(())
+    }
+
+    fn poll_recv(
+        &self,
+        context: &mut Context<'_>,
+        buffers: &mut [IoSliceMut<'_>],
+        meta: &mut [RecvMeta],
+    ) -> Poll<io::Result<usize>> {
+        let (len, addr) = ready!(self.0.poll_receive(context, &mut buffers[0]))?;
+        meta[0] = RecvMeta {
+            addr,
+            len,
+            stride: len,
+            ..RecvMeta::default()
+        };
+        Poll::Ready(Ok(1))
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.0.local_addr()
+    }
+
+    /// A simulated link drops datagrams above its MTU, so quinn can discover the MTU.
+    fn may_fragment(&self) -> bool {
+        false
+    }
+}
+
+/// [`AsyncUdpSocket::send`] never waits.
+#[derive(Debug)]
+struct AlwaysWritable;
+
+impl UdpPoller for AlwaysWritable {
+    fn poll_writable(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+}
