@@ -364,6 +364,23 @@ mod tests {
         });
     }
 
+    #[test]
+    fn stopped_node_frees_quic_port_despite_handshake() {
+        for_each_seed([1], async |network| {
+            let start = || network.node("1").transport(Transport::Quic).start();
+            let one = start().await?;
+            let _two = start_with_quic(&network, "2").await?;
+            one.wait_until(|live| live.len() == 2).await?;
+            network.pause("2");
+            let (messenger, to) = (one.messenger(), "2".parse()?);
+            let request = messenger.send_with_timeout(Duration::from_millis(100), &to, "echo", "");
+            assert!(request.await.is_err());
+            one.abort().await;
+            start().await?;
+            Ok(())
+        });
+    }
+
     /// Returns all packets of a run with handshakes, loss, restarts and a pause.
     fn quic_transcript(seed: u64) -> Vec<TranscriptEntry> {
         let entries = Mutex::new(Vec::new());

@@ -35,7 +35,7 @@ use std::time::Duration;
 use quinn::crypto::rustls::{HandshakeData, QuicClientConfig, QuicServerConfig};
 use quinn::{
     ClientConfig, Connecting, ConnectionError, ConnectionId, EndpointConfig, Incoming, ReadError,
-    ServerConfig, TokioRuntime, TransportConfig, ValidationTokenConfig, VarInt, WriteError,
+    ServerConfig, TransportConfig, ValidationTokenConfig, VarInt, WriteError,
 };
 use rustls::crypto::aws_lc_rs::cipher_suite;
 use rustls::pki_types::CertificateDer;
@@ -56,7 +56,7 @@ use phalanx_gossip::wire::hash::sha256;
 use phalanx_gossip::wire::hello::{ConnectionSide, LinkSecurity};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_trust::{ALPN_QUIC, PeerVerdict, TlsContext, VerifiedPeer, VerifyError};
-use runtime::{WallClock, bind};
+use runtime::{QuicTasks, WallClock, bind};
 use token_key::TokenKey;
 
 /// The supported version of QUIC (RFC 9000).
@@ -93,6 +93,7 @@ pub struct QuicEndpoint {
     transport: Arc<TransportConfig>,
     pending: PendingHandshakes,
     runtime: Arc<dyn NodeRuntime>,
+    tasks: Arc<QuicTasks>,
 }
 
 /// An incoming connection whose address is validated.
@@ -150,11 +151,12 @@ impl QuicEndpoint {
             .supported_versions(vec![VERSION])
             .rng_seed(Some(runtime.random_bytes().map_err(failed)?));
         let socket = bind(addr, &*runtime).map_err(failed)?;
+        let tasks = Arc::new(QuicTasks::default());
         let inner = quinn::Endpoint::new_with_abstract_socket(
             config,
             Some(server.clone()),
             socket,
-            Arc::new(TokioRuntime),
+            Arc::clone(&tasks) as _,
         )
         .map_err(failed)?;
         Ok(Self {
@@ -164,6 +166,7 @@ impl QuicEndpoint {
             transport,
             pending: PendingHandshakes::new(PENDING_HANDSHAKES_MAX),
             runtime,
+            tasks,
         })
     }
 
@@ -251,11 +254,14 @@ impl QuicEndpoint {
     pub async fn close(self, close_timeout: Duration) {
         self.inner.close(VarInt::from_u32(0), &[]);
         let _ = timeout(close_timeout, self.inner.wait_idle()).await;
+        // A closed connection keeps the socket for three probe timeouts (RFC 9000 §10.2). That is
+        // several seconds if its peer is slow or has never responded.
+        self.tasks.shutdown().await;
         let Ok(addr) = self.inner.local_addr() else {
             return;
         };
         let runtime = Arc::clone(&self.runtime);
-        // quinn closes the socket in a separate task.
+        // Aborted tasks of the node may still have a connection, and therefore the socket.
         drop(self);
         let is_free = || runtime.bind(addr).is_ok();
         let free = async {

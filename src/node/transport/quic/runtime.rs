@@ -1,4 +1,4 @@
-//! Gives quinn the socket and the wall clock of a [`NodeRuntime`].
+//! Gives quinn the socket and the wall clock of a [`NodeRuntime`], and owns quinn's tasks.
 //!
 //! quinn's timers and its monotonic clock are those of tokio, like the node's own.
 
@@ -7,11 +7,13 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
+use parking_lot::Mutex;
 use quinn::udp::{RecvMeta, Transmit};
-use quinn::{Runtime, TimeSource, TokioRuntime, UdpPoller};
+use quinn::{AsyncTimer, Runtime, TimeSource, TokioRuntime, UdpPoller};
 use socket2::{Domain, Protocol, Socket, Type};
+use tokio::task::JoinSet;
 
 use crate::runtime::traits::{AsyncUdpSocket, NodeRuntime};
 use crate::transport::socket_options::set_dual_stack;
@@ -31,6 +33,41 @@ pub(super) fn bind(
     options.apply(&socket)?;
     socket.bind(&addr.into())?;
     TokioRuntime.wrap_udp_socket(socket.into())
+}
+
+/// quinn's runtime for tokio, but with tasks that can be ended.
+#[derive(Debug, Default)]
+pub(super) struct QuicTasks(Mutex<JoinSet<()>>);
+
+impl QuicTasks {
+    /// Aborts all tasks, and waits until they have ended.
+    pub(super) async fn shutdown(&self) {
+        let mut tasks = std::mem::take(&mut *self.0.lock());
+        tasks.shutdown().await;
+    }
+}
+
+impl Runtime for QuicTasks {
+    fn new_timer(&self, at: Instant) -> Pin<Box<dyn AsyncTimer>> {
+        TokioRuntime.new_timer(at)
+    }
+
+    fn spawn(&self, future: Pin<Box<dyn Future<Output = ()> + Send>>) {
+        let mut tasks = self.0.lock();
+        while tasks.try_join_next().is_some() {}
+        tasks.spawn(future);
+    }
+
+    fn wrap_udp_socket(
+        &self,
+        socket: std::net::UdpSocket,
+    ) -> io::Result<Arc<dyn quinn::AsyncUdpSocket>> {
+        TokioRuntime.wrap_udp_socket(socket)
+    }
+
+    fn now(&self) -> Instant {
+        TokioRuntime.now()
+    }
 }
 
 /// The clock by which the tokens of address validation expire.
