@@ -18,6 +18,7 @@ mod slow_links;
 mod suspension;
 mod testbed;
 mod testbed_failures;
+mod whole_nodes;
 
 use std::time::Duration;
 
