@@ -298,8 +298,8 @@ zeebe:
         # ZEEBE_BROKER_CLUSTER_MEMBERSHIP_SUSPECTPROBES
         suspectProbes: 3
 
-        # Longest time for which a member is suspect before it is declared dead. A mass failure can
-        # add up to a quarter. Takes 1ms to 1d.
+        # Longest time for which a member is suspect. A mass failure can add up to a quarter.
+        # Takes 1ms to 1d.
         # ZEEBE_BROKER_CLUSTER_MEMBERSHIP_FAILURETIMEOUT
         failureTimeout: 10s
 
@@ -563,8 +563,8 @@ zeebe:
         # ZEEBE_GATEWAY_CLUSTER_MEMBERSHIP_SUSPECTPROBES
         suspectProbes: 3
 
-        # Longest time for which a member is suspect before it is declared dead. A mass failure can
-        # add up to a quarter. Takes 1ms to 1d.
+        # Longest time for which a member is suspect. A mass failure can add up to a quarter.
+        # Takes 1ms to 1d.
         # ZEEBE_GATEWAY_CLUSTER_MEMBERSHIP_FAILURETIMEOUT
         failureTimeout: 10s
 

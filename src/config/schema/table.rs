@@ -234,7 +234,7 @@ const MEMBERSHIP: &[SettingSpec] = &[
         .writes(|to, it| to.node.membership.probe_timeout = it.duration()),
     row("suspectProbes", ValueKind::Int { min: 1, max: 100 }, "3", "Pings in a probe: one direct, the others through other members.")
         .writes(|to, it| to.node.membership.suspect_probes = it.count()),
-    row("failureTimeout", LONG, "10s", "Longest time for which a member is suspect before it is declared dead. A mass failure can add up to a quarter.")
+    row("failureTimeout", LONG, "10s", "Longest time for which a member is suspect. A mass failure can add up to a quarter.")
         .writes(|to, it| to.node.membership.failure_timeout = it.duration()),
     row("syncInterval", LONG, "10s", "Time between two syncs.")
         .writes(|to, it| to.node.membership.sync_interval = it.duration()),
