@@ -403,7 +403,8 @@ mod tests {
             one.wait_until(|live| live.len() == 2).await?;
             network.pause("2");
             let (messenger, to) = (one.messenger(), "2".parse()?);
-            network.spawn("1", async move { messenger.request(&to, "echo", "").await });
+            let request = async move { messenger.request(&to, "echo", "").await };
+            drop(network.spawn("1", request));
             sleep(Duration::from_millis(3_100)).await;
             assert_eq!(one.quic_fallbacks(), 1);
             network.resume("2");

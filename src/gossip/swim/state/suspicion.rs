@@ -673,9 +673,9 @@ mod tests {
 
     #[test]
     fn proven_process_exit_does_not_wait_for_batch() {
-        let mut suspicions = confirmed(10, [(1, 0), (2, 2_000), (3, 2_000)]);
+        let mut suspicions = confirmed(10, [(1, 1_000), (2, 2_000), (3, 2_000)]);
         suspicions.set_proven(MemberIndex(1));
-        assert_eq!(deaths(suspicions), [300, 5_000, 5_000]);
+        assert_eq!(deaths(suspicions), [1_300, 5_000, 5_000]);
     }
 
     #[test]
