@@ -111,8 +111,9 @@ impl Membership {
     /// certificate of this node.
     fn send_requests(&mut self) {
         let (mut context, parts) = self.split();
+        // A node that leaves must end its poll too, or the deadline of the poll would stay due.
+        let verdicts = parts.connectivity.take_verdicts(context.now);
         if !parts.local.is_leaving_or_stopped() {
-            let verdicts = parts.connectivity.take_verdicts(context.now);
             match parts.identities.renew(&mut context, verdicts) {
                 RenewalStep::Poll(chain, members) => {
                     let request = parts

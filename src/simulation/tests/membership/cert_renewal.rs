@@ -7,7 +7,7 @@ use crate::engine::input::{DriverResponse, NodeInput};
 use crate::engine::world::SimWorld;
 use crate::tests::fault_injection::FaultHook;
 use crate::tests::secs;
-use crate::{Network, NetworkOptions, NodeId, plain_options};
+use crate::{FaultRule, Network, NetworkOptions, NodeId, plain_options};
 use phalanx_gossip::member::MemberState;
 use phalanx_gossip::wire::frame::PeerCheckFailure;
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -328,6 +328,26 @@ fn postponed_certificate_switch_completes_once_peers_renew() {
         let waiting = membership_of(&network, *node).certificates().pending();
         assert_eq!(waiting, None, "{}", network.transcript());
     }
+}
+
+/// The pause lets the deadline of the poll pass before the leave ends.
+#[test]
+fn leave_during_certificate_poll_does_not_spin() {
+    let authority = TestCa::new(1);
+    let (mut network, nodes) = cluster(3, 1, |number| authority.trust(number, 0), |_| {});
+    network.run_for(secs(2)).unwrap();
+    let (leaver, others) = (nodes[0], &nodes[1..]);
+    network.add_rule(FaultRule::partition(&[&[leaver], others]));
+    network.renew_certificate(leaver, authority.trust(0, 1), DEFAULT_TRUST_OVERLAP);
+    network.run_for(Duration::from_millis(100)).unwrap();
+    let pending = membership_of(&network, leaver).certificates().pending();
+    assert_eq!(pending.map(|pending| pending.rounds), Some(0));
+    network.command(leaver, |core, now| core.leave(now, now + secs(60)));
+    network.pause(leaver);
+    network.run_for(secs(15)).unwrap();
+    network.resume(leaver);
+    // An invariant forbids wakeups in a loop.
+    network.run_for(secs(1)).unwrap();
 }
 
 /// Makes all nodes except the first three report every certificate as untrusted.
