@@ -48,7 +48,9 @@ fn lifeguard_cuts_false_positives_by_95_percent() {
 
 #[ignore = "it takes a minute of processor time"]
 #[test]
-fn lifeguard_detects_failures_as_fast_as_swim() {
+fn lifeguard_detection_is_within_one_batch_of_swim() {
+    // With Lifeguard, the suspicions of 16 members wait for each other for up to this many seconds.
+    const BATCH_WINDOW: f64 = 3.0;
     let [swim, lifeguard] =
         [LifeguardFeatures::SWIM, LifeguardFeatures::LIFEGUARD].map(|features| {
             let mut first = threshold(setup(features), 16, 60_000 * MILLISECOND, 1).first;
@@ -59,7 +61,7 @@ fn lifeguard_detects_failures_as_fast_as_swim() {
     println!(
         "figure first detection of 16 of 128, median: {swim:.2} s without Lifeguard, {lifeguard:.2} s with"
     );
-    assert!((lifeguard / swim - 1.0).abs() <= 0.05);
+    assert!((0.95 * swim..=1.05 * swim + BATCH_WINDOW).contains(&lifeguard));
 }
 
 #[test]
