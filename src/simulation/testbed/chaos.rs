@@ -41,7 +41,7 @@ const DRAWS_MAX: usize = 1_000;
 /// phalanx::simulation::for_each_seed(1..=2, async |network| {
 ///     let chaos = network.chaos(3);
 ///     let nodes = chaos.run(|_, node| async { Ok(node.start().await?) }).await?;
-///     for node in nodes {
+///     for node in &nodes {
 ///         node.wait_until(|live| live.len() == 3).await?;
 ///     }
 ///     Ok(())
