@@ -49,6 +49,11 @@ impl BrokerFixture {
 
     /// Returns certificates of one CA for all brokers.
     pub(crate) fn certificates(&self) -> Vec<BrokerSecurity> {
+        self.certificates_for(self.size)
+    }
+
+    /// Returns this number of certificates of one CA.
+    pub(crate) fn certificates_for(&self, count: usize) -> Vec<BrokerSecurity> {
         let ca = DevCertificates::new(now()).unwrap();
         let node = |id| {
             let DevNodeFiles {
@@ -63,7 +68,7 @@ impl BrokerFixture {
                 trusted: None,
             })
         };
-        (0..self.size).map(node).collect()
+        (0..count).map(node).collect()
     }
 
     pub(crate) fn port(&self, id: usize) -> u16 {

@@ -525,11 +525,17 @@ fn lost_rack_of_processes_dies_together() {
     let Some(network) = NamespaceNetwork::new(2, &["10.77.0.N/24 dev eth0"]) else {
         return;
     };
-    let fixture = BrokerFixture::new((LEFT + LOST) as u16);
-    let start = |(id, security)| {
+    // Both namespaces use the same ports.
+    let fixture = BrokerFixture::new(LEFT as u16);
+    let start = |(id, security): (usize, _)| {
         let number = if id < LEFT { 1 } else { 2 };
-        let mut variables = fixture.variables(id, security, &[]);
+        let mut variables = fixture.variables(id % LEFT, security, &[]);
         variables.extend([
+            ("ZEEBE_BROKER_CLUSTER_NODEID", id.to_string()),
+            (
+                "ZEEBE_BROKER_CLUSTER_CLUSTERSIZE",
+                (LEFT + LOST).to_string(),
+            ),
             ("ZEEBE_BROKER_NETWORK_HOST", format!("10.77.0.{number}")),
             (
                 "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS",
@@ -540,7 +546,7 @@ fn lost_rack_of_processes_dies_together() {
         ChildProcess::spawn(&format!("node{id}"), &mut command, fixture.directory())
     };
     let brokers: Vec<_> = fixture
-        .certificates()
+        .certificates_for(LEFT + LOST)
         .iter()
         .enumerate()
         .map(start)
