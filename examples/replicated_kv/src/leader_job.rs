@@ -13,10 +13,10 @@ const STEP_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) async fn run(raft: Raft, id: RaftNodeId) {
     let mut last = None;
     loop {
-        let term = raft.metrics().borrow().current_term;
         // It succeeds only if a majority confirms that this node leads.
-        if raft.ensure_linearizable().await.is_ok() {
-            step(id, term, &mut last);
+        // The log entry has the leader's term.
+        if let Ok(Some(entry)) = raft.ensure_linearizable().await {
+            step(id, entry.leader_id.term, &mut last);
         }
         sleep(STEP_INTERVAL).await;
     }

@@ -3,14 +3,13 @@
 //! smaller, two groups of members could each have one.
 
 use std::collections::BTreeSet;
-use std::error::Error;
 use std::time::Duration;
 
 use openraft::{ChangeMembers, EmptyNode};
 use phalanx::{MemberId, MemberState, Node};
 use tokio::time::{sleep, timeout};
 
-use crate::{Raft, RaftNodeId};
+use crate::{BoxError, Raft, RaftNodeId};
 
 /// The longest time for a change. A new member also receives all data in this time.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -29,10 +28,14 @@ pub(crate) async fn reconcile_loop(node: Node, raft: Raft, id: RaftNodeId) {
             changed = metrics.changed() => if changed.is_err() { return },
             () = sleep(RETRY_INTERVAL) => {}
         }
-        if metrics.borrow_and_update().current_leader != Some(id) {
+        // Raft publishes each kind of metrics separately. After a restart, one kind can name this
+        // node as the leader while another has no voters yet. So one snapshot decides everything.
+        let server = metrics.borrow_and_update().clone();
+        if server.current_leader != Some(id) {
             continue;
         }
-        match timeout(CHANGE_TIMEOUT, reconcile(&node, &raft)).await {
+        let voters = server.membership_config.voter_ids().collect();
+        match timeout(CHANGE_TIMEOUT, reconcile(&node, &raft, voters)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => eprintln!("the voters stay as they are for now: {error}"),
             Err(_) => eprintln!("the voters stay as they are for now: no response in time"),
@@ -40,38 +43,27 @@ pub(crate) async fn reconcile_loop(node: Node, raft: Raft, id: RaftNodeId) {
     }
 }
 
-async fn reconcile(node: &Node, raft: &Raft) -> Result<(), Box<dyn Error + Send + Sync>> {
-    for id in changes(node, raft)? {
-        let change = if voters(raft).contains(&id) {
-            ChangeMembers::RemoveVoters([id].into())
-        } else {
-            // A new member receives the data of the others before it votes. Otherwise, its vote
-            // could delay them.
-            raft.add_learner(id, EmptyNode {}, true).await?;
-            ChangeMembers::AddVoterIds([id].into())
-        };
+/// Adds the live members that have no vote yet, and removes the voters that have left.
+async fn reconcile(node: &Node, raft: &Raft, voters: BTreeSet<RaftNodeId>) -> Result<(), BoxError> {
+    let live = node.live();
+    let live = live.iter().map(|member| member.id().as_str().parse());
+    for id in live.flatten().filter(|id| !voters.contains(id)) {
+        // A new member receives the data of the others before it votes. Otherwise, its vote could
+        // delay them.
+        raft.add_learner(id, EmptyNode {}, true).await?;
+        let change = ChangeMembers::AddVoterIds([id].into());
         raft.change_membership(change, false).await?;
-        eprintln!("the voters are {:?}", voters(raft));
+        eprintln!("{id} is a voter");
     }
-    Ok(())
-}
-
-/// Returns the live members that have no vote yet, and the voters that have left.
-fn changes(node: &Node, raft: &Raft) -> Result<Vec<RaftNodeId>, Box<dyn Error + Send + Sync>> {
-    let voters = voters(raft);
-    let mut changes: Vec<RaftNodeId> = node
-        .live()
-        .iter()
-        .filter_map(|member| member.id().as_str().parse().ok())
-        .filter(|id| !voters.contains(id))
-        .collect();
     for id in voters {
         let member = node.member(&MemberId::new(&id.to_string())?);
         if member.is_some_and(|member| member.state() == MemberState::Left) {
-            changes.push(id);
+            let change = ChangeMembers::RemoveVoters([id].into());
+            raft.change_membership(change, false).await?;
+            eprintln!("{id} is no longer a voter");
         }
     }
-    Ok(changes)
+    Ok(())
 }
 
 /// Returns the ids of the present voters.

@@ -65,8 +65,12 @@ async fn kill_leaders(transport: &'static str) {
         cluster.start(leader);
     }
 
-    // A fourth node receives the data, votes, and leaves.
     cluster.wait_for_leader("0,1,2").await;
+    let logs = cluster.logs();
+    assert!(!logs.contains("no longer a voter"), "{logs}");
+    assert!(!logs.contains("in term 0\n"), "{logs}");
+
+    // A fourth node receives the data, votes, and leaves.
     cluster.start(3);
     cluster.wait_for_leader("0,1,2,3").await;
     cluster.terminate(3).await;
