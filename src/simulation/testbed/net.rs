@@ -244,7 +244,7 @@ impl SimNet {
         self.fabric.rules()
     }
 
-    /// Drops all future segments of a host's connections. Returns whether it had a working one.
+    /// Drops all further segments of a host's connections. Returns whether it had a working one.
     pub(super) fn blackhole(&mut self, node: NodeId) -> bool {
         let text = "has all its connections blackholed";
         self.transcript
@@ -464,7 +464,9 @@ impl SimNet {
 
     fn arrive(&mut self, to: TcpEndpointId, segment: StreamChunk) {
         let is_data = segment.as_ref().is_ok_and(|bytes| !bytes.is_empty());
+        // The time of arrival includes retransmissions, so it can be seconds after a blackhole.
         if let Some(end) = self.connections.end(to)
+            && !end.inbound.is_blackholed
             && end.reader.send(segment).is_err()
             && is_data
         {
