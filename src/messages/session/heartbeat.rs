@@ -3,6 +3,10 @@
 //! An end that has received nothing for an interval sends a ping. If nothing comes until the
 //! timeout, the peer counts as lost. All received bytes count, so a busy connection sends no pings.
 //!
+//! Halfway between the ping and the timeout, the connection is stalled. A firewall may have
+//! forgotten it, so new calls need another one. Open calls and streams wait until the timeout,
+//! because the peer may only be paused.
+//!
 //! An end that receives bytes but has sent none for an interval sends a keepalive. On a slow
 //! network, the peer's ping may wait behind its data for longer than the timeout.
 
@@ -21,6 +25,8 @@ pub(crate) struct Heartbeat {
     last_received: Timestamp,
     last_sent: Timestamp,
     is_ping_due: bool,
+    /// The time at which the last ping became due. A full socket delays its sending.
+    ping_due_at: Timestamp,
     /// The time of the ping that awaits its pong.
     ping_sent_at: Option<Timestamp>,
     /// The token of the peer's last ping, if its pong is not sent yet. Earlier ones need none.
@@ -39,6 +45,7 @@ impl Heartbeat {
             last_received: now,
             last_sent: now,
             is_ping_due: true,
+            ping_due_at: now,
             ping_sent_at: None,
             pong: None,
             rtt: None,
@@ -86,10 +93,27 @@ impl Heartbeat {
         if now >= self.last_received + self.timeout {
             return true;
         }
-        if now >= self.last_received + self.interval && self.ping_sent_at.is_none() {
+        if now >= self.last_received + self.interval && !self.has_open_ping() {
             self.is_ping_due = true;
+            self.ping_due_at = now;
         }
         false
+    }
+
+    /// Returns when the connection is stalled if nothing arrives, or `None` if no pong is expected.
+    pub(crate) fn stall_deadline(&self) -> Option<Timestamp> {
+        // If this process was paused, its ping is late, and the peer needs time to respond.
+        let since = self.ping_due_at.max(self.last_received + self.interval);
+        let deadline = since + self.timeout.saturating_sub(self.interval) / 2;
+        self.awaits_pong().then_some(deadline)
+    }
+
+    const fn has_open_ping(&self) -> bool {
+        self.is_ping_due || self.ping_sent_at.is_some()
+    }
+
+    const fn awaits_pong(&self) -> bool {
+        self.has_open_ping() && !self.is_paused
     }
 
     pub(crate) fn handle_ping(&mut self, token: u64) {
@@ -134,8 +158,7 @@ impl Heartbeat {
     }
 
     pub(crate) fn next_timeout(&self) -> Timestamp {
-        let awaits_pong = !self.is_paused && (self.ping_sent_at.is_some() || self.is_ping_due);
-        let silence = if awaits_pong {
+        let silence = if self.awaits_pong() {
             self.timeout
         } else {
             self.interval.min(self.timeout)

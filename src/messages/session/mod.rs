@@ -180,7 +180,7 @@ impl MessageSession {
                 code: RefusalCode::Unreachable,
                 cause: CloseCause::Lost,
             });
-        } else if self.shutdown.idle_deadline().is_some_and(|at| at <= now) {
+        } else if self.shutdown_deadline().is_some_and(|at| at <= now) {
             self.shutdown(now);
         }
         self.advance(now);
@@ -456,7 +456,7 @@ impl MessageSession {
             return None;
         }
         let deadline = self.work.timers.first().map(|(at, _)| *at);
-        let others = [deadline, self.shutdown.idle_deadline()];
+        let others = [deadline, self.shutdown_deadline()];
         let first = others.into_iter().flatten().min();
         let heartbeat = self.heartbeat.next_timeout();
         Some(first.map_or(heartbeat, |at| at.min(heartbeat)))
@@ -640,6 +640,12 @@ impl MessageSession {
 
     /// Returns whether `Shutdown` may be sent. The calls and streams that have started are sent
     /// first, because none may start after it.
+    /// Returns when this end starts a graceful shutdown, because the connection is idle or stalled.
+    fn shutdown_deadline(&self) -> Option<Timestamp> {
+        let stall = self.heartbeat.stall_deadline().filter(|_| self.is_open());
+        stall.into_iter().chain(self.shutdown.idle_deadline()).min()
+    }
+
     fn is_shutdown_due(&self) -> bool {
         let is_due = self.shutdown.has_output() && self.close_reason.is_none();
         is_due && !self.outbound.has_unsent_head() && !self.work.has_unsent_open()

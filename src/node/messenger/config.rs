@@ -48,6 +48,7 @@ pub struct MessagingConfig {
     #[serde(with = "humantime_serde")]
     pub heartbeat_interval: Duration,
     /// The time without data after which a connection counts as lost. Longer than the interval.
+    /// Halfway between the two, new requests and streams change to another connection.
     #[serde(with = "humantime_serde")]
     pub heartbeat_timeout: Duration,
     /// The timeout of requests, messages and the opening of streams, if the call sets none. Not

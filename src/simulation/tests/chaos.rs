@@ -129,6 +129,27 @@ fn chaos_blackhole_silences_existing_connections() {
 }
 
 #[test]
+fn blackhole_drops_segments_in_flight() {
+    during_fault("link: {latency: 200ms}, for: 3s", async |network, nodes| {
+        let blackhole = async {
+            sleep(Duration::from_millis(300)).await;
+            network.blackhole("n2");
+        };
+        let (took, ()) = tokio::join!(biased; round_trip(&nodes[0], "n2"), blackhole);
+        assert_eq!(took, None);
+    });
+}
+
+#[test]
+fn requests_avoid_stalled_connection() {
+    during_fault("blackhole: n2", async |network, nodes| {
+        // The last reply came at 2 s, so the heartbeat timeout is at 17 s.
+        sleep(Duration::from_millis(12_500) - network.elapsed()).await;
+        assert!(round_trip(&nodes[0], "n2").await.is_some());
+    });
+}
+
+#[test]
 fn chaos_crash_restarts_program() {
     let starts = during_fault("crash: n2, for: 3s", async |network, nodes| {
         assert_eq!(network.process_state("n2"), ProcessState::Down);

@@ -335,6 +335,12 @@ fn silent_peer_is_pinged_then_disconnected() {
     let ping_at = pair.now + options.heartbeat_interval;
     pair.dialer.session.handle_timeout(ping_at);
     assert!(!pair.dialer.transmit(ping_at, usize::MAX).is_empty());
+    let stalled_at = pair.now + (options.heartbeat_interval + options.heartbeat_timeout) / 2;
+    assert_eq!(next_timeout(&pair.dialer), stalled_at);
+    assert!(pair.dialer.session.is_open());
+    pair.dialer.session.handle_timeout(stalled_at);
+    assert!(!pair.dialer.session.is_open());
+    assert_eq!(pair.dialer.session.close_reason(), None);
     assert_eq!(next_timeout(&pair.dialer), lost_at);
     pair.dialer.session.handle_timeout(lost_at);
     assert_eq!(
@@ -342,6 +348,24 @@ fn silent_peer_is_pinged_then_disconnected() {
         CloseCause::Lost
     );
     assert_eq!(pair.dialer.session.next_timeout(), None);
+}
+
+#[test]
+fn connection_with_full_socket_stalls() {
+    let mut session = SessionPair::new(SessionOptions::default()).dialer.session;
+    // The ping is due, but the driver has no room for it.
+    for second in 1..=10 {
+        assert!(session.is_open());
+        session.handle_timeout(START + Duration::from_secs(second));
+    }
+    assert!(!session.is_open());
+}
+
+#[test]
+fn local_pause_does_not_stall_connection() {
+    let mut pair = SessionPair::new(SessionOptions::default());
+    pair.advance_time(Duration::from_secs(12));
+    assert!(pair.dialer.session.is_open() && pair.listener.session.is_open());
 }
 
 #[test]

@@ -266,7 +266,7 @@ fn slow_transfer_outlasts_heartbeat_timeout() {
         let returned = pair.listener.transmit(pair.now, usize::MAX);
         pair.dialer.receive(pair.now, &returned);
     }
-    assert_eq!(pair.dialer.session.close_reason(), None);
+    assert!(pair.dialer.session.is_open());
 }
 
 #[test]

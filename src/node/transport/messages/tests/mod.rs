@@ -389,9 +389,11 @@ async fn silent_peer_fails_calls_as_not_sent() {
     let delivery = DeliveryStatus::NotSent;
     let timed_out = near.channel.request("x", pattern(10), short).await;
     assert_eq!(timed_out, Err(MessageError::TimedOut { delivery }));
-    let code = RefusalCode::Unreachable;
+    // The stall comes before the loss, unless this process was paused.
     let closed = near.channel.request("x", pattern(10), TEST_TIMEOUT).await;
-    assert_eq!(closed, Err(MessageError::Closed { code, delivery }));
+    let closed = closed.unwrap_err();
+    assert!(matches!(closed, MessageError::Closed { .. }), "{closed}");
+    assert_eq!(closed.delivery(), delivery);
     assert!(near.task.await.unwrap().is_loss());
 }
 
