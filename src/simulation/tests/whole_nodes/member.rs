@@ -14,9 +14,7 @@ use crate::model::rng::SimRng;
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::{DeliveryStatus, MessageError};
 use phalanx_node::transport::messages::ByteStream;
-use phalanx_node::{
-    ConnectionInfo, IncomingStream, MessagingConfig, Node, NodeBuilder, ReloadError, Request,
-};
+use phalanx_node::{ConnectionInfo, IncomingStream, Node, NodeBuilder, ReloadError, Request};
 use phalanx_protocol::membership::QuorumStatus;
 
 const MESSAGE: &str = "message";
@@ -31,9 +29,6 @@ const WRITE_GAP_MAX: Duration = secs(1);
 const WRITES: usize = 3;
 /// The longest timeout of `drain` and `leave`. It is often too short for the open streams.
 const LEAVE_TIMEOUT_MAX: Duration = secs(2);
-/// Only this timeout ends a message connection that a firewall has forgotten. The default is 15 s,
-/// which leaves no time to reconnect if that is the last fault.
-const HEARTBEAT_TIMEOUT: Duration = secs(12);
 
 /// One node of a member, and the work that it does.
 #[derive(Clone)]
@@ -68,10 +63,6 @@ pub(super) async fn start(
 impl Member {
     async fn start(cluster: Arc<Cluster>, id: String, builder: NodeBuilder) -> TestResult<Self> {
         let builder = builder.voters(MEMBERS).transport(cluster.transport);
-        let builder = builder.messaging(MessagingConfig {
-            heartbeat_timeout: HEARTBEAT_TIMEOUT,
-            ..MessagingConfig::default()
-        });
         let tls = cluster.certificates.lock().tls_config(&id);
         let node = builder.tls(tls).start().await?;
         cluster.nodes.lock().insert(id.clone(), node.clone());

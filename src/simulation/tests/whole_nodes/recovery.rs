@@ -14,6 +14,8 @@ use phalanx_protocol::membership::QuorumStatus;
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15);
 /// The subject of requests that only test a connection.
 pub(super) const PING: &str = "ping";
+/// A request that went into a forgotten connection must not keep the check from trying a new one.
+const PING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Waits until all members agree on the view and the metadata, have quorum, and have got a new
 /// reply from each other.
@@ -51,7 +53,9 @@ async fn wait_until_none(deadline: Instant, defect: impl Fn() -> Option<String>)
 
 /// Sends requests until one succeeds.
 async fn ping(node: Node, to: MemberId) {
-    while node.messenger().request(&to, PING, "").await.is_err() {
+    let messenger = node.messenger();
+    let request = || messenger.request_with_timeout(PING_TIMEOUT, &to, PING, "");
+    while request().await.is_err() {
         sleep(POLL_INTERVAL).await;
     }
 }
