@@ -246,6 +246,6 @@ fn main() -> Result<(), BoxError> {
     }
     println!("With the bug, the test fails as it should.");
     simulation::for_each_seed(SEEDS, async |network| test(network, false).await);
-    println!("Without the bug, {} seeds pass.", SEEDS.end());
+    println!("Without the bug, all seeds pass.");
     Ok(())
 }
