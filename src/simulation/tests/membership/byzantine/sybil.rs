@@ -242,10 +242,9 @@ fn acking_sybils_do_not_hide_failures() {
     assert!(during <= Duration::from_millis(500));
 }
 
-/// The cluster has fewer key groups than a burst has pings. The Sybil members ack until they are
-/// validated, and then fall silent.
-#[test]
-fn silent_sybils_cause_no_chain_of_bursts() {
+/// Returns a cluster with fewer key groups than a burst has pings. Its Sybil members have acked
+/// until they were validated, and are now silent.
+fn with_silent_sybils() -> SybilAttack {
     let mut sybil_attack = SybilAttack::new(1);
     sybil_attack.join(HONEST + 1);
     sybil_attack.network.add_fault_hooks(&[ACK_AS_SYBILS]);
@@ -253,10 +252,19 @@ fn silent_sybils_cause_no_chain_of_bursts() {
     ACKING_SYBILS.set(Some((sybil_attack.attacker, sybil_attack.sybils.clone())));
     sybil_attack.continue_for(15);
     ACKING_SYBILS.set(None);
-    let network = &mut sybil_attack.network;
-    let first = sybil_attack.honest[0];
-    let bursts = |network: &Network| network.membership(first).unwrap().stats().swim.probe_bursts;
-    let before = bursts(network);
+    sybil_attack
+}
+
+/// Returns the number of bursts that the first honest member has started.
+fn bursts(sybil_attack: &SybilAttack) -> u64 {
+    let first = sybil_attack.network.membership(sybil_attack.honest[0]);
+    first.unwrap().stats().swim.probe_bursts
+}
+
+#[test]
+fn silent_sybils_cause_no_chain_of_bursts() {
+    let mut sybil_attack = with_silent_sybils();
+    let before = bursts(&sybil_attack);
     let accuse = |core: &mut Membership, now| {
         let accusations = [1, 2].map(|number| {
             let member = core.member(&plain_options(number).local.id).unwrap();
@@ -265,9 +273,23 @@ fn silent_sybils_cause_no_chain_of_bursts() {
         let to = plain_options(0).local.id;
         ByzantineNode::new(core, now).send_message(&to, &GossipMessage::Gossip, &accusations);
     };
-    network.command(sybil_attack.attacker, accuse);
-    network.run_for(secs(3)).unwrap();
-    assert_eq!(bursts(network) - before, 1);
+    sybil_attack.network.command(sybil_attack.attacker, accuse);
+    sybil_attack.network.run_for(secs(3)).unwrap();
+    assert_eq!(bursts(&sybil_attack) - before, 1);
+}
+
+/// A real failure starts the bursts, and Sybil members fill the larger samples.
+#[test]
+fn silent_sybils_do_not_prolong_real_bursts() {
+    let mut sybil_attack = with_silent_sybils();
+    let before = bursts(&sybil_attack);
+    for node in sybil_attack.honest.split_off(2) {
+        sybil_attack.network.vanish(node);
+    }
+    sybil_attack.continue_for(10);
+    let started = bursts(&sybil_attack) - before;
+    println!("figure bursts after a mass failure among sybils: {started}");
+    assert!((2..=3).contains(&started), "{started}");
 }
 
 #[test]
