@@ -78,6 +78,8 @@ impl Heartbeat {
     /// each interval.
     pub(crate) fn pause(&mut self, now: Timestamp) {
         self.is_paused = true;
+        // The peer has heard nothing since the last bytes of this end, and must not see a stall.
+        self.last_received = self.last_received.min(self.last_sent);
         if now >= self.last_received + self.interval.min(self.timeout) {
             self.last_received = now;
             self.is_keepalive_due = true;

@@ -638,14 +638,14 @@ impl MessageSession {
             || credit.streams > self.streams.peer_slots()
     }
 
-    /// Returns whether `Shutdown` may be sent. The calls and streams that have started are sent
-    /// first, because none may start after it.
     /// Returns when this end starts a graceful shutdown, because the connection is idle or stalled.
     fn shutdown_deadline(&self) -> Option<Timestamp> {
         let stall = self.heartbeat.stall_deadline().filter(|_| self.is_open());
         stall.into_iter().chain(self.shutdown.idle_deadline()).min()
     }
 
+    /// Returns whether `Shutdown` may be sent. The calls and streams that have started are sent
+    /// first, because none may start after it.
     fn is_shutdown_due(&self) -> bool {
         let is_due = self.shutdown.has_output() && self.close_reason.is_none();
         is_due && !self.outbound.has_unsent_head() && !self.work.has_unsent_open()

@@ -362,6 +362,21 @@ fn connection_with_full_socket_stalls() {
 }
 
 #[test]
+fn backpressure_does_not_delay_keepalive() {
+    let options = SessionOptions::default();
+    let mut pair = SessionPair::new(options);
+    pair.now += options.heartbeat_interval / 2;
+    pair.call("x", Bytes::new(), true);
+    let sent = pair.dialer.transmit(pair.now, usize::MAX);
+    pair.listener.receive(pair.now, &sent);
+    pair.listener.session.handle_paused(pair.now);
+    let keepalive_at = pair.listener.session.next_timeout().unwrap();
+    assert_eq!(keepalive_at, START + options.heartbeat_interval);
+    pair.listener.session.handle_paused(keepalive_at);
+    assert!(!pair.listener.transmit(keepalive_at, usize::MAX).is_empty());
+}
+
+#[test]
 fn local_pause_does_not_stall_connection() {
     let mut pair = SessionPair::new(SessionOptions::default());
     pair.advance_time(Duration::from_secs(12));

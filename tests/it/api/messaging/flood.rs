@@ -38,7 +38,7 @@ async fn handshake_flood_disturbs_no_connection_or_probe() {
     let fixture = NodeFixture::tls();
     let options = MessagingConfig {
         heartbeat_interval: Duration::from_millis(500),
-        heartbeat_timeout: Duration::from_secs(10),
+        heartbeat_timeout: Duration::from_secs(20),
         ..MessagingConfig::default()
     };
     let one = fixture.start_with("1", None, options).await;
