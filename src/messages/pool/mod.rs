@@ -20,6 +20,12 @@ const WAITERS_MAX: usize = 4_096;
 /// The delay before a member is dialed again after it refused the connection for a transient
 /// reason.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The time after which another dial starts beside one in flight, if callers wait. A firewall may
+/// have forgotten the first one. It is longer than a QUIC handshake with its fallback to TCP.
+const HEDGE_DELAY: Duration = Duration::from_secs(5);
+/// The most hedged dials beside one dial. Each counts against the limit of connections with the
+/// member, which must leave room for the member's own dials.
+const HEDGES_MAX: u8 = 3;
 /// The delay before a member is dialed again to replace a connection with a previous certificate.
 const REPLACE_DELAY: Duration = Duration::from_secs(10);
 /// The minimum time for announcing the leave, if open requests have used up the deadline.
@@ -138,8 +144,14 @@ enum DialState {
     Idle,
     /// The member will be dialed again at this time, if a caller still needs that.
     Backoff(Timestamp),
-    /// A dial is in flight.
-    InFlight,
+    /// The driver is asked to dial.
+    Requested,
+    /// A dial is in flight. Hedged dials may run beside it, but their failures are ignored.
+    InFlight {
+        link: LinkId,
+        hedges: u8,
+        hedge_at: Timestamp,
+    },
 }
 
 // Called on behalf of callers.
@@ -243,10 +255,22 @@ impl ConnectionPool {
         to: &MemberId,
         dialed: Result<LinkId, ConnectError>,
     ) {
+        if let Ok(link) = dialed {
+            self.links.insert(link, to.clone());
+        }
+        let member = self.members.get_mut(to);
+        let Some(member) = member.filter(|member| member.dial == DialState::Requested) else {
+            return;
+        };
         let refused = |code| MessageError::Refused { code };
         let error = match dialed {
             Ok(link) => {
-                self.links.insert(link, to.clone());
+                let hedge_at = now + HEDGE_DELAY;
+                member.dial = DialState::InFlight {
+                    link,
+                    hedges: 0,
+                    hedge_at,
+                };
                 return;
             }
             Err(ConnectError::NotAMember) => MessageError::NotAMember,
@@ -262,7 +286,10 @@ impl ConnectionPool {
 
     /// Records that a dial has failed, or that its connection was lost before it carried data.
     pub fn handle_dial_failed(&mut self, now: Timestamp, link: LinkId, code: RefusalCode) {
-        if let Some(to) = self.links.remove(&link) {
+        if let Some(to) = self.links.remove(&link)
+            && let Some(member) = self.members.get(&to)
+            && matches!(member.dial, DialState::InFlight { link: first, .. } if first == link)
+        {
             self.fail_dial(now, &to, &MessageError::from_dial(code));
         }
     }
@@ -439,15 +466,15 @@ impl ConnectionPool {
 }
 
 impl ConnectionPool {
-    /// Dials a member, unless a dial is in flight.
+    /// Dials a member, unless a dial is requested or in flight.
     fn start_dial(&mut self, to: &MemberId) {
         let Some(member) = self.members.get_mut(to) else {
             return;
         };
-        if member.dial == DialState::InFlight {
+        if let DialState::Requested | DialState::InFlight { .. } = member.dial {
             return;
         }
-        member.dial = DialState::InFlight;
+        member.dial = DialState::Requested;
         let task = if *to == self.local {
             self.loopback_count += 1;
             PoolNodeTask::ConnectLocally(PoolConnectionId::Local(self.loopback_count))
@@ -496,10 +523,20 @@ impl ConnectionPool {
             self.outputs
                 .push_back(PoolOutput::Checkout { waiter, result });
         }
-        if matches!(member.dial, DialState::Backoff(until) if until <= now) {
-            member.dial = DialState::Idle;
-            if !member.waiters.is_empty() || member.is_outdated(self.certificate) {
-                self.start_dial(to);
+        if member.next_dial().is_some_and(|at| at <= now) {
+            if let DialState::InFlight {
+                hedges, hedge_at, ..
+            } = &mut member.dial
+            {
+                *hedges += 1;
+                *hedge_at = now + HEDGE_DELAY;
+                let task = PoolNodeTask::Dial(to.clone());
+                self.outputs.push_back(PoolOutput::Node(task));
+            } else {
+                member.dial = DialState::Idle;
+                if !member.waiters.is_empty() || member.is_outdated(self.certificate) {
+                    self.start_dial(to);
+                }
             }
         }
         self.remove_if_unused(to);
@@ -586,11 +623,18 @@ impl MemberConnections {
 
     fn next_timeout(&self) -> Option<Timestamp> {
         let waiter = self.waiters.first().map(|waiter| waiter.deadline);
-        let dial = match self.dial {
+        waiter.into_iter().chain(self.next_dial()).min()
+    }
+
+    /// Returns when the backoff ends, or when a hedged dial starts.
+    fn next_dial(&self) -> Option<Timestamp> {
+        match self.dial {
             DialState::Backoff(until) => Some(until),
-            DialState::Idle | DialState::InFlight => None,
-        };
-        waiter.into_iter().chain(dial).min()
+            DialState::InFlight {
+                hedges, hedge_at, ..
+            } if hedges < HEDGES_MAX && !self.waiters.is_empty() => Some(hedge_at),
+            _ => None,
+        }
     }
 }
 

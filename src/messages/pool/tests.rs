@@ -124,6 +124,61 @@ fn only_transient_dial_failures_are_retried() {
     }
 }
 
+/// Returns a pool with a waiting caller, its first dial, and two hedged ones.
+fn pool_with_hedged_dials(caller: PoolWaiter) -> ConnectionPool {
+    let mut pool = pool();
+    pool.connect(&id("c"), caller);
+    let mut now = START;
+    for number in 1..=3 {
+        pool.handle_timeout(now);
+        assert_eq!(outputs(&mut pool), [dial("c")]);
+        pool.handle_dialed(now, &id("c"), Ok(LinkId::dialed(number)));
+        now += HEDGE_DELAY;
+        assert_eq!(pool.next_timeout(), Some(now));
+    }
+    pool
+}
+
+#[test]
+fn hedged_dial_serves_waiting_callers() {
+    let caller = waiter(1, LATER);
+    let mut pool = pool_with_hedged_dials(caller);
+    pool.handle_opened(&id("c"), dialed(2), FIRST);
+    assert_eq!(outputs(&mut pool), [checkout(caller, Ok(dialed(2)))]);
+    assert_eq!(pool.next_timeout(), None);
+}
+
+#[test]
+fn only_first_dial_fails_waiting_callers() {
+    let caller = waiter(1, LATER);
+    let mut pool = pool_with_hedged_dials(caller);
+    let code = RefusalCode::Unreachable;
+    pool.handle_dial_failed(START, LinkId::dialed(2), code);
+    pool.handle_dialed(START, &id("c"), Err(ConnectError::TooMany));
+    assert_eq!(outputs(&mut pool), []);
+    pool.handle_dial_failed(START, LinkId::dialed(1), code);
+    let error = MessageError::Unreachable { code };
+    assert_eq!(outputs(&mut pool), [checkout(caller, Err(error))]);
+    pool.handle_dial_failed(START, LinkId::dialed(3), code);
+    assert!(pool.members.is_empty() && pool.links.is_empty());
+}
+
+#[test]
+fn hedged_dials_are_limited() {
+    let mut pool = pool_with_hedged_dials(waiter(1, LATER));
+    pool.handle_timeout(START + 3 * HEDGE_DELAY);
+    assert_eq!(outputs(&mut pool), [dial("c")]);
+    assert_eq!(pool.next_timeout(), Some(LATER));
+}
+
+#[test]
+fn dial_without_callers_is_not_hedged() {
+    let caller = waiter(1, LATER);
+    let mut pool = pool_with_hedged_dials(caller);
+    pool.cancel(&id("c"), caller);
+    assert_eq!(pool.next_timeout(), None);
+}
+
 #[test]
 fn caller_near_deadline_gets_dial_error_without_retry() {
     let mut pool = pool();

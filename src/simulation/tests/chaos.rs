@@ -11,6 +11,7 @@ use super::secs;
 use super::testbed_failures::{TestResult, assert_contains, failure_of};
 use crate::{ProcessState, Testbed, for_each_seed};
 use phalanx_gossip::member::MemberId;
+use phalanx_node::transport::Transport;
 use phalanx_node::{Node, NodeBuilder, Request};
 
 const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
@@ -146,6 +147,54 @@ fn requests_avoid_stalled_connection() {
         // The last reply came at 2 s, so the heartbeat timeout is at 17 s.
         sleep(Duration::from_millis(12_500) - network.elapsed()).await;
         assert!(round_trip(&nodes[0], "n2").await.is_some());
+    });
+}
+
+#[test]
+fn request_survives_blackhole_during_handshake() {
+    during_fault("link: {latency: 200ms}, for: 3s", async |network, nodes| {
+        let (messenger, to) = (nodes[1].messenger(), nodes[2].local());
+        let request = messenger.request(to.id(), "echo", "");
+        let blackhole = async {
+            sleep(Duration::from_millis(500)).await;
+            network.blackhole("n3");
+        };
+        let began = Instant::now();
+        let (reply, ()) = tokio::join!(biased; request, blackhole);
+        reply.unwrap();
+        assert_eq!(began.elapsed().as_secs(), 5);
+    });
+}
+
+/// A blackhole affects only TCP. The members stay alive here, because they probe over TCP.
+#[test]
+fn requests_avoid_stalled_quic_connection() {
+    for_each_seed([1], async |network| {
+        let cut = "- {at: 3s, for: 20s, cut: {a: n1, b: n2, protocol: udp}}";
+        let chaos = network.chaos(3).duration(secs(23)).replay(cut);
+        let first = Arc::new(Mutex::new(None));
+        let program = |id, builder: NodeBuilder| {
+            let first = Arc::clone(&first);
+            async move {
+                let node = echo_server(builder.transport(Transport::Quic)).await?;
+                if id == "n1" {
+                    *first.lock() = Some(node.clone());
+                }
+                Ok(node)
+            }
+        };
+        let observe = async {
+            sleep(secs(2)).await;
+            let node = first.lock().clone().unwrap();
+            assert!(round_trip(&node, "n2").await.is_some());
+            sleep(secs(2)).await;
+            while round_trip(&node, "n2").await.is_none() {}
+            // The stall is at 12 s, and a QUIC handshake fails 3 s after its start.
+            assert!(network.elapsed() < secs(17), "{:?}", network.elapsed());
+            assert_eq!(node.quic_fallbacks(), 1);
+        };
+        tokio::join!(biased; chaos.run(program), observe).0?;
+        Ok(())
     });
 }
 
