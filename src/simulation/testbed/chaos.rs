@@ -88,6 +88,14 @@ impl Testbed {
             .flat_map(fault_lines)
             .collect()
     }
+
+    /// Returns the time at which the last fault of the chaos test ends.
+    #[cfg(test)]
+    pub(crate) fn chaos_healed_at(&self) -> Duration {
+        let plan = self.chaos_plan.lock();
+        let spans = plan.iter().flat_map(|plan| &plan.spans);
+        spans.filter_map(|span| span.end).max().unwrap_or_default()
+    }
 }
 
 impl Chaos {

@@ -8,8 +8,7 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::history::Work;
-use super::recovery::PING;
-use super::{Cluster, MEMBERS, POLL_INTERVAL, Phase, TestResult, payload, secs};
+use super::{Cluster, MEMBERS, POLL_INTERVAL, Phase, TestResult, payload, recovery, secs};
 use crate::model::rng::SimRng;
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::{DeliveryStatus, MessageError};
@@ -75,7 +74,7 @@ impl Member {
             random: Arc::new(random.into()),
         };
         let messenger = member.node.messenger();
-        messenger.handle(PING, async |_| ()).forever();
+        recovery::serve(&messenger);
         messenger
             .handle_with(MESSAGE, member.clone(), Self::handle_message)
             .forever();

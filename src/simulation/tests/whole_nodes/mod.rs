@@ -123,8 +123,14 @@ fn run_seeds(transport: Transport) {
     for kind in Work::ALL {
         let total: usize = runs.iter().filter_map(|work| work.get(&kind)).sum();
         println!("{transport}, {} seeds: {total} {kind:?}", runs.len());
-        // The faults of a single seed can prevent one kind of work.
-        assert!(total >= runs.len() / 2, "too little work: {kind:?}");
+        // A typical seed has at least 50 replies and streams. But its faults can prevent any kind
+        // of work, so only pairs of seeds have a minimum.
+        let is_frequent = matches!(kind, Work::Reply | Work::CompleteStream);
+        let per_pair = if is_frequent { 50 } else { 1 };
+        assert!(
+            total >= runs.len() / 2 * per_pair,
+            "too little work: {kind:?}"
+        );
     }
 }
 

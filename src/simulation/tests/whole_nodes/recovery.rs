@@ -3,59 +3,87 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::{sleep, timeout};
 
 use super::{Cluster, MEMBERS, POLL_INTERVAL, TestResult};
+use crate::Testbed;
 use phalanx_gossip::member::MemberId;
-use phalanx_node::Node;
+use phalanx_node::{IncomingStream, Messenger, Node};
 use phalanx_protocol::membership::QuorumStatus;
 
 /// The time after the last fault within which the cluster must be whole.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15);
-/// The subject of requests that only test a connection.
-pub(super) const PING: &str = "ping";
+/// The least time for the check. Members drain and restart until it begins, also without faults.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(10);
+/// The subject of requests and streams that only test a connection.
+const PING: &str = "ping";
 /// A request that went into a forgotten connection must not keep the check from trying a new one.
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Waits until all members agree on the view and the metadata, have quorum, and have got a new
-/// reply from each other.
+/// Handles the requests and streams of the check.
+pub(super) fn serve(messenger: &Messenger) {
+    messenger.handle(PING, async |_| ()).forever();
+    let finish = async |incoming: IncomingStream| {
+        let mut stream = incoming.accept();
+        if stream.read_bytes().await == Ok(None) {
+            let _ = stream.finish();
+        }
+    };
+    messenger.handle_streams(PING, finish).forever();
+}
+
+/// Waits until all members agree on the view and the metadata, have quorum, and have completed a
+/// new request and a new stream with each other.
 pub(super) async fn check(cluster: &Cluster) -> TestResult<()> {
-    let deadline = Instant::now() + RECOVERY_TIMEOUT;
+    let network = &cluster.network;
+    let healed_at = network.chaos_healed_at();
+    let deadline = (healed_at + RECOVERY_TIMEOUT).max(network.elapsed() + RESTART_TIMEOUT);
     let has_all = || {
         (cluster.nodes.lock().len() < MEMBERS.len()).then(|| "a member still restarts".to_owned())
     };
-    wait_until_none(deadline, has_all).await?;
+    wait_until_none(network, deadline, has_all).await?;
     let nodes = cluster.nodes.lock().clone();
     let mut pings = Vec::new();
     for (from, node) in &nodes {
         for to in MEMBERS {
-            let ping = cluster.network.spawn(from, ping(node.clone(), to.parse()?));
+            let ping = network.spawn(from, ping(node.clone(), to.parse()?));
             pings.push((from, to, ping));
         }
     }
     let defect = || {
         let unanswered = pings.iter().find(|(.., ping)| !ping.is_finished());
-        let unanswered = unanswered.map(|(from, to, _)| format!("{from} gets no reply from {to}"));
+        let unanswered = unanswered
+            .map(|(from, to, _)| format!("a request or stream from {from} to {to} fails"));
         disagreement(&nodes).or(unanswered)
     };
-    wait_until_none(deadline, defect).await
+    wait_until_none(network, deadline, defect).await
 }
 
-async fn wait_until_none(deadline: Instant, defect: impl Fn() -> Option<String>) -> TestResult<()> {
+async fn wait_until_none(
+    network: &Testbed,
+    deadline: Duration,
+    defect: impl Fn() -> Option<String>,
+) -> TestResult<()> {
     while let Some(defect) = defect() {
-        if Instant::now() >= deadline {
-            return Err(format!("{defect}, {RECOVERY_TIMEOUT:?} after the last fault").into());
+        if network.elapsed() >= deadline {
+            let waited = deadline - network.chaos_healed_at();
+            return Err(format!("{defect}, {waited:?} after the last fault").into());
         }
         sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
-/// Sends requests until one succeeds.
+/// Repeats a request and a stream until both succeed.
 async fn ping(node: Node, to: MemberId) {
     let messenger = node.messenger();
-    let request = || messenger.request_with_timeout(PING_TIMEOUT, &to, PING, "");
-    while request().await.is_err() {
+    let attempt = async || {
+        messenger.request(&to, PING, "").await.ok()?;
+        let mut stream = messenger.open_stream(&to, PING).await.ok()?;
+        stream.finish().ok()?;
+        stream.read_bytes().await.ok()
+    };
+    while timeout(PING_TIMEOUT, attempt()).await != Ok(Some(None)) {
         sleep(POLL_INTERVAL).await;
     }
 }
