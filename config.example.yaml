@@ -113,7 +113,7 @@ zeebe:
 
         # File with revoked certificates: lines of `phalanx certs revoke`, or PEM.
         # ZEEBE_BROKER_NETWORK_SECURITY_REVOKEDCERTIFICATESPATH
-        revokedCertificatesPath:
+        # revokedCertificatesPath:
 
         # Trust the system's CAs. auto does it if they signed a listed certificate and none is self-signed. Takes auto,
         # true, false.
@@ -254,11 +254,11 @@ zeebe:
 
       # Join token, a secret that all nodes share. It is never sent.
       # ZEEBE_BROKER_CLUSTER_TOKEN
-      token:
+      # token:
 
       # File whose first line is the join token. The second line may have another accepted one.
       # ZEEBE_BROKER_CLUSTER_TOKENFILE
-      tokenFile:
+      # tokenFile:
 
       # Compression of messages from 1KB on, if the other end supports it. Takes NONE, GZIP, SNAPPY.
       # ZEEBE_BROKER_CLUSTER_MESSAGECOMPRESSION
@@ -379,11 +379,11 @@ zeebe:
 
       # Join token, a secret that all nodes share. It is never sent.
       # ZEEBE_GATEWAY_CLUSTER_TOKEN
-      token:
+      # token:
 
       # File whose first line is the join token. The second line may have another accepted one.
       # ZEEBE_GATEWAY_CLUSTER_TOKENFILE
-      tokenFile:
+      # tokenFile:
 
       # Compression of messages from 1KB on, if the other end supports it. Takes NONE, GZIP, SNAPPY.
       # ZEEBE_GATEWAY_CLUSTER_MESSAGECOMPRESSION
@@ -430,7 +430,7 @@ zeebe:
 
         # File with revoked certificates: lines of `phalanx certs revoke`, or PEM.
         # ZEEBE_GATEWAY_CLUSTER_SECURITY_REVOKEDCERTIFICATESPATH
-        revokedCertificatesPath:
+        # revokedCertificatesPath:
 
         # Trust the system's CAs. auto does it if they signed a listed certificate and none is self-signed. Takes auto,
         # true, false.
@@ -593,11 +593,11 @@ management:
 
     # Token that requests to the management port must have (Authorization: Bearer).
     # MANAGEMENT_SERVER_TOKEN
-    token:
+    # token:
 
     # File whose first line is this token. The second line may have another accepted one.
     # MANAGEMENT_SERVER_TOKENFILE
-    tokenFile:
+    # tokenFile:
 
     # Allow /metrics without the token.
     # MANAGEMENT_SERVER_METRICSPUBLIC

@@ -67,6 +67,13 @@ impl Settings {
             }
             match variable.or(in_file) {
                 Some(blank) if blank.is_blank() && key.rejects_blank() => {
+                    // An empty variable has its own warning.
+                    if key.is_access_control() && variable.is_none() {
+                        let remedy = format!("give it a value. {}", removal_hint(key));
+                        let text = "is empty, so it has no effect";
+                        let warning = Diagnostic::new(Some(key), &blank.source, text, remedy);
+                        diagnostics.warnings.push(warning);
+                    }
                     bare_keys.push((key, blank.source.clone()));
                     Setting::default_of(key)
                 }

@@ -119,6 +119,7 @@ pub(super) fn build_config(
         return (node, None);
     }
     admin.tls = validator.management_tls(admin_tls);
+    validator.missing_client_ca();
     validator.unused_client_ca(&admin);
     validator.base_path(&mut admin);
     validator.admin_auth(&admin);
@@ -389,6 +390,17 @@ impl<'a> ConfigValidator<'a> {
                 .for_each(|clients| clients.is_required = mode == "need"),
         }
         Some(tls)
+    }
+
+    /// Reports that client certificates are required, but cannot be verified.
+    fn missing_client_ca(&mut self) {
+        let client_auth = self.setting(".ssl.clientAuth");
+        let authorities = self.setting(".ssl.trustCertificate");
+        if client_auth.text() == "need" && !authorities.is_set() {
+            let text = format!("is need, but {} is not set", authorities.key);
+            let remedy = "set it to a PEM file with the CAs of the clients, or remove clientAuth";
+            self.error(client_auth, text, remedy);
+        }
     }
 
     /// Reports client CAs that protect nothing. Without TLS and a token, that is an error, because

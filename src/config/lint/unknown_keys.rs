@@ -70,6 +70,9 @@ impl Diagnostics {
         };
         let suffix = owner.and_then(|_| foreign_names::match_suffix(&tls_typos::split_words(name)));
         let remedy = match (owner, suffix) {
+            // The nearest key in the same section may be the TLS switch, and `false` would turn
+            // TLS off.
+            _ if word.ends_with("udpenabled") => did_you_mean(source, name, udp_switch(checked)),
             (_, Some((SettingEquivalent::Advice(advice), _))) => advice.to_owned(),
             (Some(owner), Some((SettingEquivalent::Setting(setting), _))) => {
                 did_you_mean(source, name, schema::security_key(owner, setting))
@@ -154,6 +157,17 @@ fn did_you_mean(source: &SettingSource, name: &str, key: &SettingKey) -> String 
     format!("did you mean {}?", suggestion(source, name, key))
 }
 
+/// Returns the UDP switch for the kind of node to which a strict section belongs.
+fn udp_switch(checked: &str) -> &'static SettingKey {
+    let role = if checked.starts_with("zeebegateway") {
+        Role::Gateway
+    } else {
+        Role::Broker
+    };
+    let switch = schema::keys_of(role).find(|key| key.is_udp_switch());
+    switch.expect("each kind of node has the switch")
+}
+
 /// Returns the nearest key of a section. A key within edit distance 1 comes first, then one with
 /// the same last part, preferably with a default, and then the most similar one.
 fn nearest(word: &str, section: &str) -> &'static SettingKey {
@@ -176,7 +190,7 @@ fn nearest(word: &str, section: &str) -> &'static SettingKey {
     nearest.expect("every checked section has keys").key
 }
 
-/// Returns the access control key that `word` names in a wrong section.
+/// Returns the access control key or the UDP switch that `word` names in a wrong section.
 fn misplaced_access_control(word: &str, section: Role) -> Option<&'static SettingKey> {
     let is_nearby = RELATED_SECTIONS.iter().any(|start| word.starts_with(start));
     if !is_nearby || OTHER_SERVICES.iter().any(|part| word.contains(part)) {
@@ -191,7 +205,7 @@ fn misplaced_access_control(word: &str, section: Role) -> Option<&'static Settin
         if key.is_identity_rule() {
             word.contains("peeridentity")
         } else {
-            key.is_access_control() && has_same_suffix(key)
+            (key.is_access_control() || key.is_udp_switch()) && has_same_suffix(key)
         }
     };
     let is_management = word.starts_with("management");

@@ -93,6 +93,11 @@ impl SettingKey {
         self.path.ends_with(".security.enabled")
     }
 
+    /// Returns whether the key switches gossip over UDP on.
+    pub(crate) fn is_udp_switch(&self) -> bool {
+        self.path.ends_with(".udpEnabled")
+    }
+
     /// Returns whether the key is a list of identity rules.
     pub(crate) const fn is_identity_rule(&self) -> bool {
         matches!(self.spec.kind, ValueKind::IdentityRule(_))
@@ -120,6 +125,7 @@ impl SettingKey {
             ".ssl.keyStore",
             ".ssl.trustCertificate",
             ".systemRoots",
+            ".trustedCertificatesPath",
             ".udpEnabled",
         ];
         self.is_access_control() || suffixes.iter().any(|suffix| self.path.ends_with(suffix))

@@ -21,6 +21,7 @@ fn names() -> Vec<(Role, &'static SettingKey, &'static str)> {
         ".peerIdentity.",
         ".revoked",
         ".trustCertificate",
+        ".trustedCertificatesPath",
         ".udpEnabled",
         ".clientAuth",
         ".ssl.certificate",
@@ -219,7 +220,19 @@ fn empty_security_setting_in_file_is_rejected() {
             }
         }
         let (_, warnings) = load_values(section, &format!("{name}:"), &[]).unwrap();
-        assert_eq!(warnings, "", "{name}");
+        let is_warned = warnings.contains("is empty, so it has no effect");
+        assert_eq!(is_warned, key.is_access_control(), "{name}: {warnings}");
+        assert_eq!(warnings.lines().count(), usize::from(is_warned), "{name}");
+    }
+}
+
+#[test]
+fn required_client_certificate_needs_ca() {
+    for certificate in ["", ", certificate: a, certificatePrivateKey: b"] {
+        let yaml = format!("management.server.ssl: {{clientAuth: need{certificate}}}");
+        let error = load_values(Role::Broker, &yaml, &[]).unwrap_err();
+        assert!(error.contains("is need, but"), "{error}");
+        assert!(error.contains("ssl.trustCertificate"), "{error}");
     }
 }
 
@@ -251,6 +264,7 @@ fn security_setting_in_wrong_section_causes_warning() {
     for (name, meant) in [
         ("camunda.cluster.token", "zeebe.broker.cluster.token?"),
         ("camunda.cluster.token-file", "cluster.tokenFile?"),
+        ("camunda.cluster.udp-enabled", "network.udp-enabled?"),
         ("zeebe.broker.token", "zeebe.broker.cluster.token?"),
         ("management.token", "management.server.token?"),
         ("management.tokenFile", "management.server.tokenFile?"),
@@ -267,6 +281,18 @@ fn security_setting_in_wrong_section_causes_warning() {
         let variable = schema::variable(name);
         let (_, warnings) = load_values(Role::Broker, switch, &[(&variable, "s3cret")]).unwrap();
         assert!(warnings.contains("is not read"), "{variable}: {warnings}");
+    }
+}
+
+#[test]
+fn misplaced_udp_switch_names_right_key() {
+    for section in ["network.security", "cluster"] {
+        let yaml = format!("zeebe.broker.{section}.udpEnabled: false");
+        let error = load_values(Role::Broker, &yaml, &[]).unwrap_err();
+        assert!(
+            error.contains("mean zeebe.broker.network.udpEnabled?"),
+            "{error}"
+        );
     }
 }
 

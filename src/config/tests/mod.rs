@@ -216,7 +216,11 @@ fn example_config_equals_defaults() {
 
 #[test]
 fn example_config_lists_every_key_and_env_var() {
-    let text = fs::read_to_string(EXAMPLE).unwrap();
+    let mut text = fs::read_to_string(EXAMPLE).unwrap();
+    // These keys are comments, because they cause a warning if they have no value.
+    for name in ["token:", "tokenFile:", "revokedCertificatesPath:"] {
+        text = text.replace(&format!("# {name}"), name);
+    }
     let root = yaml::parse(&text).unwrap();
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
     for section in SECTIONS {
