@@ -46,6 +46,22 @@ async fn timed_echo(from: &Node, to: &str) -> (Result<(), MessageError>, Duratio
     (reply.map(drop), began.elapsed())
 }
 
+#[test]
+fn drain_lists_crashed_member_as_unconfirmed_until_declared_dead() {
+    for_each_seed([1], async |network| {
+        let nodes = cluster(&network, 3).await?;
+        assert_eq!(nodes[0].drain(secs(30)).await.acknowledged, 2);
+        nodes[2].abort().await;
+        // The others declare it dead after 300 ms at the earliest.
+        let drained = nodes[0].drain(Duration::from_millis(200)).await;
+        assert_eq!(drained.acknowledged, 1, "{:?}", drained.unconfirmed);
+        assert_eq!(drained.unconfirmed, [nodes[2].local().id().clone()]);
+        let drained = nodes[0].drain(secs(30)).await;
+        assert_eq!((drained.acknowledged, drained.unconfirmed.len()), (1, 0));
+        Ok(())
+    });
+}
+
 /// Causes a fault in the process of the third of three members. Returns the median time until
 /// another member declares it dead.
 fn time_until_death(fault: impl Fn(&Testbed)) -> Duration {

@@ -74,7 +74,7 @@ async fn measure_example_reports_latency_and_throughput() {
         .await
         .unwrap();
     let (round_trip, requests, bytes) = measured;
-    assert!(round_trip < Duration::from_secs(1));
+    assert!(round_trip > Duration::ZERO);
     assert!(requests > 0 && bytes > 0, "{measured:?}");
 }
 

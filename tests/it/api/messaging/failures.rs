@@ -188,18 +188,27 @@ async fn handler_is_cancelled_when_caller_gives_up(fixture: NodeFixture) {
     // After this request there is a connection, so the next request is sent at once.
     let nobody = send_request(&one, "2", "nobody", "").await;
     assert_eq!(nobody, Err(MessageError::NoHandler));
-    let soon = Duration::from_millis(500);
-    let timed_out = messenger
-        .request_with_timeout(soon, &to, "never", "x")
-        .await;
-    let expected = MessageError::TimedOut { delivery: Unknown };
-    assert_eq!(timed_out, Err(expected));
-    until(|| counters.dropped() == 1).await;
+    // On a slow machine, a request can time out before it reaches the handler.
+    let mut timeout = Duration::from_millis(500);
+    loop {
+        let started = counters.started();
+        let request = messenger.request_with_timeout(timeout, &to, "never", "x");
+        let Err(MessageError::TimedOut { delivery }) = request.await else {
+            panic!("the request does not time out");
+        };
+        if counters.started() > started && delivery == Unknown {
+            break;
+        }
+        timeout *= 2;
+        assert!(timeout < Duration::from_secs(60), "{delivery:?}");
+    }
+    until(|| counters.dropped() == counters.started()).await;
     // A caller can also cancel its request.
+    let expected = counters.started() + 1;
     let waits = tokio::spawn(async move { messenger.request(&id("2"), "never", "x").await });
-    until(|| counters.started() == 2).await;
+    until(|| counters.started() == expected).await;
     waits.abort();
-    until(|| counters.dropped() == 2).await;
+    until(|| counters.dropped() == expected).await;
     assert_eq!(AdminHandle::new(&one).stats().messaging.calls, 0);
 }
 

@@ -13,8 +13,8 @@ use phalanx_trust::{DevCertificates, certificates_from_pem, certificates_to_pem}
 use serde_json::Value;
 
 use crate::cli::fixture::{
-    BrokerFixture, BrokerSecurity, TIMEOUT, alive, all_but, phalanx, request, request_with,
-    wait_for_view,
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, all_but, phalanx, request,
+    request_with, wait_for_view,
 };
 use crate::support::{is_installed, now, wait_until};
 
@@ -354,12 +354,8 @@ fn admin_server_rejects_bad_token_host_and_origin() {
     assert!(!log.contains(TOKEN), "{log}");
 }
 
-/// Half of the clients stream events, and the others read metrics, more often than any scraper.
-/// Measurements with and without them alternate, so that other work on this machine affects both.
-/// The test repeats them if the machine is too busy.
-#[test]
-fn admin_api_load_does_not_delay_probes() {
-    let fixture = BrokerFixture::new(2);
+/// Starts two brokers that probe each other often.
+fn start_probing_pair(fixture: &BrokerFixture) -> [BrokerProcess; 2] {
     let brokers = [0, 1].map(|id| {
         let mut variables = fixture.variables(id, &BrokerSecurity::Plain, &[0, 1]);
         variables.push((
@@ -369,6 +365,23 @@ fn admin_api_load_does_not_delay_probes() {
         fixture.start_with_env(id, &variables)
     });
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));
+    brokers
+}
+
+#[test]
+fn probes_continue_under_admin_api_load() {
+    let fixture = BrokerFixture::new(2);
+    let _brokers = start_probing_pair(&fixture);
+    assert!(round_trip_under_load(fixture.admin_port(0), 4) > 0.0);
+}
+
+/// Measurements with and without the clients alternate, so that other work on this machine affects
+/// both. The test repeats them if the machine is too busy.
+#[test]
+#[ignore = "it compares real times, and needs a quiet machine"]
+fn admin_api_load_does_not_delay_probes() {
+    let fixture = BrokerFixture::new(2);
+    let _brokers = start_probing_pair(&fixture);
     let port = fixture.admin_port(0);
     let failed = || {
         let names = ["phalanx_suspicions_total", "phalanx_probe_failures_total"];
@@ -398,7 +411,8 @@ const RATIO_MAX: f64 = 3.0;
 /// The time between two reads of one client.
 const SCRAPE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Like [`mean_round_trip`], while a hundred clients are active.
+/// Like [`mean_round_trip`], while a hundred clients are active. Half of them stream events, and
+/// the others read metrics, more often than any scraper.
 fn round_trip_under_load(port: u16, count: u32) -> f64 {
     let _streams: Vec<_> = (0..50).map(|_| EventStreamClient::open(port, "")).collect();
     let is_done = AtomicBool::new(false);
@@ -412,9 +426,10 @@ fn round_trip_under_load(port: u16, count: u32) -> f64 {
                 }
             });
         }
-        let round_trip = mean_round_trip(port, count);
+        // The clients must also end if the measurement panics.
+        let round_trip = scope.spawn(|| mean_round_trip(port, count)).join();
         is_done.store(true, Ordering::Relaxed);
-        round_trip
+        round_trip.unwrap()
     })
 }
 

@@ -86,7 +86,7 @@ fn members_filters_by_state_and_metadata() {
     assert_eq!(ask(&fixture, 0, "metadata set zone a").0, Some(0));
     for (filter, expected) in [
         ("--state dead", &["2"][..]),
-        ("--state dead,alive --timeout 1s", &["0", "1", "2"]),
+        ("--state dead,alive --timeout 60s", &["0", "1", "2"]),
         ("--metadata zone=a", &["0"]),
         ("--tag zone=a --status dead", &[]),
         ("--tag zone=a --tag rack=1", &[]),

@@ -60,9 +60,21 @@ fn killed_daemon_is_declared_dead_and_rejoins() {
 fn cloned_node_cannot_take_id_of_paused_member() {
     let fixture = BrokerFixture::new(4);
     let security = fixture.certificates();
-    let brokers: Vec<_> = (0..3)
-        .map(|id| fixture.start_with(id, &security[id], &[0]))
-        .collect();
+    let brokers = [0, 1, 2].map(|id| {
+        let mut variables = fixture.variables(id, &security[id], &[0]);
+        // A slow machine prolongs the pause, and a dead member would lose its id.
+        variables.extend([
+            (
+                "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_FAILURETIMEOUT",
+                "60s".to_owned(),
+            ),
+            (
+                "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_SUSPICIONFLOOR",
+                "60s".to_owned(),
+            ),
+        ]);
+        fixture.start_with_env(id, &variables)
+    });
     let all: Vec<&BrokerProcess> = brokers.iter().collect();
     wait_for_view(&all, &alive(0..3));
     let mut variables = fixture.variables(3, &security[2], &[0]);
