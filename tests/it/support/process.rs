@@ -112,6 +112,21 @@ impl ChildProcess {
     pub(crate) fn stderr(&self) -> String {
         String::from_utf8_lossy(&fs::read(&self.stderr).unwrap()).into_owned()
     }
+
+    /// Waits until its standard error contains `text`, and returns all of it. A process may log an
+    /// event after its other effects are visible.
+    #[cfg(feature = "daemon")]
+    pub(crate) fn wait_for_stderr(&self, text: &str) -> String {
+        let what = format!("{} logs `{text}`", self.name);
+        wait_until(&what, super::TIMEOUT, || {
+            let log = self.stderr();
+            if log.contains(text) {
+                Ok(log)
+            } else {
+                Err(log)
+            }
+        })
+    }
 }
 
 impl Drop for ChildProcess {

@@ -83,8 +83,9 @@ fn rolling_update_to_tls_sends_no_plaintext() {
         brokers[id] = start(&fixture, id, &security[id], &[]);
         until_ready(&fixture, id);
         if id > 0 {
-            let log = brokers[id].process.stderr();
-            assert!(log.contains("contact points have no TLS"), "{log}");
+            brokers[id]
+                .process
+                .wait_for_stderr("contact points have no TLS");
         }
         if let Some(tcpdump) = tcpdump {
             assert_no_plaintext(&tcpdump.finish(), id);
