@@ -356,7 +356,6 @@ impl ConnectionPool {
                 member.open.retain(|open| open.id != id);
             }
             self.remove_if_unused(&to);
-            self.leave_if_shut_down();
         }
     }
 
@@ -398,8 +397,8 @@ impl ConnectionPool {
         }
     }
 
-    /// Asks the node to leave at the deadline. After [`ConnectionPool::shutdown`], it asks earlier
-    /// if all requests and streams have ended. The earliest deadline counts.
+    /// Asks the node to leave at the deadline, or at [`ConnectionPool::finish_leave`] if that comes
+    /// first. The earliest deadline counts.
     pub fn leave(&mut self, deadline: Timestamp) {
         let previous = self.leave_deadline.unwrap_or(deadline);
         self.leave_deadline = Some(deadline.min(previous));
@@ -411,7 +410,21 @@ impl ConnectionPool {
         let open = self.members.values().flat_map(|member| &member.open);
         self.outputs
             .extend(open.map(|open| PoolOutput::Shutdown(open.id)));
-        self.leave_if_shut_down();
+    }
+
+    /// Returns whether the pool refuses new requests, and all its connections have ended.
+    #[must_use]
+    pub fn is_shut_down(&self) -> bool {
+        self.is_stopped && self.members.values().all(|member| member.open.is_empty())
+    }
+
+    /// Asks the node to leave now, because its work has ended. This does nothing without an earlier
+    /// [`ConnectionPool::leave`].
+    pub fn finish_leave(&mut self) {
+        if let Some(deadline) = self.leave_deadline.take() {
+            let task = PoolNodeTask::Leave(deadline + LEAVE_TIMEOUT_MIN);
+            self.outputs.push_back(PoolOutput::Node(task));
+        }
     }
 
     /// Sets the reason that callers get when the pool refuses them, unless it has one.
@@ -445,7 +458,7 @@ impl ConnectionPool {
             self.handle_member_timeout(now, &to);
         }
         if self.leave_deadline.is_some_and(|deadline| deadline <= now) {
-            self.request_leave();
+            self.finish_leave();
         }
     }
 
@@ -567,19 +580,6 @@ impl ConnectionPool {
             .is_some_and(MemberConnections::is_unused)
         {
             self.members.remove(to);
-        }
-    }
-
-    fn leave_if_shut_down(&mut self) {
-        if self.is_stopped && self.members.values().all(|member| member.open.is_empty()) {
-            self.request_leave();
-        }
-    }
-
-    fn request_leave(&mut self) {
-        if let Some(deadline) = self.leave_deadline.take() {
-            let task = PoolNodeTask::Leave(deadline + LEAVE_TIMEOUT_MIN);
-            self.outputs.push_back(PoolOutput::Node(task));
         }
     }
 

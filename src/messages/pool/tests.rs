@@ -302,12 +302,15 @@ fn closing_one_loopback_connection_keeps_other() {
 }
 
 #[test]
-fn leave_waits_for_connections_to_close_until_deadline() {
+fn leave_waits_for_work_until_deadline() {
     let leave = || PoolOutput::Node(PoolNodeTask::Leave(LATER + LEAVE_TIMEOUT_MIN));
     let mut idle = pool();
     idle.leave(LATER);
-    assert_eq!(outputs(&mut idle), [], "handlers may be at work");
+    assert!(!idle.is_shut_down());
     idle.shutdown();
+    assert!(idle.is_shut_down());
+    assert_eq!(outputs(&mut idle), [], "handlers may be at work");
+    idle.finish_leave();
     assert_eq!(outputs(&mut idle), [leave()]);
     for closes_in_time in [true, false] {
         let mut pool = pool();
@@ -319,8 +322,11 @@ fn leave_waits_for_connections_to_close_until_deadline() {
         let stopped = checkout(waiter(1, LATER), Err(stopped("")));
         let shutdown = PoolOutput::Shutdown(dialed(1));
         assert_eq!(outputs(&mut pool), [dial("d"), stopped, shutdown]);
+        assert!(!pool.is_shut_down());
         if closes_in_time {
             pool.handle_closed(dialed(1));
+            assert!(pool.is_shut_down());
+            pool.finish_leave();
         } else {
             assert_eq!(pool.next_timeout(), Some(LATER));
             pool.handle_timeout(LATER);

@@ -500,6 +500,10 @@ impl Node {
     /// handlers can still send requests to others. Then the node tells the other members that it
     /// leaves. This takes a round trip, or up to half a second if no member acknowledges it.
     ///
+    /// A message that is in flight when the last handler ends is still handled, but the requests of
+    /// its handler fail with [`MessageError::NodeStopped`](crate::MessageError::NodeStopped). An earlier
+    /// [`Node::drain`] makes that rare, if senders choose members from the live view.
+    ///
     /// Do not wait for `leave` in a handler, because `leave` waits for the handler. Spawn a task
     /// instead.
     ///

@@ -635,7 +635,11 @@ impl MessagingState {
                 self.is_closed.send_replace(true);
                 self.registry.finished().await;
             }
-            self.pool.feed(|pool, _| pool.shutdown());
+            self.pool.shutdown().await;
+            // Messages and streams that were in flight have started handlers in the meantime. Such
+            // a handler can outlive its connection.
+            self.registry.finished().await;
+            self.pool.feed(|pool, _| pool.finish_leave());
         };
         tokio::join!(self.pool.run_timers(), shutdown);
     }

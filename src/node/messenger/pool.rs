@@ -29,6 +29,8 @@ pub(crate) struct ChannelPool {
     state: Mutex<PoolState>,
     /// Notifies [`ChannelPool::run_timers`] that something is due earlier than it expects.
     deadline_moved: Notify,
+    /// Notifies [`ChannelPool::shutdown`] that a connection has ended.
+    channel_closed: Notify,
 }
 
 struct PoolState {
@@ -102,6 +104,7 @@ impl ChannelPool {
             tasks,
             state: Mutex::new(state),
             deadline_moved: Notify::new(),
+            channel_closed: Notify::new(),
         }
     }
 
@@ -224,6 +227,16 @@ impl ChannelPool {
             state.remove_route(to, id);
             state.pool.handle_closed(id);
         });
+        self.channel_closed.notify_one();
+    }
+
+    /// Refuses new requests, and waits until the requests and streams of all connections have
+    /// ended.
+    pub(super) async fn shutdown(&self) {
+        self.feed(|pool, _| pool.shutdown());
+        while !self.lock().pool.is_shut_down() {
+            self.channel_closed.notified().await;
+        }
     }
 
     /// Handles the work that is due, until it is dropped.

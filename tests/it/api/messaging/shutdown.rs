@@ -2,6 +2,7 @@
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,6 +21,8 @@ over_all_transports!(
 );
 over_all_transports!(
     leave_waits_for_running_request,
+    leave_waits_for_message_in_flight,
+    leave_waits_for_stream_in_flight,
     expired_leave_fails_running_request,
     leave_skips_dropped_stream,
     leave_skips_cancelled_stream_open,
@@ -36,6 +39,8 @@ fn without_heartbeats() -> MessagingConfig {
 }
 
 const HOUR: Duration = Duration::from_secs(3_600);
+/// This is longer than a leave that waits for nothing.
+const SLOW_HANDLER_TIME: Duration = Duration::from_millis(700);
 
 /// In each round, a node with open streams stops in one of three ways. `PHALANX_STREAM_ROUNDS` sets
 /// the number of rounds.
@@ -138,6 +143,46 @@ async fn leave_waits_for_running_request(fixture: NodeFixture) {
     let request = send_request(&pair.client, "2", "gated", "");
     let (reply, ()) = tokio::join!(request, with_timeout(leave));
     assert_eq!(reply.unwrap().len(), 300_000);
+}
+
+/// The message arrives when the leave has found no running handler, and its handler outlives the
+/// connection.
+async fn leave_waits_for_message_in_flight(fixture: NodeFixture) {
+    let pair = ConnectedNodes::start(&fixture, without_heartbeats()).await;
+    let is_handled = Arc::new(AtomicBool::new(false));
+    let server = pair.server.messenger();
+    let _slow = server.handle_with("slow", Arc::clone(&is_handled), async |is_handled, _| {
+        tokio::time::sleep(SLOW_HANDLER_TIME).await;
+        is_handled.store(true, Ordering::SeqCst);
+    });
+    let (client, to) = (pair.client.messenger(), pair.server_id());
+    let send = client.send(&to, "slow", "x");
+    let (sent, _) = tokio::join!(send, with_timeout(pair.server.leave(HOUR)));
+    sent.unwrap();
+    assert!(is_handled.load(Ordering::SeqCst));
+}
+
+/// Both directions of the stream end, and with them the connection, before the handler reads.
+async fn leave_waits_for_stream_in_flight(fixture: NodeFixture) {
+    let pair = ConnectedNodes::start(&fixture, without_heartbeats()).await;
+    let (sender, mut received) = mpsc::unbounded_channel();
+    let server = pair.server.messenger();
+    let _slow = server.handle_streams_with("slow", sender, async |sender, stream| {
+        let mut stream = stream.accept();
+        stream.finish().unwrap();
+        tokio::time::sleep(SLOW_HANDLER_TIME).await;
+        sender.send(read_all(stream).await).unwrap();
+    });
+    let write = async {
+        let mut stream = super::fixture::open(&pair.client, "2", "slow")
+            .await
+            .unwrap();
+        stream.write_bytes(Bytes::from_static(b"x")).await.unwrap();
+        stream.finish().unwrap();
+        assert_eq!(read_all(stream).await, (0, Ok(())));
+    };
+    tokio::join!(write, with_timeout(pair.server.leave(HOUR)));
+    assert_eq!(received.try_recv(), Ok((1, Ok(()))));
 }
 
 async fn expired_leave_fails_running_request(fixture: NodeFixture) {
