@@ -107,6 +107,9 @@ pub(super) struct Diagnostics {
     pub(super) has_own_section: bool,
     /// A setting for the other kind of node.
     pub(super) other_section: Option<SettingSource>,
+    /// Warnings about access control for the other kind of node, by the path of this node's key
+    /// with the same meaning. They apply only if this node has no such setting.
+    pub(super) other_access_control: BTreeMap<&'static str, Diagnostic>,
 }
 
 /// An unknown key that seems to enable TLS.

@@ -96,6 +96,7 @@ pub(super) fn build_config(
     }
     validator.voters(&node);
     validator.contact_points(&mut node);
+    validator.other_access_control(&node);
     validator.metadata(&mut node);
     validator.intervals(&mut node);
     validator.security(&node);
@@ -274,6 +275,22 @@ impl<'a> ConfigValidator<'a> {
             let text =
                 format!("overrides the contact points at {source}, so the node has no join token");
             self.warning(contacts, text, &format!("set {}", token.key));
+        }
+    }
+
+    /// Warns about access control that only the other kind of node has. Brokers and gateways may
+    /// share a file, so settings for both are no mistake.
+    fn other_access_control(&mut self, node: &NodeConfig) {
+        let is_given = |setting: &Setting| !setting.source.is_default();
+        let mut settings = self.settings.iter();
+        let has_rules = settings.any(|setting| setting.key.is_identity_rule() && is_given(setting));
+        for (path, warning) in std::mem::take(&mut self.diagnostics.other_access_control) {
+            let own = self.setting(path);
+            let has_equivalent = (own.key.is_identity_rule() && has_rules)
+                || (path.contains(".cluster.token") && node.token.is_some());
+            if !is_given(own) && !has_equivalent {
+                self.diagnostics.warnings.push(warning);
+            }
         }
     }
 

@@ -8,6 +8,8 @@ use crate::schema::{self, SettingKey, normalize};
 use crate::source::origin::SettingSource;
 use crate::source::placeholder::EnvVars;
 use crate::source::spring;
+use crate::value::kind::ValueKind;
+use crate::value::parse;
 use phalanx_gossip::member::Role;
 
 /// The sections in which each name must be known, without separators. Inner sections come first.
@@ -86,6 +88,34 @@ impl Diagnostics {
         };
         let problem = Diagnostic::new(None, source, text, remedy);
         self.errors.push(problem);
+    }
+
+    /// Records a key of the other kind of node, if it restricts access or switches UDP off.
+    pub(crate) fn check_other_role_key(
+        &mut self,
+        other: &SettingKey,
+        name: &str,
+        value: &str,
+        source: &SettingSource,
+        section: Role,
+    ) {
+        let value = value.trim();
+        let has_token = other.spec.kind == ValueKind::ContactPoint && value.contains('@');
+        let own_name = if has_token { "token" } else { other.spec.name };
+        let is_restriction = has_token
+            || (other.is_access_control() && !["", "[]"].contains(&value))
+            || (other.is_udp_switch() && parse::boolean(value) == Some(false));
+        let is_own = |key: &&SettingKey| key.section.is_some() && key.spec.name == own_name;
+        let own = schema::keys_of(section).find(is_own);
+        let Some(key) = own.filter(|_| is_restriction) else {
+            return;
+        };
+        let name_prefix = name_prefix(source, name);
+        let text =
+            format!("{name_prefix}is for another kind of node, so this {section} ignores it");
+        let remedy = format!("set {} too", suggestion(source, name, key));
+        let warning = Diagnostic::new(None, source, text, remedy);
+        self.other_access_control.insert(&key.path, warning);
     }
 
     /// Adds a problem or a warning for a key outside of the strict sections, if it would enable

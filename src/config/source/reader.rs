@@ -275,10 +275,17 @@ impl<'a> ConfigSourceReader<'a> {
         let Some(found) = found.filter(|found| found.key.is_read_by(self.section)) else {
             // Without its variables, it is unknown whether the value asks for something.
             let value = expanded.unwrap_or_else(|placeholder| placeholder);
-            if found.is_some() {
+            if let Some(other) = found {
                 let typo = MisspelledTlsKey::detect(name, &value, name_source, self.section);
                 self.diagnostics.tls_typos.extend(typo);
                 self.diagnostics.other_section.get_or_insert(source);
+                self.diagnostics.check_other_role_key(
+                    other.key,
+                    name,
+                    &value,
+                    name_source,
+                    self.section,
+                );
             } else {
                 self.diagnostics
                     .check_unknown_key(name, &value, name_source, self.section);

@@ -285,6 +285,64 @@ fn security_setting_in_wrong_section_causes_warning() {
 }
 
 #[test]
+fn access_control_only_for_other_role_warns() {
+    const TOKEN: &str = "8d6bff1b2c0e4a7f93";
+    // Each row has a broker's key, a gateway's key with the same meaning, and a value.
+    let rows = [
+        ("cluster.token", "cluster.token", TOKEN),
+        ("cluster.tokenFile", "cluster.tokenFile", "/token"),
+        ("network.udpEnabled", "cluster.udpEnabled", "false"),
+        (
+            "network.security.peerIdentity.commonName",
+            "cluster.security.peerIdentity.commonName",
+            "[a, b]",
+        ),
+        (
+            "network.security.revokedCertificatesPath",
+            "cluster.security.revokedCertificatesPath",
+            "/revoked",
+        ),
+    ];
+    for (broker, gateway, value) in rows {
+        let broker = (Role::Broker, format!("zeebe.broker.{broker}"));
+        let gateway = (Role::Gateway, format!("zeebe.gateway.{gateway}"));
+        for ((role, own), (_, other)) in [(&broker, &gateway), (&gateway, &broker)] {
+            let switch = schema::security_key(*role, "enabled");
+            let variables = [(switch.variable.as_str(), "false")];
+            let warnings = |yaml: String| load_values(*role, &yaml, &variables).unwrap().1;
+            let only_other = warnings(format!("{other}: {value}"));
+            let remedy = format!("set {own} too");
+            assert_eq!(only_other.matches(&remedy).count(), 1, "{only_other}");
+            assert!(!only_other.contains(TOKEN), "{only_other}");
+            let both = warnings(format!("{other}: {value}\n{own}: {value}"));
+            assert!(!both.contains("another kind of node"), "{both}");
+        }
+    }
+    let yaml = format!("zeebe.gateway.cluster.token: {TOKEN}\nzeebe.broker.cluster.tokenFile: /a");
+    assert_eq!(load_values(Role::Broker, &yaml, &[]).unwrap().1, "");
+}
+
+#[test]
+fn other_role_warning_depends_on_value() {
+    for (setting, is_warned) in [
+        ("initialContactPoints: [8d6bff1b2c0e4a7f93@a:1]", true),
+        ("initialContactPoints: [a:1]", false),
+        ("udpEnabled: OFF", true),
+        ("udpEnabled: TRUE", false),
+        ("token:", false),
+    ] {
+        let yaml = format!("zeebe.broker.cluster.nodeId: 0\nzeebe.gateway.cluster.{setting}");
+        let (_, warnings) = load_values(Role::Broker, &yaml, &[]).unwrap();
+        assert_eq!(
+            warnings.contains(" too"),
+            is_warned,
+            "{setting}: {warnings}"
+        );
+        assert!(!warnings.contains("8d6bff"), "{warnings}");
+    }
+}
+
+#[test]
 fn misplaced_udp_switch_names_right_key() {
     for section in ["network.security", "cluster"] {
         let yaml = format!("zeebe.broker.{section}.udpEnabled: false");
