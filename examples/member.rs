@@ -27,9 +27,15 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     // Containers, systemd and Kubernetes end a program with SIGTERM.
     #[cfg(unix)]
-    let mut terminate = signal(SignalKind::terminate())?;
+    let (mut interrupt, mut terminate) = (
+        signal(SignalKind::interrupt())?,
+        signal(SignalKind::terminate())?,
+    );
     #[cfg(windows)]
-    let mut terminate = tokio::signal::windows::ctrl_close()?;
+    let (mut interrupt, mut terminate) = (
+        tokio::signal::windows::ctrl_c()?,
+        tokio::signal::windows::ctrl_close()?,
+    );
     let mut view = node.watch();
     loop {
         let live = view.borrow_and_update().clone();
@@ -39,8 +45,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
         );
         tokio::select! {
             changed = view.changed() => changed?,
+            _ = interrupt.recv() => break,
             _ = terminate.recv() => break,
-            _ = tokio::signal::ctrl_c() => break,
         }
     }
     node.leave(Duration::from_secs(5)).await;
