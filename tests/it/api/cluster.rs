@@ -39,6 +39,8 @@ async fn identity_rule_binds_certificate_to_member_id() {
     let first = start(node("1", "node-1")).await;
     let second = start(node("2", "node-2").contact_point(first.addr())).await;
     with_timeout(second.joined()).await.unwrap();
+    // The contact point adds a member only after the joiner is ready.
+    until_live(&first, 2).await;
     let impostor = start(node("3", "node-2").contact_point(first.addr())).await;
     assert_eq!(refusal_code(&impostor).await, RefusalCode::IdentityMismatch);
     assert_eq!(first.members().len(), 2);

@@ -202,6 +202,9 @@ async fn handler_is_cancelled_when_caller_gives_up(fixture: NodeFixture) {
         timeout *= 2;
         assert!(timeout < Duration::from_secs(60), "{delivery:?}");
     }
+    // A cancelled call is open until the server confirms it. After that, no handler starts late.
+    let has_no_call = || AdminHandle::new(&one).stats().messaging.calls == 0;
+    until(has_no_call).await;
     until(|| counters.dropped() == counters.started()).await;
     // A caller can also cancel its request.
     let expected = counters.started() + 1;
@@ -209,7 +212,7 @@ async fn handler_is_cancelled_when_caller_gives_up(fixture: NodeFixture) {
     until(|| counters.started() == expected).await;
     waits.abort();
     until(|| counters.dropped() == expected).await;
-    assert_eq!(AdminHandle::new(&one).stats().messaging.calls, 0);
+    until(has_no_call).await;
 }
 
 #[tokio::test]

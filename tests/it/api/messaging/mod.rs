@@ -182,6 +182,8 @@ async fn request_burst_respects_handler_concurrency_limit(fixture: NodeFixture) 
         let peak = Arc::clone(&peak_in_handler);
         async move {
             peak.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
+            // On a slow machine, the first handlers would end before enough requests have arrived.
+            until(|| peak.load(Ordering::SeqCst) >= HANDLED_MAX).await;
             tokio::time::sleep(Duration::from_millis(1)).await;
             running.fetch_sub(1, Ordering::SeqCst);
             Ok::<_, HandlerError>(request.into_payload())

@@ -4,9 +4,9 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use phalanx::MessagingConfig;
 use phalanx::errors::StreamError;
 use phalanx::options::Transport;
+use phalanx::{MessagingConfig, Messenger};
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -142,10 +142,17 @@ async fn request_overtakes_streams_on_slow_link(mut fixture: NodeFixture) {
     }
     let received = || pair.server.messenger().stats().bytes_in;
     until(|| received() > 200_000).await;
+    let server = pair.server.messenger();
+    let _count = server.handle_with("count", server.clone(), async |server: Messenger, _| {
+        server.stats().bytes_in.to_be_bytes()
+    });
     for _ in 0..3 {
-        let before = received();
-        pair.assert_echo().await;
-        let ahead = received() - before;
+        // The streams go on while this thread is paused. Therefore the count begins after the
+        // request is queued, and the handler ends it.
+        let request = send_request(&pair.client, "2", "count", "");
+        let (reply, before) = tokio::join!(biased; request, async { received() });
+        let at_handler = u64::from_be_bytes(reply.unwrap()[..].try_into().unwrap());
+        let ahead = at_handler.saturating_sub(before);
         assert!(ahead < ahead_max, "the request waited for {ahead} bytes");
     }
 }

@@ -141,8 +141,14 @@ async fn rotate_credentials_under_load(mut fixture: NodeFixture) {
             let certificate = request.sender_certificate().copied();
             Ok::<_, phalanx::HandlerError>(certificate.map_or_else(Vec::new, Vec::from))
         });
-    let who = send_request(&nodes[1], "1", "who", "").await.unwrap();
-    assert_eq!(who[..], fixture.certificate("2").unwrap());
+    // A connection with the previous certificate stays in use until its replacement is open.
+    let current = fixture.certificate("2").unwrap();
+    with_timeout(async {
+        while send_request(&nodes[1], "1", "who", "").await.unwrap()[..] != current {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    })
+    .await;
 }
 
 /// Returns the identity digest of each member, as each node knows it. The digest changes with the
