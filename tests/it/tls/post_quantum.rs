@@ -15,8 +15,8 @@ use rustls::crypto::aws_lc_rs::{self, kx_group};
 use rustls::crypto::{CryptoProvider, SupportedKxGroup};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::version::TLS13;
-use rustls::{ClientConfig, ServerConfig};
-use tokio::io::AsyncReadExt;
+use rustls::{ClientConfig, NamedGroup, ServerConfig};
+use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
@@ -122,15 +122,8 @@ impl KeyExchangeFixture {
         let peer = async {
             let stream = TcpStream::connect(addr).await.unwrap();
             let connector = TlsConnector::from(Arc::new(client));
-            let mut stream = connector.connect(LOOPBACK.into(), stream).await.unwrap();
-            let mut received = Vec::new();
-            // The node sends nothing unless it refuses the peer.
-            let _ = timeout(
-                Duration::from_millis(100),
-                stream.read_to_end(&mut received),
-            )
-            .await;
-            received
+            let stream = connector.connect(LOOPBACK.into(), stream).await.unwrap();
+            read_refusal(stream, required, group).await
         };
         let security = self.security(required);
         let node = async {
@@ -158,14 +151,8 @@ impl KeyExchangeFixture {
         let peer = async {
             let stream = listener.accept().await.unwrap().stream;
             let acceptor = TlsAcceptor::from(Arc::new(server));
-            let mut stream = acceptor.accept(stream).await.unwrap();
-            let mut received = Vec::new();
-            let _ = timeout(
-                Duration::from_millis(100),
-                stream.read_to_end(&mut received),
-            )
-            .await;
-            received
+            let stream = acceptor.accept(stream).await.unwrap();
+            read_refusal(stream, required, group).await
         };
         let security = self.security(required);
         let options = SocketOptions::default();
@@ -175,6 +162,23 @@ impl KeyExchangeFixture {
 }
 
 type KxGroup = &'static dyn SupportedKxGroup;
+
+/// Returns the bytes that the node sends after the handshake. It sends nothing unless it refuses
+/// the peer, so the wait is short if no refusal is expected.
+async fn read_refusal(
+    mut stream: impl AsyncRead + Unpin,
+    required: bool,
+    group: KxGroup,
+) -> Vec<u8> {
+    let limit = if required && group.name() == NamedGroup::X25519 {
+        TIMEOUT
+    } else {
+        Duration::from_millis(100)
+    };
+    let mut received = Vec::new();
+    let _ = timeout(limit, stream.read_to_end(&mut received)).await;
+    received
+}
 
 fn bind() -> (ClusterListener, SocketAddr) {
     let options = SocketOptions::default();
