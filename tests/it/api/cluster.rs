@@ -3,12 +3,13 @@
 use phalanx::options::SwimConfig;
 use phalanx::{Node, NodeBuilder, NodeStopped, StartError, StopReason};
 use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_node::transport::tcp::{self, SocketOptions};
 use phalanx_trust::{ClientAuth, HostnameVerification, PeerIdentityConfig, TlsContext, TlsPem};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, IsCa, KeyPair,
 };
 
-use crate::support::{TIMEOUT, now, until, with_timeout};
+use crate::support::{TIMEOUT, now, until, wait_until, with_timeout};
 
 #[tokio::test]
 async fn plaintext_cluster_forms_with_and_without_udp() {
@@ -124,7 +125,12 @@ async fn stopped_node_releases_its_port() {
     };
     assert_eq!(error.addr, addr);
     node.leave(TIMEOUT).await;
-    start(builder("2").bind(addr.to_string())).await;
+    // A child process of another test has copies of all sockets until it executes its program.
+    // This wait blocks the runtime, so no task of the node can release the port late.
+    wait_until("the port is free", TIMEOUT, || {
+        let bound = tcp::bind(addr, true, &SocketOptions::default());
+        bound.map(drop).map_err(|error| error.to_string())
+    });
 }
 
 #[tokio::test]

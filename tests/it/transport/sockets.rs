@@ -29,7 +29,7 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use crate::support::{TIMEOUT, with_timeout};
+use crate::support::{TIMEOUT, until, wait_until, with_timeout};
 
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
@@ -44,10 +44,13 @@ async fn port_zero_binds_same_tcp_and_udp_port() {
 #[tokio::test]
 async fn disabled_udp_binds_no_udp_socket() {
     let options = SocketOptions::default();
-    let (listener, udp) = tcp::bind("127.0.0.1:0".parse().unwrap(), false, &options).unwrap();
-    assert!(udp.is_none());
-    // Another program can use this port for datagrams.
-    GossipSocket::bind(listener.local_addr().unwrap(), &options).unwrap();
+    // The system chooses a port that is free for TCP. Another test may have it for UDP.
+    wait_until("another socket can use the port for UDP", TIMEOUT, || {
+        let (listener, udp) = tcp::bind("127.0.0.1:0".parse().unwrap(), false, &options).unwrap();
+        assert!(udp.is_none());
+        let bound = GossipSocket::bind(listener.local_addr().unwrap(), &options);
+        bound.map(drop).map_err(|error| error.to_string())
+    });
 }
 
 #[tokio::test]
@@ -58,10 +61,11 @@ async fn bind_error_names_port_and_protocol() {
     assert_eq!(error.to_string(), format!("cannot bind TCP {addr}"));
     assert_eq!(error.source.kind(), std::io::ErrorKind::AddrInUse);
     drop(listener);
-    let error = bind(&addr.to_string()).unwrap_err();
-    assert_eq!(error.to_string(), format!("cannot bind UDP {addr}"));
+    // A child process of another test has copies of all sockets until it executes its program.
+    let expected = format!("cannot bind UDP {addr}");
+    until(|| bind(&addr.to_string()).unwrap_err().to_string() == expected).await;
     drop(udp);
-    bind(&addr.to_string()).unwrap();
+    until(|| bind(&addr.to_string()).is_ok()).await;
 }
 
 #[tokio::test]
@@ -245,7 +249,9 @@ async fn handshake_with_silent_listener_times_out() {
 
 #[tokio::test]
 async fn dial_to_closed_port_is_unreachable() {
-    let addr = bind("127.0.0.1:0").unwrap().0.local_addr().unwrap();
+    // Nothing listens on the dialer's port of a connection, and no other test can take that port.
+    let (_link, peer) = TestLink::with_raw_peer().await;
+    let addr = peer.local_addr().unwrap();
     let error = dial(addr, &TransportSecurity::Plain).await.err().unwrap();
     assert_eq!(error.code, RefusalCode::Unreachable);
     assert!(error.source.is_some(), "the detail is ours to log");

@@ -18,7 +18,9 @@ use phalanx_node::transport::{TransportSecurity, handshake};
 use phalanx_trust::{TlsContext, TlsPem};
 
 use super::echo;
-use super::fixture::{NodeFixture, id, open, send_request, until, with_timeout};
+use super::fixture::{
+    NodeFixture, abort_and_reserve_port, id, open, send_request, until, with_timeout,
+};
 use phalanx_node::AdminHandle;
 
 over_all_transports!(
@@ -240,7 +242,7 @@ async fn aborted_node_fails_pending_requests(fixture: NodeFixture) {
         tokio::spawn(async move { messenger.request(&to, "never", "x").await })
     });
     until(|| counters.started() == 2).await;
-    two.abort().await;
+    let _port = abort_and_reserve_port(&two).await;
     let error = with_timeout(here).await.unwrap().unwrap_err();
     assert!(matches!(error, MessageError::Closed { .. }), "{error}");
     assert_eq!(error.delivery(), Unknown);

@@ -2,6 +2,7 @@
 //! wait for their events.
 
 use std::fs;
+use std::net::UdpSocket;
 use std::path::PathBuf;
 
 use bytes::Bytes;
@@ -18,6 +19,7 @@ use rustls::pki_types::pem::PemObject;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
+use crate::support::wait_until;
 pub(super) use crate::support::{TIMEOUT, until, with_timeout};
 
 pub(super) struct NodeFixture {
@@ -218,6 +220,17 @@ impl ConnectedNodes {
         let opened = opened.unwrap();
         (opened, with_timeout(self.accepted.recv()).await.unwrap())
     }
+}
+
+/// Aborts a node. While the returned socket exists, no other node gets its address, because a node
+/// needs its port for UDP too. Connections to the address are still refused.
+pub(super) async fn abort_and_reserve_port(node: &Node) -> UdpSocket {
+    let addr = node.addr();
+    node.abort().await;
+    // A child process of another test has copies of all sockets until it executes its program.
+    wait_until("the port is free", TIMEOUT, || {
+        UdpSocket::bind(addr).map_err(|error| error.to_string())
+    })
 }
 
 /// Writes until the stream fails.

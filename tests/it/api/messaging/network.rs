@@ -1,12 +1,13 @@
 //! A message connection that is slow or delivers nothing, while gossip still works.
 
+use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use phalanx::errors::StreamError;
 use phalanx::options::Transport;
-use phalanx::{MessagingConfig, Messenger};
+use phalanx::{MessagingConfig, Messenger, StartError};
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -180,25 +181,33 @@ impl ImpairingProxy {
     async fn start(fixture: &NodeFixture, options: MessagingConfig) -> (ConnectedNodes, Self) {
         let (sender, impairment) = watch::channel((0, LinkState::Open));
         let client = fixture.start_with("1", None, options).await;
-        let socket = TcpSocket::new_v4().unwrap();
-        socket.set_recv_buffer_size(32 << 10).unwrap();
-        socket.bind((PROXY_IP, 0).into()).unwrap();
-        let listener = socket.listen(16).unwrap();
-        let advertised = listener.local_addr().unwrap();
-        let bound = SocketAddr::new(SERVER_IP, advertised.port());
-        tokio::spawn(forward_tcp(listener, bound, impairment.clone()));
         fixture.issue("2");
-        let mut config = fixture
-            .builder("2")
-            .bind(bound)
-            .advertise(advertised)
-            .udp(false)
-            .messaging(options)
-            .contact_point(client.addr())
-            .config()
-            .unwrap();
-        config.quic_port = Some(0);
-        let server = phalanx::Node::start(config).await.unwrap();
+        let server = loop {
+            let socket = TcpSocket::new_v4().unwrap();
+            socket.set_recv_buffer_size(32 << 10).unwrap();
+            socket.bind((PROXY_IP, 0).into()).unwrap();
+            let listener = socket.listen(16).unwrap();
+            let advertised = listener.local_addr().unwrap();
+            let bound = SocketAddr::new(SERVER_IP, advertised.port());
+            let mut config = fixture
+                .builder("2")
+                .bind(bound)
+                .advertise(advertised)
+                .udp(false)
+                .messaging(options)
+                .contact_point(client.addr())
+                .config()
+                .unwrap();
+            config.quic_port = Some(0);
+            match phalanx::Node::start(config).await {
+                // The server of another test may have dialed from this port.
+                Err(StartError::Bind(error)) if error.source.kind() == ErrorKind::AddrInUse => {}
+                started => {
+                    tokio::spawn(forward_tcp(listener, bound, impairment.clone()));
+                    break started.unwrap();
+                }
+            }
+        };
         if let Some(port) = server.quic_port() {
             let socket = UdpSocket::bind((PROXY_IP, port)).await.unwrap();
             // This is the queue of the slow link.

@@ -101,20 +101,25 @@ async fn blocked_udp_falls_back_to_tcp() {
     let fixture = NodeFixture::quic();
     let one = fixture.start("1", None).await;
     let (advertised, start_proxy) = tcp_only_proxy().await;
-    let bound = std::net::TcpListener::bind("127.0.0.3:0").unwrap();
-    let free = bound.local_addr().unwrap();
-    drop(bound);
-    let proxy = start_proxy(free);
     fixture.issue("2");
-    let two = fixture
-        .builder("2")
-        .bind(free.to_string())
-        .advertise(advertised.to_string())
-        .udp(false)
-        .contact_point(one.addr())
-        .start()
-        .await
-        .unwrap();
+    let (two, bound) = loop {
+        let probe = std::net::TcpListener::bind("127.0.0.3:0").unwrap();
+        let free = probe.local_addr().unwrap();
+        drop(probe);
+        let builder = fixture
+            .builder("2")
+            .bind(free.to_string())
+            .advertise(advertised.to_string())
+            .udp(false)
+            .contact_point(one.addr());
+        match builder.start().await {
+            // Neither this port nor the next one, which is for QUIC, is reserved.
+            Err(StartError::Bind(error) | StartError::BindQuic(error))
+                if error.source.kind() == std::io::ErrorKind::AddrInUse => {}
+            started => break (started.unwrap(), free),
+        }
+    };
+    let proxy = start_proxy(bound);
     wait_converged(&[&one, &two]).await;
     assert!(two.quic_port().is_some());
     let _echo = [&one, &two].map(|node| node.messenger().handle("echo", echo));

@@ -7,7 +7,10 @@ use std::time::Duration;
 use phalanx::{MessageError, MessagingConfig, Node};
 
 use super::echo;
-use super::fixture::{NodeFixture, TIMEOUT, id, send_request, until, wait_converged, with_timeout};
+use super::fixture::{
+    NodeFixture, TIMEOUT, abort_and_reserve_port, id, send_request, until, wait_converged,
+    with_timeout,
+};
 use phalanx_node::AdminHandle;
 
 over_all_transports!(
@@ -24,7 +27,7 @@ async fn requests_reach_member_restarted_at_new_address(fixture: NodeFixture) {
     let call = async || send_request(&one, "2", "echo", "x").await;
     assert_eq!(call().await.unwrap(), "x");
     let previous_addr = two.addr();
-    two.abort().await;
+    let _port = abort_and_reserve_port(&two).await;
     drop(echoes);
     let two = fixture.start("2", Some(&one)).await;
     assert_ne!(two.addr(), previous_addr);
@@ -47,7 +50,7 @@ async fn requests_reach_member_restarted_at_new_address(fixture: NodeFixture) {
 /// which of the two nodes is gone.
 async fn leaving_node_fails_requests_with_node_stopped(fixture: NodeFixture) {
     let (one, two) = fixture.pair().await;
-    two.abort().await;
+    let _port = abort_and_reserve_port(&two).await;
     let messenger = one.messenger();
     let leaves = tokio::spawn(async move { one.leave(Duration::from_secs(1)).await });
     let mut errors = Vec::new();
