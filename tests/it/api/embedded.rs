@@ -6,8 +6,9 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
+use phalanx::options::SwimConfig;
 use phalanx::testing::{self, DevCertificates};
-use phalanx::{Event, EventStream, Node, StreamItem};
+use phalanx::{Event, EventStream, Node, NodeBuilder, StreamItem};
 use rustls::crypto::CryptoProvider;
 use rustls::{ClientConfig, RootCertStore};
 use tempfile::TempDir;
@@ -85,15 +86,19 @@ async fn member_example_leaves_on_signal() {
 /// A program forgets to leave. It drops its last handle before the runtime, or after it.
 #[tokio::test(flavor = "multi_thread")]
 async fn node_leaves_when_runtime_shuts_down() {
-    let watcher = testing::node("watcher").start().await.unwrap();
+    let watcher = patient_node("watcher").start().await.unwrap();
     let mut events = watcher.events();
+    let mut round = 0;
     for is_dropped_first in [true, false] {
         for runtime in [Runtime::new, current_thread] {
+            // An id can stay reserved for its previous key for twice the failure timeout.
+            round += 1;
+            let id = format!("program-{round}");
             let contact = watcher.addr();
             let (end, stop_signal) = oneshot::channel();
             let program = thread::spawn(move || {
                 let runtime = runtime().unwrap();
-                let node = testing::node("program").contact_point(contact);
+                let node = patient_node(&id).contact_point(contact);
                 let node = runtime.block_on(node.start()).unwrap();
                 runtime.block_on(stop_signal).unwrap();
                 let kept = (!is_dropped_first).then_some(node);
@@ -106,6 +111,15 @@ async fn node_leaves_when_runtime_shuts_down() {
             drop(program.join().unwrap());
         }
     }
+}
+
+/// With the short timeouts of test nodes, a pause of one thread would count as a death.
+fn patient_node(id: &str) -> NodeBuilder {
+    testing::node(id).membership(SwimConfig {
+        failure_timeout: Duration::from_secs(60),
+        suspicion_floor: Duration::from_secs(60),
+        ..SwimConfig::local()
+    })
 }
 
 fn current_thread() -> std::io::Result<Runtime> {
