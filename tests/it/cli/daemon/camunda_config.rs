@@ -252,7 +252,8 @@ fn expect_tls_cluster(
         .collect();
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
     for broker in &brokers {
-        let log = broker.process.stderr();
-        assert!(log.contains("TLS 1.3 on every connection"), "{log}");
+        broker
+            .process
+            .wait_for_stderr("TLS 1.3 on every connection");
     }
 }

@@ -411,13 +411,14 @@ fn real_partition_heals_like_simulated_one() {
         network.wait_until_seen(number, &ALL_ALIVE);
         network.wait_for_quorum(number, "majority");
     }
-    let deaths = brokers.iter().map(|broker| {
-        let log = broker.stderr();
-        log.lines()
-            .filter(|line| line.contains("member died"))
-            .count()
+    // Another thread writes the log, so it may be behind the view.
+    wait_until("each death is logged once", TIMEOUT, || {
+        let count = |broker: &ChildProcess| broker.stderr().matches("member died").count();
+        let deaths: Vec<_> = brokers.iter().map(count).collect();
+        (deaths == [1, 1, 2])
+            .then_some(())
+            .ok_or_else(|| format!("{deaths:?}"))
     });
-    assert_eq!(deaths.collect::<Vec<_>>(), [1, 1, 2]);
 
     // A process that was paused does not lose the majority. It probes the voters again before it
     // reports its quorum status.

@@ -147,8 +147,7 @@ fn unresolvable_contact_point_does_not_block_readiness() {
         (status("/startup"), status("/health")),
         ("204".into(), "204".into())
     );
-    let log = broker.process.stderr();
-    assert!(log.contains("nobody.invalid:26502"), "{log}");
+    broker.process.wait_for_stderr("nobody.invalid:26502");
     let (head, _) = request(fixture.admin_port(0), "POST", "/members").unwrap();
     assert!(head.starts_with("HTTP/1.0 405"), "{head}");
     broker.signal("TERM");

@@ -221,10 +221,9 @@ fn certificate_without_advertised_name_warns() {
     variables.push((host, "127.0.0.9".to_owned()));
     let broker = fixture.start_with_env(0, &variables);
     wait_for_view(&[&broker], &alive([0]));
-    let log = broker.process.stderr();
+    let log = broker
+        .process
+        .wait_for_stderr("set advertisedHost to a name");
     let words = "nodes with the same settings refuse this one: CN=node-0 is reached as 127.0.0.9";
-    assert!(
-        log.contains(words) && log.contains("set advertisedHost to a name"),
-        "{log}"
-    );
+    assert!(log.contains(words), "{log}");
 }

@@ -27,9 +27,10 @@ fn cluster_forms_with_zeebe_openssl_recipe() {
     let security: Vec<_> = recipe.nodes.iter().map(relative).collect();
     let brokers = fixture.start_cluster(&security);
     for broker in &brokers {
-        let log = broker.process.stderr();
-        assert!(log.contains("TLS 1.3 on every connection"), "{log}");
-        assert!(log.contains("signed, not encrypted"), "{log}");
+        broker
+            .process
+            .wait_for_stderr("TLS 1.3 on every connection");
+        broker.process.wait_for_stderr("signed, not encrypted");
     }
 }
 

@@ -93,7 +93,8 @@ fn secrets_never_appear_in_output_or_traffic() {
     let line = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(line.contains("TokenMismatch"), "{line}");
     outputs.push(("a wrong token".to_owned(), line));
-    outputs.push(("log of 0 once more".to_owned(), brokers[0].process.stderr()));
+    let log = brokers[0].process.wait_for_stderr("code=TokenMismatch");
+    outputs.push(("log of 0 once more".to_owned(), log));
     let sent = tcpdump.map(Tcpdump::finish_raw);
     drop(brokers);
     for (id, variables) in variables.iter().enumerate() {
