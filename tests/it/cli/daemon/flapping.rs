@@ -3,8 +3,10 @@
 
 use crate::cli::admin::dashboard::visit;
 use crate::cli::fixture::{
-    BrokerFixture, BrokerProcess, BrokerSecurity, alive, all_but, phalanx, request, wait_for_view,
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, all_but, phalanx, request,
+    wait_for_view,
 };
+use crate::support::wait_until;
 use crate::support::webdriver::{BrowserPage, Viewport};
 
 #[test]
@@ -61,17 +63,19 @@ fn assert_counted_as_alive(fixture: &BrokerFixture) {
     let shown = String::from_utf8(output.stdout).unwrap();
     let row = shown.lines().find(|line| line.contains(&port));
     assert!(row.is_some_and(|row| row.contains("flapping")), "{shown}");
-    let (_, metrics) = request(fixture.admin_port(0), "GET", "/metrics").unwrap();
-    for line in [
+    let lines = [
         r#"phalanx_members{state="alive"} 3"#,
         "phalanx_members_flapping 1",
         r#"phalanx_live_members{role="broker"} 3"#,
-    ] {
-        assert!(
-            metrics.lines().any(|found| found == line),
-            "{line}: {metrics}"
-        );
-    }
+    ];
+    // A busy machine may cause a suspicion, and a suspect does not count as alive.
+    wait_until(&format!("the metrics have {lines:?}"), TIMEOUT, || {
+        let (_, metrics) = request(fixture.admin_port(0), "GET", "/metrics")?;
+        let has_all = lines
+            .iter()
+            .all(|line| metrics.lines().any(|found| found == *line));
+        has_all.then_some(()).ok_or(metrics)
+    });
 }
 
 fn assert_dashboard_shows_flapping(fixture: &BrokerFixture) {

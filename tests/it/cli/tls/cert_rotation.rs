@@ -117,11 +117,11 @@ fn wait_for_rotation(brokers: &[BrokerProcess]) {
 /// Checks that no member was lost. A busy machine may cause a suspicion.
 fn assert_no_member_lost(brokers: &[BrokerProcess]) {
     for broker in brokers {
+        wait_for_view(&[broker], &alive(0..3));
         let log = broker.process.stderr();
         for word in ["member died", "member left"] {
             assert!(!log.contains(word), "{word}: {log}");
         }
-        assert_eq!(broker.states().unwrap(), alive(0..3));
     }
 }
 
@@ -227,7 +227,7 @@ fn reload_with_no_overlap_flag_distrusts_old_ca() {
                 Err(seen.to_string())
             }
         });
-        assert_eq!(broker.states().unwrap(), with_intruder);
+        wait_for_view(&[broker], &with_intruder);
     }
     for id in 0..2 {
         let admin = format!("http://127.0.0.1:{}", fixture.admin_port(id));

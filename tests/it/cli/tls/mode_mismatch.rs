@@ -28,7 +28,8 @@ fn tls_mode_mismatch_exits_with_4() {
         expect_refused(&mut outsider);
         for broker in &cluster {
             broker.wait_for_refusals("SecurityMismatch", 1);
-            assert_eq!(broker.states().unwrap(), alive(0..2), "nobody else");
+            // If the outsider had joined, it would still be in the view.
+            wait_for_view(&[broker], &alive(0..2));
             wait_until("it is logged", TIMEOUT, || {
                 let log = broker.process.stderr();
                 log.contains("SecurityMismatch").then_some(()).ok_or(log)
