@@ -22,6 +22,9 @@ const LINES_MAX: usize = 10;
 /// The number of unauthenticated connections after a death. It is above the number of events that a
 /// node keeps.
 const FLOOD_CONNECTIONS: u64 = 1_200;
+/// The number of connections after which a test waits until they are counted. A node does not count
+/// a refusal if 128 results already wait for its loop.
+const BATCH_CONNECTIONS: u64 = 100;
 
 #[test]
 fn connection_flood_logging_is_rate_limited() {
@@ -36,20 +39,34 @@ fn connection_flood_logging_is_rate_limited() {
         let (head, _) = request_with(fixture.admin_port(0), "GET", "/ready", "")?;
         head.contains("204").then_some(()).ok_or(head)
     });
-    let before = broker.process.stderr().lines().count();
+    let bearer = "Authorization: Bearer 8d6bff1b2c0e4a7f93\r\n";
+    let get = |path: &str| {
+        let (_, body) = request_with(fixture.admin_port(0), "GET", path, bearer)?;
+        Ok::<_, String>(body)
+    };
 
     // A TLS node receives plaintext frames, broken TLS, other data, and nothing at all.
     let hello = b"PH\x01\x01\0\0\0\x04\0\0\0\0";
     let garbage = b"\x16\x03\x01\0\x04garbage that is no ClientHello";
-    for bytes in [
-        &hello[..],
-        &garbage[..],
-        &b"GET / HTTP/1.1\r\n\r\n"[..],
-        &[],
+    for (bytes, code) in [
+        (&hello[..], "SecurityMismatch"),
+        (&garbage[..], "HandshakeFailed"),
+        (&b"GET / HTTP/1.1\r\n\r\n"[..], "ProtocolViolation"),
     ] {
         for _ in 0..REPETITIONS {
             send_and_close(fixture.port(0), bytes);
         }
+        // This keeps the number of uncounted refusals below `BATCH_CONNECTIONS`.
+        wait_until(&format!("each {code} is counted"), TIMEOUT, || {
+            let refusals: Value = serde_json::from_str(&get("/refusals")?).unwrap();
+            let is_counted = refusals.as_array().unwrap().iter().any(|one| {
+                one["code"] == code && one["count"].as_u64() >= Some(REPETITIONS as u64)
+            });
+            is_counted.then_some(()).ok_or_else(|| refusals.to_string())
+        });
+    }
+    for _ in 0..REPETITIONS {
+        send_and_close(fixture.port(0), &[]);
     }
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     for port in [fixture.port(0), fixture.port(0) + 1] {
@@ -68,25 +85,6 @@ fn connection_flood_logging_is_rate_limited() {
         }
     }
 
-    let bearer = "Authorization: Bearer 8d6bff1b2c0e4a7f93\r\n";
-    let get = |path: &str| {
-        let (_, body) = request_with(fixture.admin_port(0), "GET", path, bearer)?;
-        Ok::<_, String>(body)
-    };
-    wait_until("all is counted", TIMEOUT, || {
-        let refusals: Value = serde_json::from_str(&get("/refusals")?).unwrap();
-        let count = |code: &str| {
-            let found = refusals
-                .as_array()
-                .unwrap()
-                .iter()
-                .find(|one| one["code"] == code);
-            found.map_or(0, |one| one["count"].as_u64().unwrap())
-        };
-        let all = ["SecurityMismatch", "HandshakeFailed", "ProtocolViolation"];
-        let is_counted = all.iter().all(|code| count(code) >= REPETITIONS as u64);
-        is_counted.then_some(()).ok_or_else(|| refusals.to_string())
-    });
     let metrics = get("/metrics").unwrap();
     for reason in ["no_token", "foreign_host", "foreign_origin"] {
         let line =
@@ -94,13 +92,6 @@ fn connection_flood_logging_is_rate_limited() {
         assert!(metrics.contains(&line), "{line}{metrics}");
     }
 
-    // There are only a few lines of each kind, and none about connections without data.
-    let kinds = kinds(&broker, before);
-    assert!(!kinds.is_empty(), "the flood is logged");
-    for (kind, lines) in &kinds {
-        assert!(*lines <= LINES_MAX, "{lines} lines of {kind}");
-    }
-    assert!(kinds.len() <= 6, "{kinds:?}");
     wait_until(
         "the suppressed lines are counted",
         Duration::from_secs(90),
@@ -117,6 +108,14 @@ fn connection_flood_logging_is_rate_limited() {
             is_logged.then_some(()).ok_or(log)
         },
     );
+
+    // There are only a few lines of each kind, and none about connections without data.
+    let kinds = kinds(&broker);
+    assert!(!kinds.is_empty(), "the flood is logged");
+    for (kind, lines) in &kinds {
+        assert!(*lines <= LINES_MAX, "{lines} lines of {kind}");
+    }
+    assert!(kinds.len() <= 6, "{kinds:?}");
 }
 
 #[test]
@@ -127,10 +126,12 @@ fn connection_flood_does_not_evict_death_event() {
     let survivor = &brokers[0];
     wait_for_view(&[survivor], &all_but([0], 1, "dead"));
 
-    for _ in 0..FLOOD_CONNECTIONS {
-        send_and_close(fixture.port(0), b"GET / HTTP/1.1\r\n\r\n");
+    for batch in 1..=FLOOD_CONNECTIONS / BATCH_CONNECTIONS {
+        for _ in 0..BATCH_CONNECTIONS {
+            send_and_close(fixture.port(0), b"GET / HTTP/1.1\r\n\r\n");
+        }
+        survivor.wait_for_refusals("ProtocolViolation", batch * BATCH_CONNECTIONS);
     }
-    survivor.wait_for_refusals("ProtocolViolation", FLOOD_CONNECTIONS);
 
     let events = survivor.get("/events/recent").unwrap();
     let events = events["events"].as_array().unwrap();
@@ -216,10 +217,16 @@ pub(crate) fn send_and_close(port: u16, bytes: &[u8]) {
     let _ = stream.read_to_end(&mut Vec::new());
 }
 
-/// Returns the number of lines of each kind, starting with line `before`.
-fn kinds(broker: &BrokerProcess, before: usize) -> std::collections::BTreeMap<String, usize> {
+/// Returns the number of lines of each kind, from the first refusal to the first report of
+/// suppressed lines. Call it after that report, because the log is complete only up to there.
+fn kinds(broker: &BrokerProcess) -> std::collections::BTreeMap<String, usize> {
     let mut kinds = std::collections::BTreeMap::new();
-    for line in broker.process.stderr().lines().skip(before) {
+    let log = broker.process.stderr();
+    let flood = log
+        .lines()
+        .skip_while(|line| !line.contains("SecurityMismatch"))
+        .take_while(|line| !line.contains("suppressed lines"));
+    for line in flood {
         let line: Value = serde_json::from_str(line).unwrap();
         let kind = format!("{} {}", line["message"], line["code"]);
         *kinds.entry(kind).or_default() += 1;
