@@ -226,7 +226,10 @@ fn reload_logs_each_failure_and_recovery() {
             (&other, "keeping the old certificates"),
             (&good, "the certificate files have no error any more"),
         ] {
-            fs::write(&files.chain, chain).unwrap();
+            // The broker would log another error if it read a file that is partly written.
+            let staged = files.chain.with_extension("new");
+            fs::write(&staged, chain).unwrap();
+            fs::rename(&staged, &files.chain).unwrap();
             wait_until("the log reports it", TIMEOUT, || {
                 let log = broker.process.stderr();
                 if log.matches(text).count() == times {
