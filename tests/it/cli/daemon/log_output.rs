@@ -30,12 +30,20 @@ impl LogOutputFault {
             let full = OpenOptions::new().write(true).open("/dev/full");
             return (full.unwrap().into(), None);
         }
-        let (reader, writer) = pipe().unwrap();
+        let (reader, mut writer) = pipe().unwrap();
         let reader = (self == Self::BlockedPipe).then_some(reader);
         if reader.is_some() {
             // Fills the pipe, and waits until it is read.
             let mut filler = writer.try_clone().unwrap();
             thread::spawn(move || filler.write_all(&[b'\n'; 1 << 17]));
+        } else {
+            // A process that another test is starting has a copy of the reader until its `exec`.
+            wait_until("the pipe has no reader", TIMEOUT, || {
+                let is_closed = writer.write_all(b"\n").is_err();
+                is_closed
+                    .then_some(())
+                    .ok_or_else(|| "it is open".to_owned())
+            });
         }
         (writer.into(), reader)
     }

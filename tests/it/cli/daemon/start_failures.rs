@@ -8,8 +8,8 @@ use std::process::Output;
 use phalanx_time::Timestamp;
 use phalanx_trust::{DevCertificates, DevNodeFiles};
 
-use crate::cli::fixture::{BrokerFixture, BrokerSecurity, phalanx};
-use crate::support::{free_ports, now};
+use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, phalanx};
+use crate::support::{free_ports, now, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;
 
 /// Each row has the exit code, the setting, its value, and more phrases that must be in the line.
@@ -191,7 +191,11 @@ fn startup_errors_name_setting_and_remedy() {
     // The system never uses this port for outgoing connections. Such a connection would occupy its
     // number for TCP.
     let udp_port = *free_ports(1).start();
-    let _taken = UdpSocket::bind(("127.0.0.1", udp_port)).unwrap();
+    // A process that another test is starting may have a copy of the socket with which the port was
+    // tested, until its `exec`.
+    let _taken = wait_until("the UDP port is free", TIMEOUT, || {
+        UdpSocket::bind(("127.0.0.1", udp_port)).map_err(|error| error.to_string())
+    });
 
     for &(exit, setting, value, words) in CASES {
         let variable = setting.to_uppercase().replace('.', "_");
