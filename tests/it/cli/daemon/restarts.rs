@@ -58,6 +58,15 @@ fn killed_daemon_is_declared_dead_and_rejoins() {
 /// A machine is paused for some seconds while it is moved, and somebody starts a copy of it.
 #[test]
 fn cloned_node_cannot_take_id_of_paused_member() {
+    wait_until("a pause ends in time", TIMEOUT, expect_copy_refused);
+}
+
+/// Pauses a member, starts a copy of it, and expects that the copy is refused. Returns an error if
+/// a slow machine has prolonged the pause so much that the copy may take the id.
+fn expect_copy_refused() -> Result<(), String> {
+    /// A contact point waits 4 s for a member whose id another node wants. The member needs some of
+    /// that time to respond.
+    const PAUSE_MAX: Duration = Duration::from_millis(3_500);
     let fixture = BrokerFixture::new(4);
     let security = fixture.certificates();
     let brokers = [0, 1, 2].map(|id| {
@@ -83,16 +92,33 @@ fn cloned_node_cannot_take_id_of_paused_member() {
         .filter(|(name, _)| *name == "ZEEBE_BROKER_CLUSTER_NODEID");
     id.next().expect("it is always set").1 = "2".to_owned();
 
-    brokers[2].signal("STOP");
-    let mut copy = fixture.start_with_env(3, &variables);
+    brokers[2].process.stop();
     let stopped = now();
+    let mut copy = fixture.start_with_env(3, &variables);
     wait_until("three seconds have passed", TIMEOUT, || passed(stopped, 3));
     brokers[2].signal("CONT");
-    let status = copy.wait();
+    // The response shows that the process runs again. There is none if it has lost its id.
+    let _ = brokers[2].states();
+    let pause = stopped.elapsed();
+    let status = wait_until("the copy ends or joins", TIMEOUT, || {
+        if let Some(status) = copy.process.exit_status() {
+            return Ok(Some(status));
+        }
+        let states = copy.states()?;
+        states
+            .contains_key("0")
+            .then_some(None)
+            .ok_or_else(|| format!("{states:?}"))
+    });
     let log = copy.process.stderr();
+    let Some(status) = status else {
+        assert!(pause >= PAUSE_MAX, "the copy has joined: {log}");
+        return Err(format!("the pause took {pause:?}"));
+    };
     assert_eq!(status.code(), Some(4), "{log}");
     assert!(log.contains("MemberIdInUse"), "{log}");
     wait_for_view(&all, &alive(0..3));
+    Ok(())
 }
 
 #[test]
@@ -114,7 +140,7 @@ fn second_signal_stops_daemon_immediately() {
     let fixture = BrokerFixture::new(2);
     let mut brokers = fixture.start_cluster(&fixture.certificates());
     // The paused broker does not confirm that the other one leaves.
-    brokers[1].signal("STOP");
+    brokers[1].process.stop();
     brokers[0].signal("TERM");
     let leaving = "leaving the cluster; a second signal exits at once";
     wait_until("it is leaving", TIMEOUT, || {
