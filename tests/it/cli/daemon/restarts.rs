@@ -138,7 +138,23 @@ fn daemon_leaves_cluster_gracefully_on_signal() {
 #[test]
 fn second_signal_stops_daemon_immediately() {
     let fixture = BrokerFixture::new(2);
-    let mut brokers = fixture.start_cluster(&fixture.certificates());
+    let security = fixture.certificates();
+    let mut brokers = [0, 1].map(|id| {
+        let mut variables = fixture.variables(id, &security[id], &[0, 1]);
+        // A leave ends after five probe timeouts, and the second signal must come before that.
+        variables.extend([
+            (
+                "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_PROBETIMEOUT",
+                "1s".to_owned(),
+            ),
+            (
+                "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_PROBEINTERVAL",
+                "3s".to_owned(),
+            ),
+        ]);
+        fixture.start_with_env(id, &variables)
+    });
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));
     // The paused broker does not confirm that the other one leaves.
     brokers[1].process.stop();
     brokers[0].signal("TERM");
