@@ -27,7 +27,7 @@ use crate::cli::term::output::{error_lines, warnings};
 use phalanx_admin::AdminServer;
 use phalanx_config::{ConfigReloadError, LoadedConfig, ReloadableConfig};
 use phalanx_gossip::member::Role;
-use phalanx_node::{Node, ReloadError, StopReason};
+use phalanx_node::{EventStream, Node, ReloadError, StopReason};
 
 /// The timeout for other members to acknowledge the leave.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -135,13 +135,32 @@ async fn run_node(log: &Logger, role: Role, args: &RunArgs) -> Result<ExitStatus
         }
     };
     let started = started.unwrap_or_else(|error| panic::resume_unwind(error.into_panic()));
-    let Some((node, configuration)) = started? else {
+    let Some(StartedNode {
+        node,
+        events,
+        admin,
+        configuration,
+    }) = started?
+    else {
         return Ok(ExitStatus::Usage);
     };
+    // The port responds only from here on, so a node that has reported to be ready always leaves
+    // gracefully on a signal.
+    if let Some(admin) = admin {
+        tokio::spawn(admin.serve(node.clone(), events, Arc::clone(&configuration)));
+    }
     if needs_reload {
         reload(&node, &configuration).await;
     }
     serve(node, &configuration, args, signals).await
+}
+
+/// A running node. Its management port is bound, but does not respond yet.
+struct StartedNode {
+    node: Node,
+    events: EventStream,
+    admin: Option<AdminServer>,
+    configuration: Arc<ReloadableConfig>,
 }
 
 /// Loads the configuration and starts the node. Returns `None` if the configuration has errors,
@@ -150,7 +169,7 @@ async fn load_and_start(
     log: &Logger,
     role: Role,
     args: &RunArgs,
-) -> Result<Option<(Node, Arc<ReloadableConfig>)>, CommandError> {
+) -> Result<Option<StartedNode>, CommandError> {
     let loaded = match args.settings.load(role) {
         Ok(loaded) => loaded,
         Err(error) => {
@@ -172,9 +191,7 @@ async fn load_and_start(
         args.settings.flags(role),
         loaded.settings.clone(),
     );
-    let configuration = Arc::new(configuration);
-    let node = start(role, &loaded, Arc::clone(&configuration)).await?;
-    Ok(Some((node, configuration)))
+    start(role, &loaded, configuration).await.map(Some)
 }
 
 /// Starts the node. The management port comes first, because a node that cannot start must not
@@ -182,8 +199,8 @@ async fn load_and_start(
 async fn start(
     role: Role,
     loaded: &LoadedConfig,
-    configuration: Arc<ReloadableConfig>,
-) -> Result<Node, CommandError> {
+    configuration: ReloadableConfig,
+) -> Result<StartedNode, CommandError> {
     let config = &loaded.node;
     let settings = &loaded.settings;
     let admin = match &loaded.admin {
@@ -215,10 +232,12 @@ async fn start(
     if let Some(addr) = admin.as_ref().and_then(AdminServer::metrics_addr) {
         tracing::info!(%addr, "the metrics port is open");
     }
-    if let Some(admin) = admin {
-        tokio::spawn(admin.serve(node.clone(), events, configuration));
-    }
-    Ok(node)
+    Ok(StartedNode {
+        node,
+        events,
+        admin,
+        configuration: Arc::new(configuration),
+    })
 }
 
 /// Describes the protection of gossip for the log. Signatures need the keys of TLS.
