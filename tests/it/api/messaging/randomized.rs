@@ -14,6 +14,7 @@ use phalanx::{
     ByteStream, DeliveryStatus, HandlerError, IncomingStream, MemberId, MessageError,
     MessagingConfig, Messenger, Node, Request,
 };
+use phalanx_gossip::wire::refusal::RefusalCode;
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 use tokio::io::AsyncWriteExt;
@@ -62,9 +63,12 @@ async fn run(fixture: &NodeFixture, seed: u64) {
         ShutdownMode::Abort,
     ][seed as usize % 4];
     let mut nodes: Vec<Node> = Vec::new();
+    let mut closes_early = Vec::new();
     for index in 0..NODES {
         let name = index.to_string();
-        let node = fixture.start_with(&name, nodes.first(), options(&mut rng));
+        let options = options(&mut rng);
+        closes_early.push(options.idle_timeout < TIMEOUT);
+        let node = fixture.start_with(&name, nodes.first(), options);
         nodes.push(node.await);
     }
     wait_converged(&nodes.iter().collect::<Vec<_>>()).await;
@@ -111,7 +115,8 @@ async fn run(fixture: &NodeFixture, seed: u64) {
     for operation in &operations {
         // The only other references are in handlers.
         until(|| Arc::strong_count(operation) == 1).await;
-        operation.check(stop);
+        let may_be_idle = closes_early[operation.from] || closes_early[operation.to];
+        operation.check(stop, may_be_idle);
     }
 }
 
@@ -274,7 +279,8 @@ impl RandomCall {
         }
     }
 
-    fn check(&self, stop: ShutdownMode) {
+    /// `may_be_idle` is true if one of the two nodes has a short idle timeout.
+    fn check(&self, stop: ShutdownMode, may_be_idle: bool) {
         let started = self.started.load(Ordering::SeqCst);
         assert!(started <= 1, "handled twice: {self:?}");
         assert!(!self.has_wrong_payload.load(Ordering::SeqCst), "{self:?}");
@@ -285,7 +291,14 @@ impl RandomCall {
             assert!(!is_not_sent || started == 0, "the handler ran: {self:?}");
         }
         let is_ok = result == Some(Ok(()));
-        assert!(is_ok || is_affected || self.cancel.is_some(), "{self:?}");
+        // On a busy machine, each new connection can time out before its first call arrives.
+        let closed = MessageError::Closed {
+            code: RefusalCode::ConnectionClosed,
+            delivery: DeliveryStatus::NotSent,
+        };
+        let has_used_all_retries = may_be_idle && result == Some(Err(closed));
+        let may_fail = is_affected || self.cancel.is_some() || has_used_all_retries;
+        assert!(is_ok || may_fail, "{self:?}");
         // A graceful leave completes everything that has begun.
         let must_complete = is_ok && (!is_affected || stop == ShutdownMode::Leave);
         if self.kind == CallKind::Stream {
