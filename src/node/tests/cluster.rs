@@ -121,6 +121,9 @@ impl ProxiedCluster {
         cluster.nodes[SIZE - 1].abort().await;
         cluster.nodes[SIZE - 1] = cluster.start(SIZE - 1).await;
         cluster.wait_converged(previous).await;
+        // A node can have the whole view before it reports `Ready`, and tests count later events.
+        let joined = cluster.nodes[SIZE - 1].joined();
+        timeout(TEST_TIMEOUT, joined).await.unwrap().unwrap();
         cluster
     }
 

@@ -166,6 +166,12 @@ struct TrafficInjector<'a> {
 impl<'a> TrafficInjector<'a> {
     async fn new(cluster: &'a ProxiedCluster) -> Self {
         let proxies = &cluster.proxies;
+        // The proxies have tasks of their own, and keep a stream only after it has ended.
+        let has_captured = || {
+            proxies.iter().any(|proxy| !proxy.datagrams().is_empty())
+                && proxies.iter().any(|proxy| !proxy.streams().is_empty())
+        };
+        wait_until("there is traffic to repeat", has_captured, String::new).await;
         let datagrams = proxies.iter().flat_map(|proxy| proxy.datagrams()).collect();
         let members = cluster.nodes[0].members().to_vec();
         let mut forger = DatagramForger::new(SEED, datagrams, members);

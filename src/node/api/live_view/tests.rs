@@ -288,6 +288,8 @@ async fn live_view_never_goes_backwards() {
                 .await
                 .unwrap();
         }
+        // A dropped node leaves, and the reader may still have events to check against the view.
+        nodes
     });
     let value = |view: &LiveView| -> u64 {
         let value = view.get(&two).and_then(|member| member.get("value"));
