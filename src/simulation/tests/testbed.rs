@@ -16,7 +16,7 @@ use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_gossip::wire::hash::sha256;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_messages::{DeliveryStatus, MessageError};
-use phalanx_node::{Node, Request, StreamItem};
+use phalanx_node::{Node, Request, StopReason, StreamItem};
 
 type TestResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -58,6 +58,24 @@ fn drain_lists_crashed_member_as_unconfirmed_until_declared_dead() {
         assert_eq!(drained.unconfirmed, [nodes[2].local().id().clone()]);
         let drained = nodes[0].drain(secs(30)).await;
         assert_eq!((drained.acknowledged, drained.unconfirmed.len()), (1, 0));
+        Ok(())
+    });
+}
+
+#[test]
+fn leave_is_acknowledged_after_it_cancels_requests() {
+    for_each_seed([1], async |network| {
+        let nodes = cluster(&network, 3).await?;
+        let messenger = nodes[0].messenger();
+        let _never = messenger.handle("never", async |_| std::future::pending::<()>().await);
+        let caller = nodes[1].messenger();
+        let to = nodes[0].local().id().clone();
+        let call = tokio::spawn(async move { caller.request(&to, "never", "").await });
+        sleep(secs(1)).await;
+        assert!(!call.is_finished());
+        let left = nodes[0].leave(Duration::from_millis(200)).await;
+        assert_eq!(left, StopReason::Left { acknowledged: 2 });
+        assert!(call.await?.is_err());
         Ok(())
     });
 }

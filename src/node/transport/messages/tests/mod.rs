@@ -370,7 +370,7 @@ async fn compressed_payloads_round_trip() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn silent_peer_fails_calls_as_not_sent() {
     let options = SessionOptions {
         heartbeat_interval: Duration::from_millis(100),
@@ -389,7 +389,6 @@ async fn silent_peer_fails_calls_as_not_sent() {
     let delivery = DeliveryStatus::NotSent;
     let timed_out = near.channel.request("x", pattern(10), short).await;
     assert_eq!(timed_out, Err(MessageError::TimedOut { delivery }));
-    // The stall comes before the loss, unless this process was paused.
     let closed = near.channel.request("x", pattern(10), TEST_TIMEOUT).await;
     let closed = closed.unwrap_err();
     assert!(matches!(closed, MessageError::Closed { .. }), "{closed}");
