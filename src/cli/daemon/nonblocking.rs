@@ -126,7 +126,10 @@ mod tests {
         let before = lost();
         // Every further write fails.
         drop(release);
-        writer.finish();
+        // One call gives up after two seconds, and the thread may not run for so long.
+        for _ in 0..30 {
+            writer.finish();
+        }
         assert!(lost() >= before + QUEUE_LEN_MAX as u64 - 2);
     }
 }

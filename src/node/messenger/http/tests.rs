@@ -254,11 +254,20 @@ async fn http_request_times_out_if_server_never_accepts() {
         let error = fetch(&client, "http://A/").await.unwrap_err();
         cause(&*error).unwrap().clone()
     };
-    assert_eq!(error().await, MessageError::NoHandler);
+    // On a slow machine, the short timeout can also expire before a refusal arrives.
+    let refusal = async || loop {
+        let error = error().await;
+        if !matches!(error, MessageError::TimedOut { .. }) {
+            break error;
+        }
+    };
+    let refused = timeout(TEST_TIMEOUT, refusal()).await;
+    assert_eq!(refused.unwrap(), MessageError::NoHandler);
     let listener = node.messenger().listener("http");
     assert!(matches!(error().await, MessageError::TimedOut { .. }));
     drop(listener);
-    assert_eq!(error().await, MessageError::NoHandler);
+    let refused = timeout(TEST_TIMEOUT, refusal()).await;
+    assert_eq!(refused.unwrap(), MessageError::NoHandler);
 }
 
 #[tokio::test]

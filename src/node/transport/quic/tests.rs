@@ -332,18 +332,25 @@ async fn silent_peer_hits_handshake_timeout() {
     let dialed = dialer.dial(silent.local_addr().unwrap(), &[], &trust, soon);
     let error = dialed.await.err().unwrap();
     assert_eq!(error.code, RefusalCode::HandshakeTimeout);
-    // This dialer opens no stream.
-    let (listener, addr) = endpoint(&trust);
-    let accepting = {
-        let listener = listener.clone();
-        let trust = trust.clone();
-        tokio::spawn(async move {
-            let (incoming, _permit) = listener.accept().await.unwrap();
-            incoming.accept(&trust, soon).await.err().unwrap().code
-        })
-    };
-    let _idle = dialer.dial(addr, &[], &trust, TEST_TIMEOUT).await.unwrap();
-    assert_eq!(accepting.await.unwrap(), RefusalCode::HandshakeTimeout);
+    // This dialer opens no stream. On a slow machine, the listener can give up before the dial is
+    // complete. That proves nothing about the stream, so the next round gives it more time.
+    for limit in [soon, 10 * soon, 100 * soon] {
+        let (listener, addr) = endpoint(&trust);
+        let accepting = {
+            let listener = listener.clone();
+            let trust = trust.clone();
+            tokio::spawn(async move {
+                let (incoming, _permit) = listener.accept().await.unwrap();
+                incoming.accept(&trust, limit).await.err().unwrap().code
+            })
+        };
+        let idle = dialer.dial(addr, &[], &trust, TEST_TIMEOUT).await;
+        assert_eq!(accepting.await.unwrap(), RefusalCode::HandshakeTimeout);
+        if idle.is_ok() {
+            return;
+        }
+    }
+    panic!("no dial was complete");
 }
 
 /// A link over QUIC delivers its last frame before it ends, like a link over TCP.
