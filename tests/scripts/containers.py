@@ -10,6 +10,7 @@ installed, the test also reads the dashboard of a surviving broker.
 """
 
 import contextlib
+import itertools
 import json
 import os
 import shutil
@@ -238,7 +239,12 @@ class Container:
         result = self.run("inspect", "--format", "{{json .Config.Healthcheck.Test}}", self.name)
         form, *command = json.loads(result.stdout)
         assert form == "CMD", form
-        self.run("exec", self.name, *command)
+        # The others can see a broker before it is ready.
+        deadline = time.monotonic() + TIMEOUT
+        while self.run("exec", self.name, *command, check=False).returncode != 0:
+            if time.monotonic() > deadline:
+                raise SystemExit(f"{self.name} is not healthy after {TIMEOUT} s")
+            time.sleep(0.2)
 
     def cut_off(self):
         """Takes down the bridge's end of its link, as a pulled cable would."""
@@ -374,12 +380,17 @@ class Page:
             return None
 
 
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return server.getsockname()[1]
+def free_ports():
+    """Yields free ports. They are below the range from which the system chooses, so they stay free."""
+    for port in range(12_000 + os.getpid() % 1_000 * 2, 20_000):
+        try:
+            socket.create_server(("127.0.0.1", port)).close()
+        except OSError:
+            continue
+        yield port
 
 
-DASHBOARD_PORT, DRIVER_PORT = free_port(), free_port()
+DASHBOARD_PORT, DRIVER_PORT = itertools.islice(free_ports(), 2)
 # This command runs in the network of a container. It need not verify the certificate, because no
 # other server is there.
 SCRAPE = """

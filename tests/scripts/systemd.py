@@ -119,8 +119,9 @@ def run_scenario():
     ended = [unit_property(name) for name in ["ActiveState", "Result", "ExecMainCode", "ExecMainStatus"]]
     # CLD_EXITED is 1.
     assert ended == ["inactive", "success", "1", "0"], ended
-    log = inside("journalctl", "--no-pager", "-o", "cat", "-u", UNIT).stdout
-    assert "left the cluster" in log, log
+    # journald may store the last lines after the process has ended.
+    journal = ["journalctl", "--no-pager", "-o", "cat", "-u", UNIT]
+    until("the journal says that it left", lambda: "left the cluster" in inside(*journal).stdout)
     print("the stopped broker left and ended with code 0")
 
 
