@@ -34,13 +34,30 @@ pub(crate) async fn reconcile_loop(node: Node, raft: Raft, id: RaftNodeId) {
         if server.current_leader != Some(id) {
             continue;
         }
+        let membership = server.membership_config.membership();
+        let is_joint = membership.get_joint_config().len() > 1;
         let voters = server.membership_config.voter_ids().collect();
-        match timeout(CHANGE_TIMEOUT, reconcile(&node, &raft, voters)).await {
+        let change = async {
+            if is_joint {
+                finish_change(&raft).await
+            } else {
+                reconcile(&node, &raft, voters).await
+            }
+        };
+        match timeout(CHANGE_TIMEOUT, change).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => eprintln!("the voters stay as they are for now: {error}"),
             Err(_) => eprintln!("the voters stay as they are for now: no response in time"),
         }
     }
+}
+
+/// Finishes a change that was interrupted between its two steps, for example by a new election.
+/// Until then, Raft needs a majority of the previous voters too, and the new ones seem to be done.
+async fn finish_change(raft: &Raft) -> Result<(), BoxError> {
+    let nobody = ChangeMembers::AddVoterIds(BTreeSet::new());
+    raft.change_membership(nobody, false).await?;
+    Ok(())
 }
 
 /// Adds the live members that have no vote yet, and removes the voters that have left.
