@@ -62,6 +62,27 @@ fn drain_lists_crashed_member_as_unconfirmed_until_declared_dead() {
     });
 }
 
+/// The drain begins at each step of a join whose contact point is the draining node.
+#[test]
+fn drain_waits_for_own_pending_joiner() {
+    const LATENCY: Duration = Duration::from_millis(100);
+    for step in 0..25 {
+        for_each_seed([1], async move |network| {
+            let draining = network.node(1).start().await?;
+            let joiner = network.node(2);
+            let slow = FaultEffect::Delay(Latency::constant(LATENCY));
+            network.add_rule(FaultRule::everywhere(None, slow));
+            let joiner = joiner.start().await?;
+            sleep(step * LATENCY + LATENCY / 2).await;
+            assert_eq!(draining.drain(secs(30)).await.unconfirmed, []);
+            joiner.joined().await?;
+            let is_live = joiner.live().get(draining.local().id()).is_some();
+            assert!(!is_live, "step {step}");
+            Ok(())
+        });
+    }
+}
+
 #[test]
 fn leave_is_acknowledged_after_it_cancels_requests() {
     for_each_seed([1], async |network| {

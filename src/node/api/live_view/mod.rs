@@ -36,8 +36,8 @@ pub struct DrainResult {
     /// The number of live members that know that the node is draining.
     pub acknowledged: usize,
     /// The live members that did not confirm it in time. They may still see this node as the owner
-    /// of a key. If the list has the node itself, the node could not ask any member, because it did
-    /// not join in time or has stopped.
+    /// of a key. If the list has the node itself, the node could not ask all members. It did not
+    /// join in time, has stopped, or is the contact point of a join that has not ended.
     pub unconfirmed: Vec<MemberId>,
 }
 
@@ -217,7 +217,10 @@ impl Node {
         let mut requests = JoinSet::new();
         let mut requested = BTreeSet::new();
         let mut confirmed = BTreeSet::new();
+        // Only a joiner that got this node's view before the update can lack it.
+        let mut has_early_joiner = true;
         loop {
+            has_early_joiner &= PropagationBarrier::has_pending_join(&self.shared.core());
             let live: Vec<_> = PropagationBarrier::members(&self.shared.core()).collect();
             for member in &live {
                 if requested.insert(member.clone()) {
@@ -227,11 +230,12 @@ impl Node {
             let is_unconfirmed = |member: &&_| !confirmed.contains(*member);
             let unconfirmed: Vec<_> = live.iter().filter(is_unconfirmed).collect();
             let is_unknown = !has_joined || self.shared.live.is_stopped();
-            if unconfirmed.is_empty() || expiry.is_elapsed() || is_unknown {
+            let is_done = unconfirmed.is_empty() && !has_early_joiner;
+            if is_done || expiry.is_elapsed() || is_unknown {
                 let acknowledged = live.len() - unconfirmed.len();
                 let mut unconfirmed: Vec<_> =
                     unconfirmed.into_iter().map(|(id, _)| id.clone()).collect();
-                if is_unknown {
+                if is_unknown || has_early_joiner {
                     unconfirmed.push(self.local().id().clone());
                 }
                 return DrainResult {

@@ -14,7 +14,7 @@
 //! The update must also reach joiners. A joiner may have received B's view just before B received
 //! the update. So B does not confirm while a joiner has its view but is not a member yet. A accepts
 //! a confirmation only if A knows all members that B knows, and A polls those too. After its
-//! confirmation, B sends only views that contain the update.
+//! confirmation, B sends only views that contain the update. A also waits for its own joiners.
 
 use crate::membership::Membership;
 use phalanx_gossip::member::{Generation, Lifecycle, MEMBER_ID_LEN_MAX, MemberId};
@@ -53,7 +53,7 @@ impl PropagationBarrier {
     #[must_use]
     pub fn reply(membership: &Membership, from: &MemberId, request: &[u8]) -> Vec<u8> {
         let mut reply = Vec::new();
-        if has_update(membership, from, request) && !membership.admission.has_pending_join() {
+        if has_update(membership, from, request) && !Self::has_pending_join(membership) {
             for member in live(membership) {
                 let id = member.id().as_str();
                 reply.extend(member.record().generation.get().to_be_bytes());
@@ -83,6 +83,12 @@ impl PropagationBarrier {
             reply = rest;
         }
         is_acknowledged
+    }
+
+    /// Returns whether a joiner has this node's view, but is not among the members to poll yet.
+    #[must_use]
+    pub fn has_pending_join(membership: &Membership) -> bool {
+        membership.admission.has_pending_join()
     }
 
     /// Returns the members to poll. These are all other live members, each with its generation,
