@@ -420,9 +420,9 @@ impl ConnectionPool {
 
     /// Asks the node to leave now, because its work has ended. This does nothing without an earlier
     /// [`ConnectionPool::leave`].
-    pub fn finish_leave(&mut self) {
+    pub fn finish_leave(&mut self, now: Timestamp) {
         if let Some(deadline) = self.leave_deadline.take() {
-            let task = PoolNodeTask::Leave(deadline + LEAVE_TIMEOUT_MIN);
+            let task = PoolNodeTask::Leave(deadline.max(now) + LEAVE_TIMEOUT_MIN);
             self.outputs.push_back(PoolOutput::Node(task));
         }
     }
@@ -458,7 +458,7 @@ impl ConnectionPool {
             self.handle_member_timeout(now, &to);
         }
         if self.leave_deadline.is_some_and(|deadline| deadline <= now) {
-            self.finish_leave();
+            self.finish_leave(now);
         }
     }
 

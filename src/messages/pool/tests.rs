@@ -310,7 +310,7 @@ fn leave_waits_for_work_until_deadline() {
     idle.shutdown();
     assert!(idle.is_shut_down());
     assert_eq!(outputs(&mut idle), [], "handlers may be at work");
-    idle.finish_leave();
+    idle.finish_leave(START);
     assert_eq!(outputs(&mut idle), [leave()]);
     for closes_in_time in [true, false] {
         let mut pool = pool();
@@ -326,7 +326,7 @@ fn leave_waits_for_work_until_deadline() {
         if closes_in_time {
             pool.handle_closed(dialed(1));
             assert!(pool.is_shut_down());
-            pool.finish_leave();
+            pool.finish_leave(START);
         } else {
             assert_eq!(pool.next_timeout(), Some(LATER));
             pool.handle_timeout(LATER);
@@ -336,6 +336,15 @@ fn leave_waits_for_work_until_deadline() {
         let closed = PoolOutput::Close(accepted(2), RefusalCode::Leaving);
         assert_eq!(outputs(&mut pool), [closed]);
     }
+}
+
+#[test]
+fn late_leave_still_waits_for_acks() {
+    let mut pool = pool();
+    pool.leave(START);
+    pool.handle_timeout(LATER);
+    let leave = PoolOutput::Node(PoolNodeTask::Leave(LATER + LEAVE_TIMEOUT_MIN));
+    assert_eq!(outputs(&mut pool), [leave]);
 }
 
 #[test]

@@ -639,7 +639,7 @@ impl MessagingState {
             // Messages and streams that were in flight have started handlers in the meantime. Such
             // a handler can outlive its connection.
             self.registry.finished().await;
-            self.pool.feed(|pool, _| pool.finish_leave());
+            self.pool.feed(ConnectionPool::finish_leave);
         };
         tokio::join!(self.pool.run_timers(), shutdown);
     }
