@@ -2,7 +2,7 @@
 
 use crate::cli::daemon::log_flood::send_and_close;
 use crate::cli::fixture::{
-    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, all_but, request, wait_for_view,
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, all_but, request, wait_for_view,
 };
 use crate::support::browser::save_screenshot;
 use crate::support::wait_until;
@@ -53,6 +53,8 @@ fn browser_dashboard_shows_joins_refusals_and_deaths() {
             "29 days left",
         );
     }
+    // The page has only the view of broker 0. The check also needs the others to know each other.
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
     assert_connectivity_check(&page);
 
     assert_refusal_is_shown(&page, &fixture);
@@ -78,13 +80,14 @@ fn assert_connectivity_check(page: &BrowserPage) {
     assert_eq!(cells(page, "verifies"), [""; 0]);
     page.run("document.getElementById('check-pairs').click()");
     page.wait_for("#check-result", "All 6 pairs are fine");
-    assert_eq!(cells(page, "sees"), ["0 sees 1", "0 sees 2"]);
-    let verified = cells(page, "verifies");
-    assert_eq!(verified.len(), 4, "{verified:?}");
-    assert!(
-        verified.contains(&"2 reaches and trusts 1".to_owned()),
-        "{verified:?}"
-    );
+    wait_for_cells(page, "sees", &["0 sees 1", "0 sees 2"]);
+    let verified = [
+        "1 reaches and trusts 0",
+        "1 reaches and trusts 2",
+        "2 reaches and trusts 0",
+        "2 reaches and trusts 1",
+    ];
+    wait_for_cells(page, "verifies", &verified);
 }
 
 /// A plaintext broker tries to join the TLS cluster.
@@ -127,8 +130,8 @@ fn assert_death_is_shown(page: &BrowserPage, brokers: &mut [BrokerProcess]) {
         "2 is suspected by ",
     );
     page.wait_for("#timeline li[data-kind='MemberDied']", "2 is dead, says ");
-    assert_eq!(cells(page, "holds-dead"), ["0 sees 2 as dead"]);
-    assert_eq!(cells(page, "verifies"), ["1 reaches and trusts 0"]);
+    wait_for_cells(page, "holds-dead", &["0 sees 2 as dead"]);
+    wait_for_cells(page, "verifies", &["1 reaches and trusts 0"]);
     let title = page.run("return document.title");
     assert_eq!(title, "(!) 2 of 3 alive – Phalanx");
     let label = page.run("return document.querySelector('#graph svg').getAttribute('aria-label')");
@@ -247,6 +250,19 @@ fn assert_refusals_are_collapsed(page: &BrowserPage, fixture: &BrokerFixture) {
         page.run("return document.querySelectorAll('#timeline li[data-kind=Refused]').length");
     assert_eq!(lines, 1);
     page.wait_for("#timeline", "1 joined");
+}
+
+/// Waits for exactly these cells of one kind. The suspicion of a slow member hides a cell for a
+/// moment.
+fn wait_for_cells(page: &BrowserPage, kind: &str, expected: &[&str]) {
+    wait_until(&format!("the cells are {expected:?}"), TIMEOUT, || {
+        let seen = cells(page, kind);
+        if seen == expected {
+            Ok(())
+        } else {
+            Err(format!("{seen:?}"))
+        }
+    });
 }
 
 /// Returns the ARIA labels of the cells of one kind, in order.

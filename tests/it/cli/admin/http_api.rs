@@ -82,17 +82,7 @@ fn assert_commands_show_cluster(fixture: &BrokerFixture) {
 }
 
 fn assert_metrics_pass_promtool(fixture: &BrokerFixture) {
-    wait_until("a probe is answered", TIMEOUT, || {
-        let (_, metrics) = request(fixture.admin_port(0), "GET", "/metrics")?;
-        let count = metrics
-            .lines()
-            .find_map(|line| line.strip_prefix("phalanx_probe_round_trip_seconds_count "));
-        let is_acked = count.is_some_and(|count| count != "0");
-        is_acked.then_some(()).ok_or(metrics)
-    });
-    let (head, metrics) = request(fixture.admin_port(0), "GET", "/metrics").unwrap();
-    assert!(head.contains("text/plain; version=0.0.4"), "{head}");
-    for line in [
+    let lines = [
         "phalanx_members{state=\"alive\"} 3\n",
         "phalanx_live_members{role=\"broker\"} 3\n",
         "phalanx_live_members{role=\"gateway\"} 0\n",
@@ -100,9 +90,20 @@ fn assert_metrics_pass_promtool(fixture: &BrokerFixture) {
         "phalanx_ready 1\n",
         "phalanx_pairs_without_udp{reason=\"lost\"} 0\n",
         "key_exchange=\"X25519MLKEM768\"",
-    ] {
-        assert!(metrics.contains(line), "{line}: {metrics}");
-    }
+    ];
+    // A slow member is suspect for a moment.
+    let (head, metrics) = wait_until("the metrics show the cluster", TIMEOUT, || {
+        let (head, metrics) = request(fixture.admin_port(0), "GET", "/metrics")?;
+        if let Some(line) = lines.into_iter().find(|line| !metrics.contains(*line)) {
+            return Err(format!("no {line} in {metrics}"));
+        }
+        if metric_in(&metrics, "phalanx_probe_round_trip_seconds_count") > 0.0 {
+            Ok((head, metrics))
+        } else {
+            Err(format!("no probe is answered: {metrics}"))
+        }
+    });
+    assert!(head.contains("text/plain; version=0.0.4"), "{head}");
     if !is_installed("promtool") {
         println!("skipped: promtool is not installed");
         return;
@@ -440,19 +441,35 @@ fn median(values: &mut [f64]) -> f64 {
 
 /// Returns the average time of the next `count` acks of a broker's probes, in seconds.
 fn mean_round_trip(port: u16, count: u32) -> f64 {
-    let read = |part| metric(port, &format!("phalanx_probe_round_trip_seconds_{part}"));
-    let count_before = read("count");
-    let sum_before = read("sum");
+    // The count and the sum belong together only if they are from the same response.
+    let read = || {
+        let (_, metrics) = request(port, "GET", "/metrics").unwrap();
+        let value = |part| {
+            metric_in(
+                &metrics,
+                &format!("phalanx_probe_round_trip_seconds_{part}"),
+            )
+        };
+        (value("count"), value("sum"))
+    };
+    let (count_before, sum_before) = read();
     wait_until("probes are answered", TIMEOUT, || {
-        let acked = read("count") - count_before;
-        let is_enough = acked >= f64::from(count);
-        is_enough.then_some(()).ok_or_else(|| acked.to_string())
-    });
-    (read("sum") - sum_before) / (read("count") - count_before)
+        let (count_now, sum_now) = read();
+        let acked = count_now - count_before;
+        if acked >= f64::from(count) {
+            Ok((sum_now - sum_before) / acked)
+        } else {
+            Err(acked.to_string())
+        }
+    })
 }
 
 fn metric(port: u16, name: &str) -> f64 {
     let (_, metrics) = request(port, "GET", "/metrics").unwrap();
+    metric_in(&metrics, name)
+}
+
+fn metric_in(metrics: &str, name: &str) -> f64 {
     let found = metrics
         .lines()
         .filter_map(|line| line.split_once(' '))
