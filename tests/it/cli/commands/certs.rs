@@ -87,8 +87,9 @@ fn dev_certificates_form_cluster() {
             })
         });
         let brokers = fixture.start_cluster(&security);
-        let log = brokers[0].process.stderr();
-        assert!(log.contains("was made for development"), "{log}");
+        brokers[0]
+            .process
+            .wait_for_stderr("was made for development");
     }
 }
 
@@ -135,7 +136,8 @@ fn generated_certificates_and_configs_form_cluster() {
     let brokers: Vec<BrokerProcess> = settings.into_iter().enumerate().map(start).collect();
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
     for broker in &brokers {
-        let log = broker.process.stderr();
+        // The log is written in order, so it then has all warnings of the start.
+        let log = broker.process.wait_for_stderr("member joined");
         assert!(!log.contains("WARN"), "{log}");
     }
 }

@@ -9,7 +9,7 @@ use phalanx_trust::{DevCertificates, DevNodeFiles, certificates_from_pem, certif
 use serde_json::Value;
 
 use crate::cli::fixture::{
-    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, phalanx, wait_for_view,
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, phalanx, request, wait_for_view,
 };
 use crate::support::{now, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;
@@ -78,26 +78,12 @@ fn files(security: &BrokerSecurity) -> &NodeCertFiles {
     files
 }
 
-/// Replaces a broker's chain file, and waits until the broker has loaded it.
-fn reload(broker: &BrokerProcess, chain: &Path, pem: &str) {
-    let loads = || {
-        broker
-            .process
-            .stderr()
-            .matches("the certificate files are loaded")
-            .count()
-    };
-    let before = loads();
+/// Replaces a broker's chain file, and waits until the broker uses it. Only the response shows
+/// that, because the broker logs the reload before its connections get the new certificates.
+fn reload(fixture: &BrokerFixture, id: usize, chain: &Path, pem: &str) {
     fs::write(chain, pem).unwrap();
-    broker.signal("HUP");
-    wait_until(
-        "the certificates are loaded anew",
-        TIMEOUT,
-        || match loads() {
-            count if count > before => Ok(()),
-            count => Err(format!("{count} times")),
-        },
-    );
+    let (head, body) = request(fixture.admin_port(id), "POST", "/certificates/reload").unwrap();
+    assert!(head.starts_with("HTTP/1.0 200"), "{head}\n{body}");
 }
 
 #[test]
@@ -165,8 +151,8 @@ fn connectivity_check_finds_member_missing_ca() {
             trusted: None,
         }));
     }
-    let brokers = start_cluster(&fixture, &security);
-    reload(&brokers[2], &files(&security[2]).chain, &own[2]);
+    let _brokers = start_cluster(&fixture, &security);
+    reload(&fixture, 2, &files(&security[2]).chain, &own[2]);
     let (found, exit) = run_admin(&fixture, &["doctor"]);
     assert_eq!(exit, Some(1));
     // The two CAs have the same name.
@@ -218,7 +204,8 @@ fn certs_check_rejects_certificate_of_untrusted_ca() {
     for id in [1, 2] {
         let chain = &files(&security[id]).chain;
         reload(
-            &brokers[id],
+            &fixture,
+            id,
             chain,
             &(current_chain(id) + &ca_certificates(&new)),
         );

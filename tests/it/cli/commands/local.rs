@@ -198,8 +198,14 @@ fn members_command_waits_for_expected_states() {
     assert_eq!(waits.wait(TIMEOUT).code(), Some(0));
     let stdout = String::from_utf8(waits.stdout()).unwrap();
     assert_eq!(stdout.lines().count(), 5, "{stdout}");
-    assert!(stdout.contains(" of 2 voters respond\n"), "{stdout}");
     assert!(stdout.starts_with("zeebe-cluster, formed 20"), "{stdout}");
+    // The command waits only for a moment until the voters have responded.
+    wait_until("it shows the quorum", TIMEOUT, || {
+        let (_, out, _) = run(&mut members(&[]));
+        out.contains(" of 2 voters respond\n")
+            .then_some(())
+            .ok_or(out)
+    });
 
     let (_, json, _) = run(&mut members(&["--format", "json"]));
     let seen: Vec<Value> = serde_json::from_str(&json).unwrap();
@@ -224,7 +230,11 @@ fn members_command_waits_for_expected_states() {
     brokers[1].signal("TERM");
     let (code, _, _) = run(&mut members(&["--until", "1=left,2=unknown"]));
     assert_eq!(code, Some(0));
-    let (code, out, err) = run(&mut members(&["--until", "1=alive", "--within", "1"]));
-    assert_eq!((code, out.contains("left")), (Some(1), true), "{out}");
-    assert_eq!(err, "error: after 1 s, member 1 is left, not alive\n");
+    // The error has the state only if the node has responded within the second.
+    wait_until("the error has the state", TIMEOUT, || {
+        let (code, out, err) = run(&mut members(&["--until", "1=alive", "--within", "1"]));
+        assert_eq!((code, out.contains("left")), (Some(1), true), "{out}");
+        let has_state = err == "error: after 1 s, member 1 is left, not alive\n";
+        has_state.then_some(()).ok_or(err)
+    });
 }

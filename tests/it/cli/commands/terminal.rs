@@ -54,11 +54,12 @@ fn terminal_output_has_color_and_progress() {
             "{args}: {text:?}"
         );
     }
-    let text = run_in_terminal("members --until 1=alive --within 1", &plain);
-    assert!(
-        text.contains("waiting: member 1 is dead, not alive …"),
-        "{text:?}"
-    );
+    // The line appears only if the node has responded within the second.
+    wait_until("it shows the progress", TIMEOUT, || {
+        let text = run_in_terminal("members --until 1=alive --within 1", &plain);
+        let is_shown = text.contains("waiting: member 1 is dead, not alive …");
+        is_shown.then_some(()).ok_or(text)
+    });
     let text = run_in_terminal("doctor --admin $PHALANX_ADMIN", &plain);
     assert!(text.contains("asking all members, for at most"), "{text:?}");
 }
