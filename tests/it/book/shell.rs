@@ -1,8 +1,7 @@
 //! [`ShellSession`]: the shell that runs the commands of one page.
 
-use std::fs::Permissions;
 use std::io::Write;
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::symlink;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Stdio};
@@ -18,8 +17,9 @@ use crate::support::{free_ports, is_installed, wait_until};
 /// The shells in which a page's commands must work.
 pub(super) const SHELLS: [&str; 2] = ["bash", "zsh"];
 /// A replacement for `cargo`. With it, `cargo run -- ARGUMENTS` runs the program that the tests
-/// were built with.
-const CARGO: &str = "#!/bin/sh\n[ \"$1 $2\" = 'run --' ] && shift 2 && exec phalanx \"$@\"\n";
+/// were built with. It is a function, because a new script cannot be executed while a process that
+/// another test has just forked still has it open for writing.
+const CARGO: &str = "cargo() { [ \"$1 $2\" = 'run --' ] && shift 2 && phalanx \"$@\"; }\n";
 /// This is longer than any page takes, so only a test that fails reaches it.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The files and directories of the repository that a page may use, with paths from its top.
@@ -89,9 +89,6 @@ impl ShellSession {
         for source in SOURCES {
             symlink(root().join(source), work.join(source)).unwrap();
         }
-        let cargo = directory.path().join("cargo");
-        fs::write(&cargo, CARGO).unwrap();
-        fs::set_permissions(cargo, Permissions::from_mode(0o755)).unwrap();
         let mut shell = ShellProcess::spawn(shell, directory.path(), &work);
         shell.paste(script);
         wait_until("the page is done", PAGE_TIMEOUT, || {
@@ -141,14 +138,9 @@ struct ShellProcess(Child);
 impl ShellProcess {
     fn spawn(shell: &str, directory: &Path, work: &Path) -> Self {
         let binary = Path::new(env!("CARGO_BIN_EXE_phalanx"));
-        let mut path = directory.as_os_str().to_owned();
-        for part in [
-            binary.parent().unwrap().as_os_str(),
-            &env::var_os("PATH").unwrap_or_default(),
-        ] {
-            path.push(":");
-            path.push(part);
-        }
+        let mut path = binary.parent().unwrap().as_os_str().to_owned();
+        path.push(":");
+        path.push(env::var_os("PATH").unwrap_or_default());
         let shell = process::Command::new(shell)
             .arg("-s")
             .current_dir(work)
@@ -189,7 +181,7 @@ impl Drop for ShellProcess {
 /// Returns a script with the blocks as written. After each block, the shell records how many
 /// commands have failed. It ends if this number differs from the page.
 fn script(steps: &[BookPageStep]) -> String {
-    let mut script = String::from("trap 'failures=$((failures + 1))' ERR\n");
+    let mut script = format!("{CARGO}trap 'failures=$((failures + 1))' ERR\n");
     for (number, step) in steps.iter().enumerate() {
         match step {
             BookPageStep::Write { file, content } => {
