@@ -26,7 +26,11 @@ fn browser_dashboard_shows_joins_refusals_and_deaths() {
             // A slow browser must be able to see the suspicion.
             (
                 "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_SUSPICIONFLOOR",
-                "8s".to_owned(),
+                "30s".to_owned(),
+            ),
+            (
+                "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_FAILURETIMEOUT",
+                "30s".to_owned(),
             ),
         ]);
         fixture.start_with_env(id, &variables)
