@@ -8,7 +8,9 @@ const view = { ready: false, topology: null, refusals: [], untrusted: [], certif
 // The events, with the newest first.
 let events = [];
 let [lastResponse, locked, running] = [null, false, false];
-let [next, certificatesAt, streaming] = [null, 0, true];
+let [next, streaming] = [null, true];
+let [certificatesAt, memberEventAt] = [0, 0];
+let [isPolling, needsPoll] = [false, false];
 
 function drawAll() {
   if (!view.topology) return;
@@ -28,13 +30,18 @@ function drawLink(problem) {
   if (isLost && !lastResponse && !locked) setText("verdict", "The node does not respond");
 }
 
+// Only one poll runs at a time, because a slow one would draw its older view over a newer one.
 async function poll() {
   clearTimeout(next);
+  needsPoll = isPolling;
+  if (isPolling) return;
+  isPolling = true;
   try {
     const [topology, refusals, untrusted] = await Promise.all(["topology", "refusals", "untrusted"].map((path) => getJson(path)));
-    if (Date.now() - certificatesAt > CERTIFICATES) {
+    const now = Date.now();
+    if (now - certificatesAt > CERTIFICATES || memberEventAt >= certificatesAt) {
       view.certificates = await getJsonOrNull("certificates");
-      certificatesAt = Date.now();
+      certificatesAt = now;
     }
     view.ready ||= await isReady();
     Object.assign(view, { topology, refusals, untrusted });
@@ -44,8 +51,10 @@ async function poll() {
   } catch (error) {
     if (error.status === 401) return lock();
     drawLink(error.name === "TimeoutError" ? "too slow" : error.message);
+  } finally {
+    isPolling = false;
   }
-  schedulePoll(POLL);
+  schedulePoll(needsPoll ? 100 : POLL);
 }
 
 function schedulePoll(delay) {
@@ -56,7 +65,7 @@ function schedulePoll(delay) {
 function handleMessage({ event, data }) {
   if (event === "event") {
     events = keepNewest([data, ...events]);
-    if (data.kind.startsWith("Member")) certificatesAt = 0;
+    if (data.kind.startsWith("Member")) memberEventAt = Date.now();
   }
   if (event === "lagged") {
     view.ready &&= data.count > 0;
@@ -64,6 +73,8 @@ function handleMessage({ event, data }) {
     events = [{ id: `lagged-${Date.now()}`, at: new Date().toISOString(), kind: "Lagged", text }, ...events];
   }
   if (view.topology) drawTimeline(events);
+  // A poll that is running would replace the timer when it ends.
+  needsPoll ||= isPolling;
   schedulePoll(100);
   return data.id ?? null;
 }
