@@ -57,7 +57,7 @@ struct MemberWaitCondition {
 /// Runs `phalanx members`.
 pub(crate) fn run(args: &MembersArgs) -> ExitStatus {
     client::run(async {
-        let mut missing = String::new();
+        let mut missing = "the node has not responded".to_owned();
         let is_met = match timeout(args.within, wait(args, &mut missing)).await {
             Ok(waited) => waited.map(|()| true)?,
             Err(_) => false,
