@@ -653,8 +653,9 @@ impl MessagingState {
     /// Lets open work finish. After that, or after `timeout`, the pool asks the driver to leave,
     /// with [`PoolNodeTask::Leave`].
     pub(super) fn leave(&self, timeout: Duration) {
-        self.leaving.send_replace(true);
+        // The deadline comes first, because another task may finish the leave at once.
         self.pool.feed(|pool, now| pool.leave(now + timeout));
+        self.leaving.send_replace(true);
     }
 
     /// Tells later callers that the node stops because the program has dropped it.
