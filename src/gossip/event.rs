@@ -267,7 +267,7 @@ impl Event {
             // One of the nodes that start together is the first. The node warns if this lasts.
             Self::Alone => texts(
                 Info,
-                "no contact point responds; this node is alone in its cluster and keeps trying. `phalanx doctor` tests each contact point",
+                "no contact point responds; this node is alone and keeps trying",
                 "this node reaches no contact point",
             ),
             Self::CertificateExpired(record) => texts(
