@@ -68,6 +68,7 @@
 //!
 //! | feature | adds |
 //! |---|---|
+//! | `admin` | [`admin`]: the management port and its dashboard |
 //! | `compression` | messages and streams compressed with gzip or Snappy |
 //! | `http` | [HTTP and gRPC by member id](http) |
 //! | `metrics` | [`metrics`]: metrics as values, as text, and in the registry of your program |
@@ -76,13 +77,14 @@
 //! | `simulation` | [`simulation`]: tests of your program on a simulated network, in virtual time |
 //! | `system-roots` | the trusted certificates of the operating system |
 //! | `testing` | [`testing`]: clusters with TLS and new certificates, for tests |
-//! | `daemon` (default) | all of these, configuration files, the management port and the binary |
+//!
+//! No feature is on by default. The program `phalanx` is in the package `phalanx-cli`.
 //!
 //! # For maintainers
 //!
-//! This package has the commands of the binary, one module each in `src/cli/commands`, and
-//! `src/testing.rs`. Everything else comes from the packages below `src`. `ARCHITECTURE.md` is
-//! their map. The tests in `tests/it` use this package as its users do: `cargo test -p phalanx`.
+//! This package has only `src/testing.rs`. Everything else comes from the packages below `src`, and
+//! `ARCHITECTURE.md` is their map. The tests in `tests/it` use this package as its users do:
+//! `cargo test --test it`.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -119,7 +121,7 @@ pub use phalanx_node::http;
 pub mod testing;
 
 /// The management port, for programs that embed a node.
-#[cfg(feature = "daemon")]
+#[cfg(feature = "admin")]
 pub mod admin {
     #[doc(inline)]
     pub use phalanx_admin::{AdminError, AdminServer};

@@ -6,7 +6,7 @@
 //!
 //! ```toml
 //! [dev-dependencies]
-//! phalanx = { path = "../phalanx", default-features = false, features = ["testing"] }
+//! phalanx = { path = "../phalanx", features = ["testing"] }
 //! ```
 //!
 //! ```

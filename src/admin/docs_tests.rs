@@ -7,9 +7,9 @@ use schemars::generate::SchemaSettings;
 use serde_json::Value;
 
 use super::api;
-use crate::doc_tables::assert_doc_table;
 use crate::responses::*;
 use phalanx_gossip::event::Event;
+use phalanx_test_support::assert_doc_table;
 
 /// After a change of the types, `UPDATE_DOCS=1 cargo test docs` updates the document.
 #[test]

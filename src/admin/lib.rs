@@ -31,11 +31,6 @@ mod api;
 mod auth;
 mod context;
 mod dashboard;
-// The file is a symbolic link, which Git does not create on Windows by default.
-#[cfg(unix)]
-#[cfg(test)]
-mod doc_tables;
-#[cfg(unix)]
 #[cfg(test)]
 mod docs_tests;
 mod event_log;

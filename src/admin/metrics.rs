@@ -53,14 +53,13 @@ pub(super) fn text(context: &AdminState) -> String {
     phalanx_node::metrics::text(context.node.metrics().chain(own))
 }
 
-#[cfg(unix)]
 #[cfg(test)]
 mod tests {
     use std::fmt::Write;
 
     use super::*;
-    use crate::doc_tables::assert_doc_table;
     use phalanx_node::metrics::MetricKind;
+    use phalanx_test_support::assert_doc_table;
 
     /// After a change of the table, `UPDATE_DOCS=1 cargo test docs` updates the page.
     #[test]

@@ -7,9 +7,9 @@ use clap::builder::PossibleValue;
 use clap::{Arg, CommandFactory};
 
 use super::Cli;
-use super::doc_tables::assert_doc_table;
 use super::term::exit::EXIT_CODES;
 use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_test_support::assert_doc_table;
 
 #[test]
 fn cli_reference_lists_every_command() {

@@ -29,8 +29,4 @@
 
 pub mod admission;
 pub mod crypto;
-// The file is a symbolic link, which Git does not create on Windows by default.
-#[cfg(unix)]
-#[cfg(test)]
-mod doc_tables;
 pub mod membership;

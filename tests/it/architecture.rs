@@ -6,9 +6,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use phalanx_test_support::repository;
+
 /// The packages below `src`. The other files there are the package `phalanx`.
-const PACKAGES: [&str; 9] = [
+const PACKAGES: [&str; 10] = [
     "admin",
+    "cli",
     "config",
     "gossip",
     "messages",
@@ -47,7 +50,7 @@ fn modules_import_only_lower_layers() {
 
 #[test]
 fn functions_named_in_architecture_md_exist() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let root = repository();
     let map = fs::read_to_string(root.join("ARCHITECTURE.md")).expect("readable map");
     let mut files = BTreeSet::new();
     let mut dir = root.join("src");
@@ -205,9 +208,9 @@ fn public_errors_have_readable_debug_output() {
 fn only_dev_dependencies_enable_fault_injection() {
     let features = |edges: &str| {
         let output = Command::new(env!("CARGO"))
-            .current_dir(env!("CARGO_MANIFEST_DIR"))
+            .current_dir(repository())
             .args(["tree", "--offline", "--format", "{p} {f}", "--edges", edges])
-            .args(["--package", "phalanx", "--package", "phalanx-simulation"])
+            .args(["--package", "phalanx", "--package", "phalanx-cli"])
             .arg("--all-features")
             .output()
             .expect("Cargo runs");
@@ -247,7 +250,7 @@ fn import_scanner_ignores_comments_and_tests() {
 
 /// Returns the code of one package as paths and texts, without unit tests.
 fn sources(package: &str) -> Vec<(PathBuf, String)> {
-    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let src = repository().join("src");
     let (root, others): (PathBuf, Vec<PathBuf>) = match package {
         "phalanx" => (src.clone(), PACKAGES.map(|other| src.join(other)).into()),
         package => (src.join(package), Vec::new()),

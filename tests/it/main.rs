@@ -15,10 +15,10 @@
 mod api;
 mod architecture;
 // The commands of the book are run with the GNU tools.
-#[cfg(all(target_os = "linux", feature = "daemon"))]
+#[cfg(target_os = "linux")]
 mod book;
 // These tests send signals to processes.
-#[cfg(all(unix, feature = "daemon"))]
+#[cfg(unix)]
 mod cli;
 mod performance;
 mod support;

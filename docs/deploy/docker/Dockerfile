@@ -6,7 +6,7 @@ ARG BASE=debian:bookworm-slim
 FROM ${BUILDER} AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --locked --profile dist --bin phalanx
+RUN cargo build --locked --profile dist --package phalanx-cli
 
 FROM ${BASE}
 COPY --from=build /src/target/dist/phalanx /usr/local/bin/phalanx

@@ -9,8 +9,8 @@ use tokio::time::{sleep, timeout};
 
 use super::sse_parser::{SseMessage, SseParser};
 use super::{ClientError, REQUEST_TIMEOUT, RESPONSE_LEN_MAX, send, with_timeout};
-use crate::cli::term::escape;
-use crate::cli::term::output::OutputFormat;
+use crate::term::escape;
+use crate::term::output::OutputFormat;
 
 /// The delay before reconnecting.
 const RECONNECT_DELAY: Duration = Duration::from_secs(1);

@@ -3,8 +3,8 @@
 use clap::CommandFactory;
 use clap_complete::Shell;
 
-use crate::cli::term::output::print;
-use crate::cli::{Cli, ExitStatus};
+use crate::term::output::print;
+use crate::{Cli, ExitStatus};
 
 /// Arguments of `phalanx completions`.
 #[derive(Debug, clap::Args)]

@@ -5,12 +5,12 @@ use std::net::ToSocketAddrs;
 use clap::{Subcommand, ValueEnum};
 use serde::Serialize;
 
-use crate::cli::client::block_on;
-use crate::cli::daemon::log;
-use crate::cli::daemon::start_failure::{from_admin_error, from_start_error};
-use crate::cli::settings::SettingArgs;
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::{
+use crate::client::block_on;
+use crate::daemon::log;
+use crate::daemon::start_failure::{from_admin_error, from_start_error};
+use crate::settings::SettingArgs;
+use crate::term::exit::ExitStatus;
+use crate::term::output::{
     OutputFormat, error_lines, print, print_json, report_error, report_warnings, table, warnings,
 };
 use phalanx_admin::AdminServer;

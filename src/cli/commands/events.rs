@@ -2,10 +2,10 @@
 
 use std::io::{self, Write};
 
-use crate::cli::client::{self, ClientArgs, ClientError, SseClient, SseMessage};
-use crate::cli::term::escape;
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::{OutputFormat, print_result, stdout_closed};
+use crate::client::{self, ClientArgs, ClientError, SseClient, SseMessage};
+use crate::term::escape;
+use crate::term::exit::ExitStatus;
+use crate::term::output::{OutputFormat, print_result, stdout_closed};
 use phalanx_admin::{EventView, RecentEventsView, SnapshotView};
 
 /// Arguments of `phalanx events`.

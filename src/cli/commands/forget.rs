@@ -3,9 +3,9 @@
 use hyper::Method;
 use serde_json::json;
 
-use crate::cli::client::{self, ClientArgs, percent_encode};
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::print_result;
+use crate::client::{self, ClientArgs, percent_encode};
+use crate::term::exit::ExitStatus;
+use crate::term::output::print_result;
 use phalanx_gossip::member::MemberId;
 
 /// Arguments of `phalanx forget`.

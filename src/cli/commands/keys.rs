@@ -2,9 +2,9 @@
 
 use clap::Subcommand;
 
-use crate::cli::client::{self, ClientArgs};
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::print_result;
+use crate::client::{self, ClientArgs};
+use crate::term::exit::ExitStatus;
+use crate::term::output::print_result;
 use phalanx_admin::GossipKeysView;
 
 /// Arguments of `phalanx keys`.

@@ -6,9 +6,9 @@ use hyper::Method;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use crate::cli::client::{self, ClientArgs};
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::print_result;
+use crate::client::{self, ClientArgs};
+use crate::term::exit::ExitStatus;
+use crate::term::output::print_result;
 
 /// The timeout for the node to leave and exit.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);

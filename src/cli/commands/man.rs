@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use clap::CommandFactory;
 use clap_mangen::Man;
 
-use crate::cli::term::output::print;
-use crate::cli::{Cli, ExitStatus};
+use crate::term::output::print;
+use crate::{Cli, ExitStatus};
 
 /// Arguments of `phalanx man`.
 #[derive(Debug, clap::Args)]

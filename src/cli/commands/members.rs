@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use super::topology::{loss, round_trip};
-use crate::cli::client::{self, ClientArgs, ClientError};
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::{OutputFormat, columns, print, print_json};
-use crate::cli::term::terminal::{ProgressLine, clip, colour_by_state};
+use crate::client::{self, ClientArgs, ClientError};
+use crate::term::exit::ExitStatus;
+use crate::term::output::{OutputFormat, columns, print, print_json};
+use crate::term::terminal::{ProgressLine, clip, colour_by_state};
 use phalanx_admin::{MemberView, MetadataView, QuorumView, TopologyView};
 use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_protocol::membership::QuorumStatus;

@@ -8,11 +8,11 @@ use hyper::Method;
 use hyper::body::Bytes;
 
 use super::forget::parse_member_id;
-use crate::cli::client::percent_encode;
-use crate::cli::client::{self, ClientArgs, ClientError};
-use crate::cli::term::escape;
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::{OutputFormat, columns, print_result};
+use crate::client::percent_encode;
+use crate::client::{self, ClientArgs, ClientError};
+use crate::term::escape;
+use crate::term::exit::ExitStatus;
+use crate::term::output::{OutputFormat, columns, print_result};
 use phalanx_admin::MetadataView;
 use phalanx_gossip::member::{METADATA_LEN_MAX, MemberId};
 

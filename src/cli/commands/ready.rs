@@ -2,9 +2,9 @@
 
 use serde_json::json;
 
-use crate::cli::client::{self, ClientArgs};
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::print_result;
+use crate::client::{self, ClientArgs};
+use crate::term::exit::ExitStatus;
+use crate::term::output::print_result;
 
 /// Runs `phalanx ready`. It needs no token.
 pub(crate) fn run(target: &ClientArgs) -> ExitStatus {

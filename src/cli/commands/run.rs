@@ -15,15 +15,15 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
-use crate::cli::daemon::log::{LogFormat, Logger};
-use crate::cli::daemon::signals::{SignalAction, SignalListener};
-use crate::cli::daemon::start_failure;
+use crate::daemon::log::{LogFormat, Logger};
+use crate::daemon::signals::{SignalAction, SignalListener};
+use crate::daemon::start_failure;
 #[cfg(unix)]
-use crate::cli::daemon::systemd;
-use crate::cli::settings::SettingArgs;
-use crate::cli::term::exit::CommandError;
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::{error_lines, warnings};
+use crate::daemon::systemd;
+use crate::settings::SettingArgs;
+use crate::term::exit::CommandError;
+use crate::term::exit::ExitStatus;
+use crate::term::output::{error_lines, warnings};
 use phalanx_admin::AdminServer;
 use phalanx_config::{ConfigReloadError, LoadedConfig, ReloadableConfig};
 use phalanx_gossip::member::Role;

@@ -3,9 +3,9 @@
 use serde::Serialize;
 
 use super::members::{quorum_text, settled_topology};
-use crate::cli::client::{self, ClientArgs};
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::print_result;
+use crate::client::{self, ClientArgs};
+use crate::term::exit::ExitStatus;
+use crate::term::output::print_result;
 use phalanx_admin::{CertificatesView, TopologyView};
 use phalanx_gossip::member::{MemberState, Role};
 use phalanx_node::wall_clock;

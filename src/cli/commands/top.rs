@@ -7,12 +7,12 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::members;
-use crate::cli::client::{self, ClientArgs, ClientError};
-use crate::cli::daemon::signals::SignalListener;
-use crate::cli::term::escape;
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::OutputFormat;
-use crate::cli::term::terminal::{self, KeyboardReader, wrap};
+use crate::client::{self, ClientArgs, ClientError};
+use crate::daemon::signals::SignalListener;
+use crate::term::escape;
+use crate::term::exit::ExitStatus;
+use crate::term::output::OutputFormat;
+use crate::term::terminal::{self, KeyboardReader, wrap};
 use phalanx_admin::{EventView, RecentEventsView, TopologyView};
 use phalanx_node::wall_clock;
 use phalanx_time::UtcDateTime;

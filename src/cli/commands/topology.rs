@@ -1,8 +1,8 @@
 //! `phalanx topology`: shows connections and suspicions between members, as one node sees them.
 
-use crate::cli::client::{self, ClientArgs};
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::columns;
+use crate::client::{self, ClientArgs};
+use crate::term::exit::ExitStatus;
+use crate::term::output::columns;
 use phalanx_admin::{LinkView, TopologyView};
 
 /// Runs `phalanx topology`.

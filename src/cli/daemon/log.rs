@@ -18,7 +18,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{fmt, registry};
 
 use super::nonblocking::NonBlockingWriter;
-use crate::cli::term::terminal::has_colour;
+use crate::term::terminal::has_colour;
 use phalanx_node::wall_clock;
 use phalanx_time::UtcDateTime;
 

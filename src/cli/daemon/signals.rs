@@ -2,7 +2,7 @@
 
 use std::io;
 
-use crate::cli::term::exit::{CommandError, ExitStatus};
+use crate::term::exit::{CommandError, ExitStatus};
 
 /// The signals that this process receives. As soon as this value exists, no signal ends the process
 /// by itself.

@@ -2,8 +2,8 @@
 
 use std::io;
 
-use crate::cli::term::exit::CommandError;
-use crate::cli::term::exit::ExitStatus;
+use crate::term::exit::CommandError;
+use crate::term::exit::ExitStatus;
 use phalanx_admin::AdminError;
 use phalanx_config::{Setting, SettingSource, Settings};
 use phalanx_gossip::member::Role;

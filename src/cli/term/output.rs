@@ -13,7 +13,7 @@ use serde::Serialize;
 use tokio::{io::Interest, net::unix::pipe::Sender};
 
 use super::escape;
-use crate::cli::term::exit::ExitStatus;
+use crate::term::exit::ExitStatus;
 use phalanx_config::{ConfigError, Diagnostic};
 use phalanx_time::ErrorChain;
 

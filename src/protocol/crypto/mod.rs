@@ -22,7 +22,6 @@ mod mac;
 mod pair_key;
 mod replay;
 mod secrets;
-#[cfg(unix)]
 #[cfg(test)]
 mod test_vectors;
 

@@ -5,7 +5,6 @@ use std::time::Duration;
 use aws_lc_rs::agreement::{PrivateKey, X25519};
 
 use super::{GossipKey, GossipKeyPair, Keyring, verify};
-use crate::doc_tables::assert_doc_table;
 use phalanx_gossip::member::{
     Generation, Incarnation, Lifecycle, MemberId, MemberRecord, MetadataVersion, ProtocolRange,
     Role,
@@ -16,6 +15,7 @@ use phalanx_gossip::wire::hash::sha256;
 use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity};
 use phalanx_gossip::wire::message::{GossipMessage, encode_message};
 use phalanx_gossip::wire::update::{encode_record, record_body, record_statement};
+use phalanx_test_support::assert_doc_table;
 use phalanx_time::Timestamp;
 
 const CLUSTER: &str = "zeebe-cluster";

@@ -37,7 +37,7 @@ const DRAWS_MAX: usize = 1_000;
 /// # Examples
 ///
 /// ```
-/// # mod phalanx { pub use phalanx_simulation as simulation; }
+/// # mod phalanx { pub(crate) use phalanx_simulation as simulation; }
 /// phalanx::simulation::for_each_seed(1..=2, async |network| {
 ///     let chaos = network.chaos(3);
 ///     let nodes = chaos.run(|_, node| async { Ok(node.start().await?) }).await?;
@@ -125,7 +125,7 @@ impl Chaos {
     /// # Examples
     ///
     /// ```no_run
-    /// # mod phalanx { pub use phalanx_simulation as simulation; }
+    /// # mod phalanx { pub(crate) use phalanx_simulation as simulation; }
     /// # fn example(network: phalanx::simulation::Testbed) {
     /// let chaos = network.chaos(3).replay(
     ///     "- {at: 5s, for: 12s, partition: [n1, [n2, n3]]}

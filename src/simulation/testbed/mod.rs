@@ -61,7 +61,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(600);
 /// # Examples
 ///
 /// ```
-/// # mod phalanx { pub use phalanx_simulation as simulation; }
+/// # mod phalanx { pub(crate) use phalanx_simulation as simulation; }
 /// phalanx::simulation::for_each_seed([1], async |network| {
 ///     let one = network.node("1").start().await?;
 ///     let _two = network.node("2").start().await?;
@@ -115,7 +115,7 @@ impl Testbed {
     /// # Examples
     ///
     /// ```no_run
-    /// # mod phalanx { pub use phalanx_simulation as simulation; }
+    /// # mod phalanx { pub(crate) use phalanx_simulation as simulation; }
     /// # async fn example(network: phalanx::simulation::Testbed) -> Result<(), Box<dyn std::error::Error>> {
     /// let node = network.node("1").metadata("role", "api").start().await?;
     /// # Ok(())
@@ -160,7 +160,7 @@ impl Testbed {
     /// # Examples
     ///
     /// ```no_run
-    /// # mod phalanx { pub use phalanx_simulation as simulation; }
+    /// # mod phalanx { pub(crate) use phalanx_simulation as simulation; }
     /// # async fn example(network: phalanx::simulation::Testbed) -> Result<(), Box<dyn std::error::Error>> {
     /// let node = network.spawn("2", network.node("2").start()).await??;
     /// network.crash("2");
@@ -201,7 +201,7 @@ impl Testbed {
     /// # Examples
     ///
     /// ```no_run
-    /// # mod phalanx { pub use phalanx_simulation as simulation; }
+    /// # mod phalanx { pub(crate) use phalanx_simulation as simulation; }
     /// # async fn example(network: phalanx::simulation::Testbed) -> Result<(), Box<dyn std::error::Error>> {
     /// network.pause("2");
     /// tokio::time::sleep(std::time::Duration::from_secs(8)).await;
@@ -296,7 +296,7 @@ impl Testbed {
     /// # Examples
     ///
     /// ```no_run
-    /// # mod phalanx { pub use phalanx_simulation as simulation; }
+    /// # mod phalanx { pub(crate) use phalanx_simulation as simulation; }
     /// # async fn example(network: phalanx::simulation::Testbed) -> Result<(), Box<dyn std::error::Error>> {
     /// let cut = network.partition(&[&["1", "2"], &["3"]]);
     /// tokio::time::sleep(std::time::Duration::from_secs(30)).await;
@@ -317,7 +317,7 @@ impl Testbed {
     /// # Examples
     ///
     /// ```no_run
-    /// # mod phalanx { pub use phalanx_simulation as simulation; }
+    /// # mod phalanx { pub(crate) use phalanx_simulation as simulation; }
     /// # fn example(network: phalanx::simulation::Testbed) {
     /// network.cut_one_way("1", "2");
     /// assert!(!network.can_reach("1", "2") && network.can_reach("2", "1"));

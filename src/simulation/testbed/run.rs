@@ -26,8 +26,6 @@ use crate::scenario::drop_ranges;
 /// The error of a test.
 pub(super) type TestError = Box<dyn Error + Send + Sync>;
 
-/// The environment variable with the only seed to run.
-const SEED_VAR: &str = "PHALANX_SEED";
 /// The environment variable with the number or the range of seeds to run.
 const SEEDS_VAR: &str = "PHALANX_SEEDS";
 /// The environment variable with the faults of a chaos test.
@@ -43,8 +41,9 @@ const VIRTUAL_CLOCK_LEAD: Duration = Duration::from_secs(7 * 86_400);
 ///
 /// | variable | effect |
 /// |---|---|
-/// | `PHALANX_SEED=7` | runs only this seed |
-/// | `PHALANX_SEEDS=1000` | runs the seeds 1 to 1000; `501..1000` runs this range, with both ends |
+/// | `PHALANX_SEEDS=1000` | runs the seeds 1 to 1000 instead of `seeds` |
+/// | `PHALANX_SEEDS=7..9` | runs this range, with both ends, so `7..7` runs one seed |
+/// | `PHALANX_SEEDS=all` | runs all of `seeds`, which is the default |
 /// | `PHALANX_FAULTS='[…]'` | replays these faults in a [`Chaos`](super::Chaos) test |
 ///
 /// The testbed receives all `tracing` events of the run. It passes them on to the test's own
@@ -65,7 +64,7 @@ const VIRTUAL_CLOCK_LEAD: Duration = Duration::from_secs(7 * 86_400);
 /// # Examples
 ///
 /// ```
-/// # mod phalanx { pub use phalanx_simulation as simulation; }
+/// # mod phalanx { pub(crate) use phalanx_simulation as simulation; }
 /// phalanx::simulation::for_each_seed(1..=10, async |network| {
 ///     let one = network.node("1").start().await?;
 ///     let _two = network.node("2").start().await?;
@@ -83,10 +82,9 @@ pub fn for_each_seed(
         Handle::try_current().is_err(),
         "`for_each_seed` has a runtime of its own: use `#[test]`, not `#[tokio::test]`"
     );
-    let seeds: Vec<u64> = match (env::var(SEED_VAR), env::var(SEEDS_VAR)) {
-        (Ok(seed), _) => vec![seed.parse().expect("PHALANX_SEED is a number")],
-        (_, Ok(seeds)) => parse_seeds(&seeds)
-            .expect("PHALANX_SEEDS is a count such as 1000, or a range such as 501..1000")
+    let seeds: Vec<u64> = match env::var(SEEDS_VAR) {
+        Ok(chosen) if chosen != "all" => parse_seeds(&chosen)
+            .expect("PHALANX_SEEDS is `all`, a count such as 1000, or a range such as 501..1000")
             .collect(),
         _ => seeds.into_iter().collect(),
     };
@@ -122,7 +120,7 @@ fn explain(mut failed: FailedRun, rerun: impl Fn(Option<String>) -> Option<Faile
     let faults = failed.chaos_faults();
     let faults = faults.map(|faults| format!(" {FAULTS_VAR}='{}'", fault_list(&faults)));
     let faults = faults.unwrap_or_default();
-    let command = format!("{SEED_VAR}={seed}{faults} cargo test {test}");
+    let command = format!("{SEEDS_VAR}={seed}..{seed}{faults} cargo test {test}");
     let mut lines = vec![failed.describe(drawn)];
     lines.extend(difference);
     lines.push(match failed.write_report(&test, &command) {

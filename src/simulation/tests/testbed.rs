@@ -305,7 +305,7 @@ fn testbed_failure_reports_seed_and_nondeterminism() {
         text.contains("fault 0 begins: packets cut between a"),
         "{text}"
     );
-    assert!(text.contains("PHALANX_SEED=3 cargo test "), "{text}");
+    assert!(text.contains("PHALANX_SEEDS=3..3 cargo test "), "{text}");
     assert!(!text.contains("differs"), "{text}");
     let text = text_of(true);
     assert!(text.contains("a second run differs from here on"), "{text}");

@@ -213,7 +213,6 @@ fn browser_shows_stale_value_of_chaos_tutorial() {
         assert!(is_printed, "{line:?} is not in:\n{text}");
     }
 
-    #[cfg(feature = "daemon")]
     if let Some(browser) = crate::support::browser::HeadlessBrowser::find() {
         let file = text.lines().find_map(|line| line.strip_prefix("report: "));
         let file = std::path::Path::new(file.unwrap());

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 
-use crate::support::{ChildProcess, now};
+use crate::support::{ChildProcess, cargo, now};
 
 /// This is longer than any step takes, including the build of an example.
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -168,19 +168,8 @@ async fn child_process_keeps_its_default_crypto_provider() {
 
 /// Returns the command that runs a program of `examples/` in a directory.
 fn example(name: &str, directory: &Path) -> Command {
-    let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
-    let mut cargo = Command::new(env!("CARGO"));
-    cargo.args([
-        "run",
-        "--quiet",
-        "--manifest-path",
-        manifest,
-        "--example",
-        name,
-    ]);
-    if !cfg!(debug_assertions) {
-        cargo.arg("--release");
-    }
+    let mut cargo = cargo("run");
+    cargo.args(["--quiet", "--example", name]);
     cargo.current_dir(directory);
     cargo
 }

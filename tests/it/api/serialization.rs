@@ -74,7 +74,6 @@ fn invalid_config_fails_without_repeating_secrets() {
     }
 }
 
-#[cfg(feature = "daemon")]
 #[test]
 fn admin_config_rejects_null_protection() {
     let read = from_value::<phalanx::admin::AdminConfig>;

@@ -8,15 +8,16 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use phalanx_test_support::repository;
 use regex::Regex;
 use serde_json::Value;
 
-use super::page::root;
+use crate::support::cargo;
 
 #[test]
 fn api_examples_compile_against_phalanx() {
     let mut examples = Vec::new();
-    collect(&root().join("src"), &mut examples);
+    collect(&repository().join("src"), &mut examples);
     assert!(examples.len() > 50, "{} examples", examples.len());
     let directory = tempfile::tempdir().unwrap();
     let source = directory.path().join("examples.rs");
@@ -70,12 +71,9 @@ fn collect(directory: &Path, examples: &mut Vec<String>) {
 
 /// Returns the files of these libraries. `cargo test` has already built them for the examples.
 fn libraries(names: &[&str]) -> Vec<(String, String)> {
-    let mut build = Command::new(env!("CARGO"));
-    build.args(["build", "--example", "embed", "--message-format=json"]);
-    if !cfg!(debug_assertions) {
-        build.arg("--release");
-    }
-    let output = build.current_dir(root()).output().unwrap();
+    let mut build = cargo("build");
+    build.args(["--example", "embed", "--message-format=json"]);
+    let output = build.output().unwrap();
     assert!(
         output.status.success(),
         "{}",

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use phalanx::simulation::{self, FaultEffect, FaultRule, Latency};
 use phalanx::testing;
+use phalanx_test_support::repository;
 use tokio::time::Instant;
 
-use super::page::{MarkdownPage, pages, root};
+use super::page::{MarkdownPage, pages};
 
 #[path = "../../../examples/discovery.rs"]
 #[expect(dead_code, reason = "the test calls `run`")]
@@ -30,7 +31,7 @@ mod shards;
 #[tokio::test]
 async fn messages_example_runs_as_documented() {
     let program =
-        without_whitespace(&fs::read_to_string(root().join("examples/messages.rs")).unwrap());
+        without_whitespace(&fs::read_to_string(repository().join("examples/messages.rs")).unwrap());
     let page = MarkdownPage::open("docs/howto/messages.md");
     let shown: Vec<_> = page.text.split("```rust").skip(1).collect();
     assert_eq!(shown.len(), 4);
@@ -104,7 +105,7 @@ fn shard_never_has_two_owners() {
 
 #[test]
 fn book_snippets_match_example_sources() {
-    let programs: Vec<String> = fs::read_dir(root().join("examples"))
+    let programs: Vec<String> = fs::read_dir(repository().join("examples"))
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .filter(|path| path.extension().is_some_and(|extension| extension == "rs"))
@@ -113,7 +114,7 @@ fn book_snippets_match_example_sources() {
                 "tests/it/api/cache_example.rs",
                 "examples/replicated_kv/src/leader_job.rs",
             ]
-            .map(|path| root().join(path)),
+            .map(|path| repository().join(path)),
         )
         .map(|path| without_whitespace(&fs::read_to_string(path).unwrap()))
         .collect();

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
+use phalanx_test_support::repository;
 use regex::Regex;
 
-use super::page::{MarkdownPage, pages, root};
+use super::page::{MarkdownPage, pages};
 
 #[test]
 fn book_summary_lists_every_page_once() {
@@ -59,7 +60,7 @@ fn link_error(from: &str, link: &str, headings: &BTreeMap<&str, Vec<String>>) ->
         },
     };
     let target = target.to_str().unwrap();
-    if !root().join(target).exists() {
+    if !repository().join(target).exists() {
         return Some(format!("there is no {target}"));
     }
     // The book may link only to pages of the book.
@@ -130,7 +131,7 @@ fn headings(page: &MarkdownPage) -> Vec<String> {
 
 #[test]
 fn tests_named_in_book_exist() {
-    let sources = ["src", "tests"].map(|directory| sources(&root().join(directory)));
+    let sources = ["src", "tests"].map(|directory| sources(&repository().join(directory)));
     let name = Regex::new("`(?:[a-z_]+::)+([a-z_]+_[a-z_]+_[a-z_]+)`").unwrap();
     for page in pages() {
         for found in name.captures_iter(&page.text) {

@@ -1,7 +1,9 @@
 //! [`MarkdownPage`]: one file of Markdown, and the fenced blocks in it.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+
+use phalanx_test_support::repository;
 
 /// One page of the book, or the README.
 pub(super) struct MarkdownPage {
@@ -20,15 +22,10 @@ pub(super) struct CodeBlock<'a> {
     pub(super) lines: Vec<&'a str>,
 }
 
-/// Returns the top directory of the repository.
-pub(super) fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-}
-
 /// Returns the README and every page below `docs/`.
 pub(super) fn pages() -> Vec<MarkdownPage> {
-    let mut files = vec![root().join("README.md")];
-    let mut directories = vec![root().join("docs")];
+    let mut files = vec![repository().join("README.md")];
+    let mut directories = vec![repository().join("docs")];
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(directory).unwrap() {
             let path = entry.unwrap().path();
@@ -46,12 +43,12 @@ pub(super) fn pages() -> Vec<MarkdownPage> {
 impl MarkdownPage {
     /// Reads the page `file`. The path begins at the top of the repository.
     pub(super) fn open(file: &str) -> Self {
-        Self::read(root().join(file))
+        Self::read(repository().join(file))
     }
 
     fn read(path: PathBuf) -> Self {
         let text = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path:?}: {error}"));
-        let file = path.strip_prefix(root()).unwrap();
+        let file = path.strip_prefix(repository()).unwrap();
         Self {
             file: file.to_str().unwrap().to_owned(),
             text,

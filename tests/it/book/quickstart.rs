@@ -8,13 +8,17 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use super::page::{pages, root};
-use crate::support::doc_tables::assert_doc_table;
+use super::page::pages;
+use phalanx_test_support::{assert_doc_table, repository};
 
 const PAGE: &str = "docs/howto/embed.md";
 
 /// The purpose of each feature of the package.
 const FEATURES: &[(&str, &str)] = &[
+    (
+        "admin",
+        "[the management port](#the-management-port) and its dashboard",
+    ),
     (
         "compression",
         "messages and streams compressed with gzip or Snappy",
@@ -35,10 +39,6 @@ const FEATURES: &[(&str, &str)] = &[
         "the trusted certificates of the operating system",
     ),
     ("testing", "[clusters for your tests](#tests)"),
-    (
-        "daemon",
-        "all of these, configuration files, the management port and the command line; on by default",
-    ),
 ];
 
 /// The text of the first block of a language.
@@ -49,22 +49,19 @@ fn block<'a>(page: &'a str, language: &str) -> &'a str {
 
 fn cargo() -> Command {
     let mut cargo = Command::new(env!("CARGO"));
-    cargo.current_dir(root());
+    cargo.current_dir(repository());
     cargo
 }
 
 /// The repository has the program as an example, so it need not be built twice.
 #[test]
 fn embed_example_prints_documented_output() {
-    let mut run = cargo();
-    run.args(["run", "--quiet", "--example", "embed"]);
-    if !cfg!(debug_assertions) {
-        run.arg("--release");
-    }
+    let mut run = crate::support::cargo("run");
+    run.args(["--quiet", "--example", "embed"]);
     let output = run.output().unwrap();
-    let example = fs::read_to_string(root().join("examples/embed.rs")).unwrap();
+    let example = fs::read_to_string(repository().join("examples/embed.rs")).unwrap();
     for page in ["README.md", PAGE] {
-        let page = fs::read_to_string(root().join(page)).unwrap();
+        let page = fs::read_to_string(repository().join(page)).unwrap();
         let program = block(&page, "rust");
         assert!(example.ends_with(program), "{program}");
         let shown = block(&page, "text");
@@ -77,7 +74,7 @@ fn embed_example_prints_documented_output() {
 #[test]
 fn examples_build_with_documented_dependencies() {
     let workspace = TempDir::new().unwrap();
-    let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
+    let manifest = fs::read_to_string(repository().join("Cargo.toml")).unwrap();
     let (_, profile) = manifest.split_once("[profile.dev]").unwrap();
     let (profile, _) = profile.split_once("[profile.release]").unwrap();
     // With the profile of the repository, much of the output of `cargo test` can be used here as
@@ -86,7 +83,7 @@ fn examples_build_with_documented_dependencies() {
         format!("[workspace]\nresolver = \"3\"\nmembers = [\"package*\"]\n[profile.dev]{profile}");
     fs::write(workspace.path().join("Cargo.toml"), manifest).unwrap();
     fs::copy(
-        root().join("Cargo.lock"),
+        repository().join("Cargo.lock"),
         workspace.path().join("Cargo.lock"),
     )
     .unwrap();
@@ -105,7 +102,7 @@ fn examples_build_with_documented_dependencies() {
             let name = format!("package{}", builds.values().flatten().count());
             let package = workspace.path().join(&name);
             fs::create_dir_all(package.join("src/bin")).unwrap();
-            let here = format!("\"{}", root().display());
+            let here = format!("\"{}", repository().display());
             let manifest = format!(
                 "[package]\nname = \"{name}\"\nedition = \"2024\"\n[dependencies]\n{}",
                 dependencies.replace("\"../phalanx", &here)
@@ -116,7 +113,7 @@ fn examples_build_with_documented_dependencies() {
                 if !program.ends_with(".rs") {
                     continue;
                 }
-                let example = root().join("examples").join(program);
+                let example = repository().join("examples").join(program);
                 fs::copy(example, package.join("src/bin").join(program)).unwrap();
                 count += 1;
             }
@@ -143,14 +140,13 @@ fn examples_build_with_documented_dependencies() {
 /// `UPDATE_DOCS=1 cargo test docs` updates the table.
 #[test]
 fn docs_list_crate_count_per_feature() {
-    let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
+    let manifest = fs::read_to_string(repository().join("Cargo.toml")).unwrap();
     let (_, features) = manifest.split_once("[features]\n").unwrap();
     let (features, _) = features.split_once("\n[").unwrap();
     let declared: BTreeSet<_> = features
         .lines()
         .filter(|line| line.starts_with(char::is_alphabetic))
         .map(|line| line.split(' ').next().unwrap())
-        .filter(|feature| *feature != "default")
         .collect();
     assert_eq!(
         declared,
@@ -179,13 +175,7 @@ fn crates(feature: &str) -> usize {
             "--prefix",
             "none",
         ])
-        .args([
-            "--edges",
-            "normal,build",
-            "--no-default-features",
-            "--features",
-            feature,
-        ])
+        .args(["--edges", "normal,build", "--features", feature])
         .output()
         .unwrap();
     assert!(tree.status.success(), "{tree:?}");

@@ -1,15 +1,15 @@
 //! Tests that the README's pictures and results are true. [`super`] runs its commands.
 
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 
+use phalanx_test_support::repository;
 use tempfile::TempDir;
 
 use crate::support::browser::{HeadlessBrowser, save_screenshot};
 
 fn readme() -> String {
-    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("README.md")).unwrap()
+    fs::read_to_string(repository().join("README.md")).unwrap()
 }
 
 /// Returns the text between two others. The first one must exist.

@@ -8,10 +8,10 @@ use std::process::{Child, Stdio};
 use std::time::Duration;
 use std::{env, fs, process, thread};
 
+use phalanx_test_support::repository;
 use tempfile::TempDir;
 
 use super::commands::BookPageStep;
-use super::page::root;
 use crate::support::{free_ports, is_installed, wait_until};
 
 /// The shells in which a page's commands must work.
@@ -87,7 +87,7 @@ impl ShellSession {
         let work = directory.path().join("work");
         fs::create_dir(&work).unwrap();
         for source in SOURCES {
-            symlink(root().join(source), work.join(source)).unwrap();
+            symlink(repository().join(source), work.join(source)).unwrap();
         }
         let mut shell = ShellProcess::spawn(shell, directory.path(), &work);
         shell.paste(script);

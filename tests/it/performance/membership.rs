@@ -14,7 +14,7 @@ use phalanx_simulation::{
 use phalanx_time::Timestamp;
 use phalanx_trust::{TlsContext, TlsPem};
 
-use crate::support::doc_tables::assert_doc_table;
+use phalanx_test_support::assert_doc_table;
 
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 

@@ -1,10 +1,7 @@
 //! Tests of the published performance figures, and a soak test.
 
-#[cfg(feature = "simulation")]
 mod membership;
-#[cfg(feature = "daemon")]
 mod membership_tls;
-#[cfg(all(target_os = "linux", feature = "daemon"))]
+#[cfg(target_os = "linux")]
 mod soak;
-#[cfg(feature = "simulation")]
 mod swim_lifeguard;

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
+use phalanx_test_support::repository;
 use tempfile::TempDir;
 
 use super::is_installed;
@@ -15,7 +16,7 @@ const NAMES: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "chro
 pub(crate) fn save_screenshot(name: &str, picture: &[u8]) {
     assert!(picture.starts_with(b"\x89PNG"));
     if let Some(directory) = std::env::var_os("PHALANX_PICTURES") {
-        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join(directory);
+        let directory = repository().join(directory);
         std::fs::create_dir_all(&directory).expect("a place for the pictures");
         std::fs::write(directory.join(format!("{name}.png")), picture).expect("it can be written");
     }

@@ -1,18 +1,13 @@
-//! Test helpers: child processes, free ports, waits with a timeout, browsers, and the generated
-//! tables of the book.
+//! Test helpers: child processes, free ports, waits with a timeout, and browsers.
 
-#[cfg(feature = "daemon")]
 pub(crate) mod browser;
-#[cfg(feature = "simulation")]
-pub(crate) mod doc_tables;
 mod ports;
 mod process;
 mod wait;
-#[cfg(feature = "daemon")]
 pub(crate) mod webdriver;
 
 pub(crate) use ports::free_ports;
-pub(crate) use process::{ChildProcess, is_installed};
+pub(crate) use process::{ChildProcess, cargo, is_installed};
 pub(crate) use wait::{TIMEOUT, until, wait_until, with_timeout};
 
 use phalanx_time::Timestamp;

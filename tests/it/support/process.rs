@@ -6,6 +6,8 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread;
 use std::time::Duration;
 
+use phalanx_test_support::repository;
+
 use super::wait_until;
 
 /// Returns whether a program is installed. `openssl` counts only if it is OpenSSL 3 or later,
@@ -24,6 +26,17 @@ pub(crate) fn is_installed(program: &str) -> bool {
         .stderr(Stdio::null())
         .status()
         .is_ok()
+}
+
+/// Returns a command of Cargo for the repository. It has the profile of the tests, so that it finds
+/// the examples and libraries that `cargo test` has built.
+pub(crate) fn cargo(subcommand: &str) -> Command {
+    let is_debug = cfg!(debug_assertions);
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.arg(subcommand).arg("--manifest-path");
+    cargo.arg(repository().join("Cargo.toml"));
+    cargo.args(["--profile", if is_debug { "test" } else { "release" }]);
+    cargo
 }
 
 /// A running process. Its output goes to two files. It is killed when this is dropped. If the test
@@ -55,7 +68,6 @@ impl ChildProcess {
     }
 
     /// Returns its process id.
-    #[cfg(feature = "daemon")]
     pub(crate) fn id(&self) -> u32 {
         self.child.id()
     }
@@ -71,7 +83,6 @@ impl ChildProcess {
 
     /// Pauses the process, and waits until it is stopped. Its threads may go on for a moment after
     /// the signal.
-    #[cfg(feature = "daemon")]
     pub(crate) fn stop(&self) {
         self.signal("STOP");
         let state = || {
@@ -115,7 +126,6 @@ impl ChildProcess {
 
     /// Waits until its standard error contains `text`, and returns all of it. A process may log an
     /// event after its other effects are visible.
-    #[cfg(feature = "daemon")]
     pub(crate) fn wait_for_stderr(&self, text: &str) -> String {
         let what = format!("{} logs `{text}`", self.name);
         wait_until(&what, super::TIMEOUT, || {

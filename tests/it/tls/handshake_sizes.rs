@@ -3,13 +3,13 @@
 
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::path::Path;
 use std::sync::Arc;
 use std::{fs, thread};
 
 use phalanx_simulation::{
     CertValidity, CertificateAuthority, NetworkOptions, NodeCertificate, TlsFlights,
 };
+use phalanx_test_support::repository;
 use phalanx_trust::TlsContext;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, ServerConnection};
@@ -91,7 +91,7 @@ fn simulated_handshake_sizes_match_real_tls() {
     let validity = CertValidity::lasting(now, std::time::Duration::from_secs(3_600));
     let mut ca = CertificateAuthority::new(1, "red", validity);
     let ed25519 = ca.issue("a", validity, &["10.0.0.1"]);
-    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/simulation/fixtures");
+    let fixtures = repository().join("src/simulation/fixtures");
     let read = |name| fs::read_to_string(fixtures.join(name)).unwrap();
     let rsa = NodeCertificate {
         chain: read("chainNodeA.pem"),

@@ -36,7 +36,6 @@ pub(crate) struct NodeCertFiles {
 const ENTER: &str = "\n\n\n\n\n\n\n\n\n";
 
 /// The location of the root certificate in Cribl's recipe.
-#[cfg(feature = "daemon")]
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum RootCertLocation {
     /// After the node's own certificate, in one file.
@@ -67,7 +66,6 @@ impl OpensslRecipe {
     /// Creates a leader and a worker with one root certificate, as in Cribl's blog.
     ///
     /// Prints a note and returns `None` if openssl is not installed.
-    #[cfg(feature = "daemon")]
     pub(crate) fn leader_and_worker(root: RootCertLocation) -> Option<Self> {
         let mut recipe = Self::new()?;
         for command in LEADER_AND_WORKER.lines().filter(|line| !line.is_empty()) {
@@ -171,7 +169,6 @@ cat nodeB.pem ca.pem > chainNodeB.pem
 cat nodeC.pem ca.pem > chainNodeC.pem
 ";
 
-#[cfg(feature = "daemon")]
 const LEADER_AND_WORKER: &str = "
 openssl genrsa -out root.key 2048
 openssl req -x509 -new -nodes -key root.key -sha256 -days 3165 -out root.pem -subj '/CN=LogStream CA'

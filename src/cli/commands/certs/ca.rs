@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use super::{CertsError, DAY, report_failure};
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::print;
+use crate::term::exit::ExitStatus;
+use crate::term::output::print;
 use phalanx_node::wall_clock;
 use phalanx_time::{Timestamp, UtcDateTime};
 use phalanx_trust::Passphrase;

@@ -4,9 +4,9 @@
 use std::path::PathBuf;
 
 use super::report_failure;
-use crate::cli::client::{self, ClientArgs};
-use crate::cli::commands::doctor::print_peer_checks;
-use crate::cli::term::exit::ExitStatus;
+use crate::client::{self, ClientArgs};
+use crate::commands::doctor::print_peer_checks;
+use crate::term::exit::ExitStatus;
 use phalanx_admin::PeerCheckView;
 use phalanx_node::wall_clock;
 use phalanx_trust::{CertFileInspection, Passphrase, certificates_to_pem};

@@ -7,9 +7,9 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{CertsError, report_failure};
-use crate::cli::commands::config::ConfigSection;
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::{OutputFormat, print, print_json};
+use crate::commands::config::ConfigSection;
+use crate::term::exit::ExitStatus;
+use crate::term::output::{OutputFormat, print, print_json};
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::transport::tls::certificate_code;

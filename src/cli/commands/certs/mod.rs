@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use clap::Subcommand;
 
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::report_error;
+use crate::term::exit::ExitStatus;
+use crate::term::output::report_error;
 use phalanx_config::ConfigError;
 use phalanx_trust::CertLoadError;
 use phalanx_trust::issue::IssueError;

@@ -7,8 +7,8 @@ use clap::ValueEnum;
 use serde_json::{Value, json};
 
 use super::{CertsError, DAY, absolute, report_failure};
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::print;
+use crate::term::exit::ExitStatus;
+use crate::term::output::print;
 use phalanx_config::{ContactPoint, schema};
 use phalanx_gossip::member::MemberId;
 use phalanx_node::wall_clock;

@@ -2,10 +2,10 @@
 
 use hyper::body::Bytes;
 
-use crate::cli::client::{self, ClientArgs, ClientError};
-use crate::cli::commands::doctor::previous_anchor_warning;
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::{OutputFormat, print, print_json};
+use crate::client::{self, ClientArgs, ClientError};
+use crate::commands::doctor::previous_anchor_warning;
+use crate::term::exit::ExitStatus;
+use crate::term::output::{OutputFormat, print, print_json};
 use phalanx_admin::{CertificatesView, ReloadView};
 
 /// Arguments of `phalanx certs reload`.

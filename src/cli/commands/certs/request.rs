@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use super::node::{SubjectArgs, file_stem};
 use super::{CertsError, report_failure};
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::print;
+use crate::term::exit::ExitStatus;
+use crate::term::output::print;
 use phalanx_gossip::member::MemberId;
 use phalanx_trust::issue::{FileBatch, NewSigningRequest};
 

@@ -6,8 +6,8 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use super::{CertsError, report_failure};
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::print;
+use crate::term::exit::ExitStatus;
+use crate::term::output::print;
 use phalanx_node::wall_clock;
 use phalanx_time::UtcDateTime;
 use phalanx_trust::{CertFileInspection, Passphrase};

@@ -7,9 +7,9 @@ use hyper::Uri;
 use serde_json::{Value, json};
 
 use super::shared_key_note;
-use crate::cli::client::{self, ClientError};
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::{OutputFormat, columns, print, print_json};
+use crate::client::{self, ClientError};
+use crate::term::exit::ExitStatus;
+use crate::term::output::{OutputFormat, columns, print, print_json};
 use phalanx_admin::{CertificatesView, MemberView, NextCertificateView, PeerCheckView};
 
 /// Asks a running node to make all members connect to each other.

@@ -4,12 +4,12 @@
 use serde_json::{Value, json};
 
 use super::shared_key_note;
-use crate::cli::daemon::start_failure;
-use crate::cli::settings::SettingArgs;
-use crate::cli::term::escape;
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::{OutputFormat, print, print_json, report_error, report_warnings};
-use crate::cli::term::terminal::ProgressLine;
+use crate::daemon::start_failure;
+use crate::settings::SettingArgs;
+use crate::term::escape;
+use crate::term::exit::ExitStatus;
+use crate::term::output::{OutputFormat, print, print_json, report_error, report_warnings};
+use crate::term::terminal::ProgressLine;
 use phalanx_gossip::member::Role;
 use phalanx_node::startup::dry_run::{
     ClockSkew, DryRunAttempt, DryRunFailure, DryRunReport, dry_run_joins,

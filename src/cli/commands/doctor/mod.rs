@@ -13,10 +13,10 @@ pub(crate) use connectivity::{previous_anchor_warning, print_peer_checks};
 use hyper::Uri;
 
 use super::config::ConfigSection;
-use crate::cli::client::{self, parse_admin_url};
-use crate::cli::settings::SettingArgs;
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::OutputFormat;
+use crate::client::{self, parse_admin_url};
+use crate::settings::SettingArgs;
+use crate::term::exit::ExitStatus;
+use crate::term::output::OutputFormat;
 
 /// Arguments of `phalanx doctor`.
 #[derive(Debug, clap::Args)]

@@ -20,11 +20,11 @@ use tokio::process::Child;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::run::runtime;
-use crate::cli::daemon::nonblocking::NonBlockingWriter;
-use crate::cli::daemon::signals::SignalListener;
-use crate::cli::term::exit::CommandError;
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::{OutputFormat, columns, stdout_closed};
+use crate::daemon::nonblocking::NonBlockingWriter;
+use crate::daemon::signals::SignalListener;
+use crate::term::exit::CommandError;
+use crate::term::exit::ExitStatus;
+use crate::term::output::{OutputFormat, columns, stdout_closed};
 use plan::LocalClusterPlan;
 use view_matrix::MemberStateMatrix;
 

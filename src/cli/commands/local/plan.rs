@@ -11,9 +11,9 @@ use std::{env, fs, process};
 use tokio::net::TcpSocket;
 use tokio::process::{Child, Command};
 
-use crate::cli::term::exit::CommandError;
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::one_line;
+use crate::term::exit::CommandError;
+use crate::term::exit::ExitStatus;
+use crate::term::output::one_line;
 use phalanx_node::wall_clock;
 use phalanx_trust::DevCertificates;
 

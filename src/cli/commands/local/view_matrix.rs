@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use super::plan::LocalClusterPlan;
-use crate::cli::client::{self, parse_admin_url};
-use crate::cli::term::output::columns;
+use crate::client::{self, parse_admin_url};
+use crate::term::output::columns;
 use phalanx_admin::MemberView;
 use phalanx_gossip::member::MemberState;
 

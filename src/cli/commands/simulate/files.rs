@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::cli::term::output::one_line;
+use crate::term::output::one_line;
 use phalanx_simulation::scenario::LoadedScenario;
 
 /// Reads all scenarios in `paths`, or returns a line for each problem.

@@ -16,8 +16,8 @@ use std::str::FromStr;
 
 use serde_json::json;
 
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::{OutputFormat, print, print_json};
+use crate::term::exit::ExitStatus;
+use crate::term::output::{OutputFormat, print, print_json};
 use phalanx_simulation::scenario;
 use report::SeedSweepReporter;
 
@@ -133,7 +133,7 @@ mod tests {
 
     use super::seed_sweep::SeedRunResult;
     use super::*;
-    use crate::cli::{Cli, CliCommand};
+    use crate::{Cli, CliCommand};
     use phalanx_simulation::scenario::LoadedScenario;
 
     /// No scenario has two different runs for one seed, so the test sets the hash of the second

@@ -9,8 +9,8 @@ use serde::Serialize;
 
 use super::SimulateArgs;
 use super::seed_sweep::{SeedRun, SeedRunResult, replay_command, run_in_simulator};
-use crate::cli::term::exit::ExitStatus;
-use crate::cli::term::output::{OutputFormat, print};
+use crate::term::exit::ExitStatus;
+use crate::term::output::{OutputFormat, print};
 use phalanx_node::wall_clock;
 use phalanx_simulation::scenario::{
     LoadedScenario, ScenarioCase, ScenarioCost, ScenarioFailure, shrink,

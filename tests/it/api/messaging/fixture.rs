@@ -65,7 +65,6 @@ impl NodeFixture {
     }
 
     /// Returns fixtures with plaintext, TLS over TCP, and QUIC.
-    #[cfg(feature = "daemon")]
     pub(super) fn all() -> [Self; 3] {
         [Self::plain(), Self::tls(), Self::quic()]
     }

@@ -38,7 +38,6 @@ mod fixture;
 #[cfg(target_os = "linux")]
 mod flood;
 mod limits;
-#[cfg(feature = "daemon")]
 mod metrics;
 #[cfg(target_os = "linux")]
 mod network;
@@ -69,7 +68,6 @@ over_all_transports!(
     request_burst_respects_handler_concurrency_limit,
     full_queue_applies_backpressure_without_loss,
 );
-#[cfg(feature = "compression")]
 over_all_transports!(peers_may_use_different_compression);
 
 async fn messages_flow_regardless_of_dial_direction(fixture: NodeFixture) {
@@ -251,7 +249,6 @@ async fn full_queue_applies_backpressure_without_loss(fixture: NodeFixture) {
 }
 
 /// Each end can read compressed data of the other, whatever compression it uses itself.
-#[cfg(feature = "compression")]
 async fn peers_may_use_different_compression(fixture: NodeFixture) {
     use phalanx::MessageError;
     use phalanx_messages::Compression;

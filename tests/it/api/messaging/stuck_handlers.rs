@@ -17,7 +17,6 @@ over_all_transports!(
     stuck_handler_does_not_block_other_subjects,
     timed_out_requests_leave_handler_queue,
 );
-#[cfg(feature = "daemon")]
 over_all_transports!(blocking_handler_is_logged_with_subject);
 
 /// These are more requests, and more bytes, than a member accepts from another one.
@@ -87,7 +86,6 @@ async fn timed_out_requests_leave_handler_queue(fixture: NodeFixture) {
     first.abort();
 }
 
-#[cfg(feature = "daemon")]
 async fn blocking_handler_is_logged_with_subject(fixture: NodeFixture) {
     let file = tempfile::NamedTempFile::new().unwrap();
     let subscriber = tracing_subscriber::fmt()

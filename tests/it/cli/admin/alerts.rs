@@ -5,6 +5,7 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use phalanx_test_support::repository;
 use regex::Regex;
 use serde_json::Value;
 
@@ -151,9 +152,7 @@ fn promtool(args: &[&str], file: &Path) {
 }
 
 fn file(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("docs/deploy")
-        .join(name)
+    repository().join("docs/deploy").join(name)
 }
 
 fn read(name: &str) -> String {

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use phalanx_test_support::repository;
 use serde_json::Value;
 
 use super::http_api::certificate;
@@ -235,7 +236,7 @@ fn prometheus_scrapes_with_documented_config() {
     let server = TlsAdminBroker::start("want");
     let directory = server.fixture.directory();
     let port = *free_ports(1).start();
-    let deploy = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/deploy/prometheus");
+    let deploy = repository().join("docs/deploy/prometheus");
     let install = |from: &Path, name: &str| fs::copy(from, directory.join(name)).unwrap();
     install(&deploy.join("alerts.yml"), "alerts.yml");
     install(&server.ca, "phalanx-ca.pem");

@@ -6,10 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use phalanx_simulation::scenario::LoadedScenario;
+use phalanx_test_support::repository;
 use serde_json::Value;
 use tempfile::TempDir;
-
-const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 /// A scenario with the name `planted` whose expectation cannot come true.
 const FAILING_SCENARIO: &str = "\
@@ -49,7 +48,7 @@ fn simulate(dir: &Path, arguments: &[&str]) -> SimulateOutput {
 }
 
 fn shipped(path: &str) -> String {
-    Path::new(ROOT)
+    repository()
         .join("simulations")
         .join(path)
         .display()
@@ -213,7 +212,7 @@ fn shipped_scenarios_are_valid_and_uniquely_named() {
 
 fn scenarios() -> Vec<PathBuf> {
     let mut files = Vec::new();
-    collect(&Path::new(ROOT).join("simulations"), &mut files);
+    collect(&repository().join("simulations"), &mut files);
     files.sort();
     files
 }

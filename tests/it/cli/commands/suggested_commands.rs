@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+use phalanx_test_support::repository;
 use regex::Regex;
 
 use crate::cli::fixture::phalanx;
@@ -11,10 +12,7 @@ use crate::cli::fixture::phalanx;
 #[test]
 fn commands_suggested_in_messages_exist() {
     let mut commands = BTreeSet::new();
-    collect(
-        &Path::new(env!("CARGO_MANIFEST_DIR")).join("src"),
-        &mut commands,
-    );
+    collect(&repository().join("src"), &mut commands);
     assert!(commands.len() > 5, "{commands:?}");
     for command in commands {
         let arguments = command.split(' ').skip(1);

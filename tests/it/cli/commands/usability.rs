@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use phalanx_test_support::repository;
 use serde_json::Value;
 
 use crate::cli::admin::http_api::run;
@@ -157,10 +158,8 @@ fn local_command_prints_json_lines() {
 
 #[test]
 fn simulate_check_lists_scenarios_as_json() {
-    let file = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/simulations/partitions/bridge-node.yaml"
-    );
+    let file = repository().join("simulations/partitions/bridge-node.yaml");
+    let file = file.to_str().unwrap();
     let (code, out, err) =
         run(phalanx(&[]).args(["simulate", file, "--check", "--format", "json"]));
     assert_eq!(code, Some(0), "{err}");

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use phalanx_test_support::repository;
 use serde_json::Value;
 
 use crate::cli::fixture::{
@@ -54,7 +55,7 @@ const OLD_POD: [(&str, &str); 12] = [
 ];
 
 fn file(name: &str) -> PathBuf {
-    let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests");
+    let tests = repository().join("tests");
     tests.join("camunda").join(name)
 }
 

@@ -2,9 +2,10 @@
 
 use std::fs;
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
+use phalanx_test_support::repository;
 use phalanx_trust::{PeerIdentityConfig, PeerRole};
 use serde::Deserialize;
 use tempfile::{NamedTempFile, TempDir};
@@ -74,7 +75,7 @@ impl CertCorpus {
     pub(crate) fn generate() -> Option<Self> {
         Command::new("openssl").arg("version").output().ok()?;
         let directory = tempfile::tempdir().unwrap();
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/certs/generate.sh");
+        let script = repository().join("tests/certs/generate.sh");
         let output = Command::new("bash")
             .arg(script)
             .arg(directory.path())

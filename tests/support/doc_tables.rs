@@ -1,20 +1,11 @@
-//! Compares tables in `docs/` with the code. Several packages have a link to this file, so that
-//! their tests also compile after publication.
+//! Compares tables in `docs/` with the code.
 
-use std::path::Path;
 use std::{env, fs};
 
 /// Checks that `expected` is between the marks of `name` on a page. With `UPDATE_DOCS=1`, it is
 /// written there instead.
-pub(crate) fn assert_doc_table(page: &str, name: &str, expected: &str) {
-    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let Some(file) = package
-        .ancestors()
-        .map(|folder| folder.join(page))
-        .find(|file| file.exists())
-    else {
-        return println!("skipped: {page} is not a part of this package");
-    };
+pub fn assert_doc_table(page: &str, name: &str, expected: &str) {
+    let file = crate::repository().join(page);
     let text = fs::read_to_string(&file).unwrap();
     let begin = format!("<!-- {name}: written by a test -->\n");
     let end = format!("<!-- end of {name} -->\n");

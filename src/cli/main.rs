@@ -1,12 +1,15 @@
-//! The command line, with one module in `commands` for each command. Results go to standard output,
-//! and everything else goes to standard error.
+//! The program `phalanx`: the daemon, and the commands that watch and simulate clusters.
+//!
+//! Each command has a module in `commands`. `daemon` has what a running node needs from the
+//! operating system, `client` calls the management port, and `term` writes to the terminal. Results
+//! go to standard output, and everything else goes to standard error.
+//!
+//! `cargo test -p phalanx-cli` runs the tests of this package and the integration tests in
+//! `tests/it`.
 
 mod client;
 mod commands;
 mod daemon;
-#[cfg(test)]
-#[path = "../../tests/it/support/doc_tables.rs"]
-mod doc_tables;
 #[cfg(test)]
 mod docs_tests;
 mod settings;
@@ -15,14 +18,18 @@ mod term;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
+use mimalloc::MiMalloc;
 
 use term::exit::ExitStatus;
 
 use phalanx_gossip::member::Role;
 
-/// Runs the command that the arguments of this process name.
-#[must_use]
-pub(crate) fn run() -> ExitCode {
+/// A simulation allocates memory millions of times per second. With the C library's allocator, the
+/// whole run would take a fifth longer.
+#[global_allocator]
+static ALLOCATOR: MiMalloc = MiMalloc;
+
+fn main() -> ExitCode {
     let exit = match Cli::try_parse() {
         Ok(cli) => cli.command.run(),
         Err(error) => term::exit::usage(&error),

@@ -1,1 +1,0 @@
-../../tests/it/support/doc_tables.rs
