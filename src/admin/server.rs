@@ -227,6 +227,10 @@ mod tests {
     /// those of a kubelet.
     #[tokio::test]
     async fn idle_connections_do_not_block_health_checks() {
+        // This process has both ends of each connection.
+        if !phalanx_test_support::require_open_files(4 * CONNECTIONS_MAX as u64) {
+            return;
+        }
         let options = AdminConfig {
             port: Some(0),
             ..AdminConfig::default()

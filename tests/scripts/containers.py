@@ -35,9 +35,12 @@ def main():
     if len(sys.argv) != 2:
         sys.exit(__doc__)
     binary = Path(sys.argv[1]).resolve()
+    if os.geteuid() != 0:
+        print("skipped: containers needs root")
+        return
     engine = find_engine()
-    if engine is None or os.geteuid() != 0:
-        print("skipped: containers need root and docker or podman with compose")
+    if engine is None:
+        print("skipped: containers needs the program docker or podman, with compose")
         return
     work = ROOT / "target/containers"
     shutil.rmtree(work, ignore_errors=True)
@@ -306,7 +309,7 @@ class Container:
     def page(self):
         """Opens the dashboard in a browser. Without a browser, the page checks nothing."""
         if not (shutil.which("chromium") and shutil.which("chromedriver")):
-            print("skipped: the dashboard needs chromium and chromedriver")
+            print("skipped: containers needs the program chromium, with chromedriver")
             yield NoPage()
             return
         driver = subprocess.Popen(

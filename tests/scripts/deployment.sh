@@ -24,7 +24,7 @@ if command -v systemd-analyze >/dev/null; then
     [ -z "$output" ] || { echo "$output"; exit 1; }
     echo "systemd finds nothing wrong with $unit"
 else
-    echo "skipped: no systemd-analyze to check $unit"
+    echo "skipped: $unit needs the program systemd-analyze"
 fi
 
 manifest=docs/deploy/kubernetes/phalanx.yaml
@@ -38,5 +38,5 @@ if [ -x "$venv/bin/kubernetes-validate" ]; then
         { ! grep -v " passed for resource "; } || exit 1
     echo "Kubernetes' schemas find nothing wrong with $manifest"
 else
-    echo "skipped: kubernetes-validate cannot be installed to check $manifest"
+    echo "skipped: $manifest needs the program kubernetes-validate"
 fi

@@ -24,13 +24,13 @@ fi
 target/debug/phalanx-fuzz
 
 if ! cargo +nightly --version >/dev/null 2>&1; then
-    echo "skipped: random inputs need a nightly compiler (rustup toolchain install nightly)"
+    echo "skipped: libFuzzer needs a nightly compiler (rustup toolchain install nightly)"
     exit 0
 fi
 if ! command -v cargo-fuzz >/dev/null; then
     echo "installing cargo-fuzz"
     cargo install cargo-fuzz --locked --debug --target-dir target/cargo-fuzz >/dev/null 2>&1 || {
-        echo "skipped: cargo-fuzz could not be installed"
+        echo "skipped: libFuzzer needs the program cargo-fuzz"
         exit 0
     }
 fi

@@ -32,7 +32,7 @@ if ! command -v cargo-mutants >/dev/null; then
     echo "installing cargo-mutants"
     # This builds without optimisation, because the program only starts cargo.
     timeout "$limit" cargo install cargo-mutants --locked --debug --target-dir target/cargo-mutants >/dev/null 2>&1 || {
-        echo "skipped: cargo-mutants could not be installed, or not in time"
+        echo "skipped: mutants needs the program cargo-mutants, which could not be installed in time"
         exit 0
     }
     # At least one second must be left, because 0 means no limit.

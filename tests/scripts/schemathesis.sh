@@ -11,7 +11,7 @@ venv=$root/target/schemathesis
 if ! [ -x "$venv/bin/schemathesis" ]; then
     { python3 -m venv "$venv" && "$venv/bin/pip" install --quiet 'schemathesis>=4,<5'; } >/dev/null 2>&1 || {
         rm -rf "$venv"
-        echo "skipped: schemathesis could not be installed"
+        echo "skipped: the management port needs the program schemathesis"
         exit 0
     }
 fi

@@ -34,8 +34,11 @@ RUN apt-get update && apt-get install -y --no-install-recommends systemd systemd
 def main():
     if len(sys.argv) != 2:
         sys.exit(__doc__)
-    if shutil.which("podman") is None or os.geteuid() != 0:
-        print("skipped: systemd as a first process needs root and podman")
+    if os.geteuid() != 0:
+        print("skipped: systemd needs root")
+        return
+    if shutil.which("podman") is None:
+        print("skipped: systemd needs the program podman")
         return
     work = ROOT / "target/systemd"
     shutil.rmtree(work, ignore_errors=True)

@@ -12,7 +12,7 @@ use std::path::Path;
 
 pub use doc_tables::assert_doc_table;
 pub use seeds::seeds;
-pub use skip::{require, skip};
+pub use skip::{is_installed, require, require_open_files, skip};
 
 /// Returns the top directory of the repository.
 #[must_use]

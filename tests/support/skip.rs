@@ -24,14 +24,36 @@ pub fn skip(missing: &str) {
 pub fn require(program: &str) -> bool {
     let is_installed = is_installed(program);
     if !is_installed {
-        skip(program);
+        skip(&format!("the program {program}"));
     }
     is_installed
 }
 
-/// `openssl` counts only if it is OpenSSL 3 or later, because the LibreSSL of macOS lacks options
-/// that the tests use.
-fn is_installed(program: &str) -> bool {
+/// Raises this process's limit of open files to at least `count`. Returns whether that is permitted,
+/// and reports a [`skip`] if it is not.
+#[must_use]
+#[cfg_attr(not(unix), expect(unused_variables, reason = "there is no such limit"))]
+pub fn require_open_files(count: u64) -> bool {
+    #[cfg(unix)]
+    {
+        use rustix::process::{Resource, getrlimit, setrlimit};
+
+        let mut limit = getrlimit(Resource::Nofile);
+        if limit.current.is_some_and(|current| current < count) {
+            limit.current = Some(count);
+            if setrlimit(Resource::Nofile, limit).is_err() {
+                skip(&format!("{count} open files"));
+                return false;
+            }
+        }
+    }
+    true
+}
+
+/// Returns whether a program is installed. `openssl` counts only if it is OpenSSL 3 or later, because
+/// the LibreSSL of macOS lacks options that the tests use.
+#[must_use]
+pub fn is_installed(program: &str) -> bool {
     let mut command = Command::new(program);
     command.stdin(Stdio::null());
     if program != "openssl" {

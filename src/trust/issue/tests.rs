@@ -334,9 +334,7 @@ fn csr_is_signed_for_every_usable_key() {
         let output = command.current_dir(directory.directory.path()).output();
         output.is_ok_and(|output| output.status.success())
     };
-    // Only OpenSSL 3 has providers.
-    if !openssl("list -providers") {
-        println!("skipped: OpenSSL 3 is not installed");
+    if !phalanx_test_support::require("openssl") {
         return;
     }
     let pss = "-sha256 -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen";

@@ -526,13 +526,7 @@ fn openssl_verifies(
         .arg("-untrusted")
         .arg(intermediate)
         .arg(leaf);
-    // The LibreSSL of macOS has other verdicts.
-    let output = cfg!(target_os = "linux").then(|| command.output());
-    let Some(Ok(output)) = output else {
-        eprintln!("this is not Linux with openssl: its verdicts are not compared");
-        return None;
-    };
-    Some(output.status.success())
+    phalanx_test_support::require("openssl").then(|| command.output().unwrap().status.success())
 }
 
 #[test]

@@ -136,8 +136,7 @@ async fn stopped_node_releases_its_port() {
 #[tokio::test]
 async fn nodes_join_by_ipv6_or_hostname() {
     let Ok(one) = builder("1").bind("[::1]:0").start().await else {
-        eprintln!("no IPv6 here: not tested");
-        return;
+        return phalanx_test_support::skip("IPv6");
     };
     let two = start(builder("2").bind("[::1]:0").contact_point(one.addr())).await;
     until_live(&two, 2).await;

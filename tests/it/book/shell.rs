@@ -8,11 +8,11 @@ use std::process::{Child, Stdio};
 use std::time::Duration;
 use std::{env, fs, process, thread};
 
-use phalanx_test_support::repository;
+use phalanx_test_support::{repository, require};
 use tempfile::TempDir;
 
 use super::commands::BookPageStep;
-use crate::support::{free_ports, is_installed, wait_until};
+use crate::support::{free_ports, send_signal, wait_until};
 
 /// The shells in which a page's commands must work.
 pub(super) const SHELLS: [&str; 2] = ["bash", "zsh"];
@@ -25,7 +25,7 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The files and directories of the repository that a page may use, with paths from its top.
 const SOURCES: [&str; 2] = ["config.example.yaml", "simulations"];
 /// If a page needs one of these programs and it is not installed, the page is not run.
-const OPTIONAL: [&str; 2] = ["curl", "openssl"];
+const OPTIONAL: [&str; 3] = ["awk", "curl", "openssl"];
 
 /// The ports of one page, which replace the ports in its text. Pages run at the same time, and
 /// other programs may use the default ports.
@@ -77,10 +77,11 @@ impl ShellSession {
     /// Runs all commands. Returns `None` if the shell or a program that the page needs is missing.
     pub(super) fn start(shell: &'static str, steps: &[BookPageStep]) -> Option<Self> {
         let script = script(steps);
-        let needs = |program: &&str| script.split_whitespace().any(|word| word == *program);
-        let needed = OPTIONAL.into_iter().filter(needs).chain([shell]);
-        if let Some(missing) = needed.into_iter().find(|program| !is_installed(program)) {
-            println!("skipped: {missing} is not installed");
+        let words = || script.split(|c: char| c.is_whitespace() || c == '(');
+        let needed = OPTIONAL
+            .into_iter()
+            .filter(|it| words().any(|word| word == *it));
+        if !needed.chain([shell]).all(require) {
             return None;
         }
         let directory = tempfile::tempdir().unwrap();
@@ -168,12 +169,8 @@ impl ShellProcess {
 
 impl Drop for ShellProcess {
     fn drop(&mut self) {
-        // All processes that it has started are in its group. An error means that none is left.
-        let group = format!("-{}", self.0.id());
-        let _ = process::Command::new("kill")
-            .args(["-KILL", "--", &group])
-            .stderr(Stdio::null())
-            .status();
+        // All processes that it has started are in its group.
+        send_signal("KILL", -i64::from(self.0.id()));
         let _ = self.0.wait();
     }
 }

@@ -3,10 +3,8 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-use phalanx_test_support::repository;
+use phalanx_test_support::{is_installed, repository, skip};
 use tempfile::TempDir;
-
-use super::is_installed;
 
 const NAMES: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "chrome"];
 
@@ -26,11 +24,11 @@ pub(crate) fn save_screenshot(name: &str, picture: &[u8]) {
 pub(crate) struct HeadlessBrowser(&'static str);
 
 impl HeadlessBrowser {
-    /// Prints a note and returns `None` if no browser is installed.
+    /// Reports a skip and returns `None` if no browser is installed.
     pub(crate) fn find() -> Option<Self> {
         let found = NAMES.into_iter().find(|name| is_installed(name));
         if found.is_none() {
-            println!("skipped: none of {NAMES:?} is installed");
+            skip("the program chromium");
         }
         found.map(Self)
     }

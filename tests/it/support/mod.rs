@@ -7,7 +7,7 @@ mod wait;
 pub(crate) mod webdriver;
 
 pub(crate) use ports::free_ports;
-pub(crate) use process::{ChildProcess, cargo, is_installed};
+pub(crate) use process::{ChildProcess, cargo, send_signal};
 pub(crate) use wait::{TIMEOUT, until, wait_until, with_timeout};
 
 use phalanx_time::Timestamp;

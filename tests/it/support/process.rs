@@ -10,22 +10,13 @@ use phalanx_test_support::repository;
 
 use super::wait_until;
 
-/// Returns whether a program is installed. `openssl` counts only if it is OpenSSL 3 or later,
-/// because the LibreSSL of macOS lacks options that the tests use.
-pub(crate) fn is_installed(program: &str) -> bool {
-    if program == "openssl" {
-        let output = Command::new(program).arg("version").output();
-        return output.is_ok_and(|output| {
-            output.stdout.starts_with(b"OpenSSL ") && !output.stdout.starts_with(b"OpenSSL 1.")
-        });
-    }
-    Command::new(program)
-        .arg("--version")
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .status()
-        .is_ok()
+/// Sends a signal such as `TERM` to a process, or to a process group if `target` is negative.
+/// Returns false if there is none.
+pub(crate) fn send_signal(signal: &str, target: i64) -> bool {
+    // Every shell has `kill` built in, but small container images lack the program.
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &format!("kill -s {signal} -- {target}")]);
+    shell.output().unwrap().status.success()
 }
 
 /// Returns a command of Cargo for the repository. It has the profile of the tests, so that it finds
@@ -74,31 +65,19 @@ impl ChildProcess {
 
     /// Sends a signal by name: `TERM`, `INT` or `STOP`. To kill the process, drop this.
     pub(crate) fn signal(&self, signal: &str) {
-        let status = Command::new("kill")
-            .args([format!("-{signal}"), self.child.id().to_string()])
-            .status()
-            .unwrap();
-        assert!(status.success(), "kill -{signal} {}", self.name);
+        let is_sent = send_signal(signal, self.id().into());
+        assert!(is_sent, "kill -{signal} {}", self.name);
     }
 
     /// Pauses the process, and waits until it is stopped. Its threads may go on for a moment after
     /// the signal.
+    #[cfg(unix)]
     pub(crate) fn stop(&self) {
+        use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
+
         self.signal("STOP");
-        let state = || {
-            let id = self.child.id().to_string();
-            let output = Command::new("ps")
-                .args(["-o", "state=", "-p", &id])
-                .output();
-            String::from_utf8_lossy(&output.unwrap().stdout)
-                .trim()
-                .to_owned()
-        };
-        let what = format!("{} is stopped", self.name);
-        wait_until(&what, Duration::from_secs(60), || match state().as_str() {
-            "T" => Ok(()),
-            other => Err(other.to_owned()),
-        });
+        let process = WaitId::Pid(Pid::from_child(&self.child));
+        waitid(process, WaitIdOptions::STOPPED).expect("the process has not ended");
     }
 
     /// Waits until it has ended by itself.

@@ -8,11 +8,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use base64ct::{Base64, Encoding};
+use phalanx_test_support::require;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::browser::HeadlessBrowser;
-use super::{ChildProcess, free_ports, is_installed, wait_until};
+use super::{ChildProcess, free_ports, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -43,11 +44,10 @@ pub(crate) struct BrowserPage {
 }
 
 impl BrowserPage {
-    /// Opens an empty window. Prints a note and returns `None` if there is no browser or no driver.
+    /// Opens an empty window. Reports a skip and returns `None` if there is no browser or no driver.
     pub(crate) fn open() -> Option<Self> {
         HeadlessBrowser::find()?;
-        if !is_installed("chromedriver") {
-            println!("skipped: chromedriver is not installed");
+        if !require("chromedriver") {
             return None;
         }
         let directory = TempDir::new().unwrap();

@@ -9,10 +9,11 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use phalanx_test_support::require;
 use phalanx_trust::{AnchorOrigin, PeerRole, TlsConfig, TlsContext};
 use tempfile::TempDir;
 
-use crate::support::{is_installed, now};
+use crate::support::now;
 
 /// The files that a recipe creates, in a directory that exists as long as this.
 pub(crate) struct OpensslRecipe {
@@ -47,7 +48,7 @@ pub(crate) enum RootCertLocation {
 impl OpensslRecipe {
     /// Creates the nodes A, B and C, each with a chain file, as in Zeebe's documentation.
     ///
-    /// Prints a note and returns `None` if openssl is not installed.
+    /// Reports a skip and returns `None` if openssl is not installed.
     pub(crate) fn chain_files() -> Option<Self> {
         let mut recipe = Self::new()?;
         for command in CHAIN_FILES.lines().filter(|line| !line.is_empty()) {
@@ -65,7 +66,7 @@ impl OpensslRecipe {
 
     /// Creates a leader and a worker with one root certificate, as in Cribl's blog.
     ///
-    /// Prints a note and returns `None` if openssl is not installed.
+    /// Reports a skip and returns `None` if openssl is not installed.
     pub(crate) fn leader_and_worker(root: RootCertLocation) -> Option<Self> {
         let mut recipe = Self::new()?;
         for command in LEADER_AND_WORKER.lines().filter(|line| !line.is_empty()) {
@@ -93,8 +94,7 @@ impl OpensslRecipe {
     }
 
     fn new() -> Option<Self> {
-        if !cfg!(unix) || !is_installed("openssl") {
-            println!("skipped: the recipes need OpenSSL 3 and a Unix shell");
+        if !require("sh") || !require("openssl") {
             return None;
         }
         Some(Self {

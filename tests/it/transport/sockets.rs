@@ -94,12 +94,13 @@ async fn dual_stack_socket_reports_canonical_source_address() {
         ("[::]:0", "127.0.0.1:0"),
         ("[::]:0", "[::1]:0"),
     ] {
-        let Ok((_listener, udp)) = bind(bound) else {
-            eprintln!("no IPv6 here: {bound} is not tested");
+        // With IPv6 switched off, `[::]` can still be bound, but `[::1]` cannot.
+        let other = GossipSocket::bind(other.parse().unwrap(), &SocketOptions::default());
+        let (Ok((_listener, udp)), Ok(other)) = (bind(bound), other) else {
+            phalanx_test_support::skip("IPv6");
             continue;
         };
         let udp = udp.unwrap();
-        let other = GossipSocket::bind(other.parse().unwrap(), &SocketOptions::default()).unwrap();
         let other_addr = other.local_addr().unwrap();
         let port = udp.local_addr().unwrap().port();
         other.send(SocketAddr::new(other_addr.ip(), port), b"there");

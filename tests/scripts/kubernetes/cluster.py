@@ -16,7 +16,7 @@ CONDA_PACKAGES = ["kubernetes-server=1.34", "kubernetes-client=1.34", "etcd", "c
 
 
 class Unavailable(Exception):
-    """This machine cannot run the test."""
+    """This machine cannot run the test. The text says what it lacks."""
 
 
 def run(*command, check=True, **options):
@@ -63,7 +63,9 @@ class LocalCluster:
 
     def install(self):
         if os.geteuid() != 0 or not (CGROUPS / "memory").is_dir():
-            raise Unavailable("a local cluster needs root and cgroups of version 1")
+            raise Unavailable("root and cgroups of version 1")
+        if not (shutil.which("micromamba") and shutil.which("apt-get")):
+            raise Unavailable("a machine with the package managers micromamba and apt")
         try:
             if not (self.programs / "conda/bin/kubelet").exists():
                 prefix = self.programs / "conda"
@@ -76,7 +78,7 @@ class LocalCluster:
                     run("dpkg-deb", "--extract", package, self.programs / "debian")
                     package.unlink()
         except (RuntimeError, OSError) as error:
-            raise Unavailable(f"cannot install Kubernetes with micromamba and apt: {error}") from None
+            raise Unavailable(f"the program kubelet and others, whose installation failed: {error}") from None
 
     @contextlib.contextmanager
     def running(self, image, archive):

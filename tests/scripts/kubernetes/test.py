@@ -148,8 +148,8 @@ def main():
                     print(*problems, sep="\n")
                 result = "FAILED" if scenario.__name__ in failed else "ok"
                 print(f"{scenario.__name__}: {result} after {time.monotonic() - began:.0f} s", flush=True)
-    except Unavailable as reason:
-        print(f"skipped: {reason}")
+    except Unavailable as missing:
+        print(f"skipped: kubernetes needs {missing}")
     if failed:
         sys.exit(f"failed: {', '.join(failed)}")
 
@@ -167,7 +167,7 @@ def open_cluster(binary):
     cluster.install()
     engine = containers.find_engine()
     if engine is None:
-        raise Unavailable("the image needs docker or podman")
+        raise Unavailable("the program docker or podman")
     engine.build(binary, WORK / "image")
     # Each pod needs a process that holds its namespaces.
     sandbox = f'FROM {containers.IMAGE}\nENTRYPOINT ["sleep", "infinity"]\nCMD []\n'

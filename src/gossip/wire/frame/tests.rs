@@ -193,13 +193,8 @@ fn every_frame_round_trips() {
 
 #[test]
 fn every_frame_is_documented() {
-    let manual = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../../docs/reference/protocol.md"
-    );
-    let Ok(manual) = std::fs::read_to_string(manual) else {
-        return println!("skipped: the manual is not a part of this package");
-    };
+    let manual = phalanx_test_support::repository().join("docs/reference/protocol.md");
+    let manual = std::fs::read_to_string(manual).unwrap();
     for frame in one_of_each() {
         let row = format!(
             "| 0x{:02x} | {} |",

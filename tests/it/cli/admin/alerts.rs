@@ -5,12 +5,12 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use phalanx_test_support::repository;
+use phalanx_test_support::{repository, require};
 use regex::Regex;
 use serde_json::Value;
 
 use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, alive, request, wait_for_view};
-use crate::support::{is_installed, wait_until};
+use crate::support::wait_until;
 
 #[test]
 fn alerts_and_panels_use_existing_metrics() {
@@ -86,8 +86,7 @@ fn alert_rules_pass_promtool_tests() {
             "{name} is tested both inactive and firing"
         );
     }
-    if !is_installed("promtool") {
-        println!("skipped: promtool is not installed");
+    if !require("promtool") {
         return;
     }
     promtool(&["check", "rules"], &file("prometheus/alerts.yml"));

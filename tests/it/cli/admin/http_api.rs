@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use phalanx_test_support::require;
 use phalanx_trust::{DevCertificates, certificates_from_pem, certificates_to_pem};
 use serde_json::Value;
 
@@ -16,7 +17,7 @@ use crate::cli::fixture::{
     BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, all_but, phalanx, request,
     request_with, wait_for_view,
 };
-use crate::support::{is_installed, now, wait_until};
+use crate::support::{now, wait_until};
 
 const TOKEN: &str = "8d6bff1b2c0e4a7f93";
 
@@ -104,8 +105,7 @@ fn assert_metrics_pass_promtool(fixture: &BrokerFixture) {
         }
     });
     assert!(head.contains("text/plain; version=0.0.4"), "{head}");
-    if !is_installed("promtool") {
-        println!("skipped: promtool is not installed");
+    if !require("promtool") {
         return;
     }
     let mut check = Command::new("promtool")

@@ -5,14 +5,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use phalanx_test_support::repository;
+use phalanx_test_support::{repository, require};
 use serde_json::Value;
 
 use super::http_api::certificate;
 use crate::cli::fixture::{
     BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, request, wait_for_view,
 };
-use crate::support::{ChildProcess, free_ports, is_installed, wait_until};
+use crate::support::{ChildProcess, free_ports, wait_until};
 
 const TOKEN: &str = "8d6bff1b2c0e4a7f93";
 
@@ -75,8 +75,7 @@ impl TlsAdminBroker {
 
 #[test]
 fn scraper_certificate_grants_only_metrics() {
-    if !is_installed("curl") {
-        println!("SKIPPED: curl is not installed");
+    if !require("curl") {
         return;
     }
     let wanting = TlsAdminBroker::start("want");
@@ -108,8 +107,7 @@ fn scraper_certificate_grants_only_metrics() {
 
 #[test]
 fn metrics_without_token_require_client_certificate() {
-    if !is_installed("curl") {
-        println!("SKIPPED: curl is not installed");
+    if !require("curl") {
         return;
     }
     let fixture = BrokerFixture::new(1);
@@ -190,8 +188,7 @@ fn metrics_port_serves_only_metrics_and_probes() {
 
 #[test]
 fn rejected_scraper_is_logged_with_remedy() {
-    if !is_installed("curl") {
-        println!("SKIPPED: curl is not installed");
+    if !require("curl") {
         return;
     }
     let server = TlsAdminBroker::start("need");
@@ -229,8 +226,7 @@ fn rejected_scraper_is_logged_with_remedy() {
 
 #[test]
 fn prometheus_scrapes_with_documented_config() {
-    if !is_installed("prometheus") || !is_installed("promtool") || !is_installed("curl") {
-        println!("SKIPPED: prometheus, promtool or curl is not installed");
+    if !["prometheus", "promtool", "curl"].into_iter().all(require) {
         return;
     }
     let server = TlsAdminBroker::start("want");

@@ -7,13 +7,13 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
 
+use phalanx_test_support::require;
 use rcgen::KeyPair;
 use serde_json::Value;
 
 use crate::cli::fixture::{
     BrokerFixture, BrokerProcess, BrokerSecurity, alive, phalanx, wait_for_view,
 };
-use crate::support::is_installed;
 use crate::tls::openssl_recipes::NodeCertFiles;
 
 /// Runs `phalanx certs ARGS` in `directory`.
@@ -55,8 +55,7 @@ fn assert_fails(directory: &Path, args: &str, words: &[&str]) {
 
 /// Returns the output of openssl, or `None` if it is not installed.
 fn openssl(directory: &Path, args: &str) -> Option<String> {
-    if !is_installed("openssl") {
-        println!("skipped: openssl is not installed");
+    if !require("openssl") {
         return None;
     }
     let mut command = Command::new("openssl");
@@ -389,8 +388,7 @@ zeebe.broker.network.security: {enabled: true, certificateChainPath: nodes/node0
 /// configuration has the contact points.
 #[test]
 fn public_certificate_must_match_contact_point() {
-    if !is_installed("openssl") {
-        println!("skipped: openssl is not installed");
+    if !require("openssl") {
         return;
     }
     let dir = tempfile::tempdir().unwrap();

@@ -1,6 +1,7 @@
 //! Tests of `phalanx config` with the real binary, real files and a clean environment.
 
 use std::fs;
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
@@ -349,11 +350,18 @@ fn config_check_succeeds_despite_warnings() {
         "warning: ",
         "the file / does not exist",
     );
+    // The check binds the address.
+    let loopback = if TcpListener::bind("[::1]:0").is_ok() {
+        "MANAGEMENT_SERVER_ADDRESS=::1"
+    } else {
+        phalanx_test_support::skip("IPv6");
+        "MANAGEMENT_SERVER_ADDRESS=127.0.0.1"
+    };
     for variable in [
         "ZEEBE_LOG_LEVEL=debug",
         "ZEEBE_BROKER_EXPORTERS_ES_CLASSNAME=x",
         "ZEEBE_CLIENT_ID=x",
-        "MANAGEMENT_SERVER_ADDRESS=::1",
+        loopback,
         "ZEEBE_BROKER_CLUSTER_MESSAGECOMPRESSION=gzip",
         "ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH=",
     ] {

@@ -4,10 +4,12 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::process::{Command, Stdio};
 
+use phalanx_test_support::require;
+
 use crate::cli::fixture::{
     BrokerFixture, BrokerSecurity, TIMEOUT, all_but, phalanx, wait_for_view,
 };
-use crate::support::{is_installed, wait_until};
+use crate::support::wait_until;
 
 const RED: &str = "\x1b[1;31m 1 ";
 
@@ -32,8 +34,7 @@ fn run_in_terminal(args: &str, variables: &[(&str, String)]) -> String {
 
 #[test]
 fn terminal_output_has_color_and_progress() {
-    if !is_installed("script") {
-        eprintln!("skipped: `script`, which is a terminal, is not installed");
+    if !require("script") {
         return;
     }
     let fixture = BrokerFixture::new(2);
@@ -66,8 +67,7 @@ fn terminal_output_has_color_and_progress() {
 
 #[test]
 fn top_fits_80_columns_and_quits_on_q() {
-    if !is_installed("script") {
-        eprintln!("skipped: `script`, which is a terminal, is not installed");
+    if !require("script") {
         return;
     }
     let fixture = BrokerFixture::new(2);

@@ -28,6 +28,48 @@ const BATCH_CONNECTIONS: u64 = 100;
 
 #[test]
 fn connection_flood_logging_is_rate_limited() {
+    let (_fixture, mut broker) = flooded_broker();
+    // The log is complete only when the process has ended.
+    broker.signal("TERM");
+    broker.wait();
+    assert_few_lines(&broker);
+}
+
+#[test]
+#[ignore = "it waits a minute for the report"]
+fn suppressed_log_lines_are_reported() {
+    let (_fixture, broker) = flooded_broker();
+    wait_until(
+        "the suppressed lines are counted",
+        Duration::from_secs(90),
+        || {
+            let log = broker.process.stderr();
+            let is_logged = log.lines().any(|line| {
+                let line: Value = serde_json::from_str(line).unwrap_or_default();
+                line["code"] == "SecurityMismatch"
+                    && line["message"]
+                        .as_str()
+                        .is_some_and(|text| text.starts_with("suppressed lines"))
+                    && line["lines"].as_u64() >= Some((REPETITIONS - LINES_MAX) as u64)
+            });
+            is_logged.then_some(()).ok_or(log)
+        },
+    );
+    assert_few_lines(&broker);
+}
+
+/// Checks that there are only a few lines of each kind, and none about connections without data.
+fn assert_few_lines(broker: &BrokerProcess) {
+    let kinds = kinds(broker);
+    assert!(!kinds.is_empty(), "the flood is logged");
+    for (kind, lines) in &kinds {
+        assert!(*lines <= LINES_MAX, "{lines} lines of {kind}");
+    }
+    assert!(kinds.len() <= 6, "{kinds:?}");
+}
+
+/// Starts a broker, and repeats everything that an unauthenticated peer can send to it.
+fn flooded_broker() -> (BrokerFixture, BrokerProcess) {
     let fixture = BrokerFixture::new(1);
     let mut variables = fixture.variables(0, &fixture.certificates()[0], &[]);
     variables.extend([
@@ -91,31 +133,7 @@ fn connection_flood_logging_is_rate_limited() {
             format!("phalanx_management_denied_total{{reason=\"{reason}\"}} {REPETITIONS}\n");
         assert!(metrics.contains(&line), "{line}{metrics}");
     }
-
-    wait_until(
-        "the suppressed lines are counted",
-        Duration::from_secs(90),
-        || {
-            let log = broker.process.stderr();
-            let is_logged = log.lines().any(|line| {
-                let line: Value = serde_json::from_str(line).unwrap_or_default();
-                line["code"] == "SecurityMismatch"
-                    && line["message"]
-                        .as_str()
-                        .is_some_and(|text| text.starts_with("suppressed lines"))
-                    && line["lines"].as_u64() >= Some((REPETITIONS - LINES_MAX) as u64)
-            });
-            is_logged.then_some(()).ok_or(log)
-        },
-    );
-
-    // There are only a few lines of each kind, and none about connections without data.
-    let kinds = kinds(&broker);
-    assert!(!kinds.is_empty(), "the flood is logged");
-    for (kind, lines) in &kinds {
-        assert!(*lines <= LINES_MAX, "{lines} lines of {kind}");
-    }
-    assert!(kinds.len() <= 6, "{kinds:?}");
+    (fixture, broker)
 }
 
 #[test]
@@ -158,6 +176,9 @@ fn connection_flood_does_not_evict_death_event() {
 #[cfg(target_os = "linux")]
 #[test]
 fn file_descriptor_exhaustion_is_logged_once() {
+    if !phalanx_test_support::require("prlimit") {
+        return;
+    }
     let fixture = BrokerFixture::new(1);
     let broker = fixture.start(0, &BrokerSecurity::Plain);
     wait_until("it listens", TIMEOUT, || broker.states());
@@ -217,15 +238,17 @@ pub(crate) fn send_and_close(port: u16, bytes: &[u8]) {
     let _ = stream.read_to_end(&mut Vec::new());
 }
 
-/// Returns the number of lines of each kind, from the first refusal to the first report of
-/// suppressed lines. Call it after that report, because the log is complete only up to there.
+/// Returns the number of lines of each kind, from the first refusal to the leave or the first report
+/// of suppressed lines. Call it after that line, because the log is complete only up to there.
 fn kinds(broker: &BrokerProcess) -> std::collections::BTreeMap<String, usize> {
     let mut kinds = std::collections::BTreeMap::new();
     let log = broker.process.stderr();
     let flood = log
         .lines()
         .skip_while(|line| !line.contains("SecurityMismatch"))
-        .take_while(|line| !line.contains("suppressed lines"));
+        .take_while(|line| {
+            !line.contains("suppressed lines") && !line.contains("leaving the cluster")
+        });
     for line in flood {
         let line: Value = serde_json::from_str(line).unwrap();
         let kind = format!("{} {}", line["message"], line["code"]);

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::thread;
 
 use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, phalanx, request};
-use crate::support::{free_ports, wait_until};
+use crate::support::{free_ports, send_signal, wait_until};
 
 /// The ways in which a log cannot be written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,14 +72,7 @@ fn run_with_broken_output(
             text
         })
     });
-    let id = child.id().to_string();
-    assert!(
-        Command::new("kill")
-            .args(["-TERM", &id])
-            .status()
-            .unwrap()
-            .success()
-    );
+    assert!(send_signal("TERM", child.id().into()));
     let status = wait_until(&format!("{log:?}: it ends"), TIMEOUT, || {
         child
             .try_wait()

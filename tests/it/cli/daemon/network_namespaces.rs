@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use phalanx::options::SwimConfig;
 use phalanx::{DeliveryStatus, MessageError, Node, RefusalCode, Request, testing};
+use phalanx_test_support::{require, skip};
 use tokio::time::timeout;
 
 use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, phalanx};
@@ -31,6 +32,9 @@ impl NamespaceNetwork {
     /// node. Returns `None` if this is not permitted.
     fn new(nodes: u32, addrs: &[&str]) -> Option<Self> {
         static NETWORKS: AtomicU32 = AtomicU32::new(0);
+        if !require("ip") || !require("nft") {
+            return None;
+        }
         let count = NETWORKS.fetch_add(1, Ordering::Relaxed);
         let network = Self {
             name: format!("phalanx-{}-test{count}", std::process::id()),
@@ -44,7 +48,8 @@ impl NamespaceNetwork {
             if let Err(error) =
                 run_with_stdin(&["ip", "-batch", "-"], &format!("netns add {namespace}\n"))
             {
-                println!("skipped, because network namespaces need root and iproute2: {error}");
+                println!("ip netns add: {error}");
+                skip("the permission to make network namespaces");
                 return None;
             }
             if number > 0 {

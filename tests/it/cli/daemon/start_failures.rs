@@ -5,6 +5,7 @@ use std::fs;
 use std::net::{TcpListener, UdpSocket};
 use std::process::Output;
 
+use phalanx_test_support::require;
 use phalanx_time::Timestamp;
 use phalanx_trust::{DevCertificates, DevNodeFiles};
 
@@ -269,11 +270,14 @@ fn task_limit_error_names_limit() {
             .args(&args[1..])
             .output()
     };
-    if output(&["prlimit", "--version"]).is_err() {
-        return println!("skipped, because prlimit is not installed");
+    if !require("prlimit") {
+        return;
     }
     let mut args = vec!["prlimit", "--nproc=3"];
     if output(&["id", "-u"]).unwrap().stdout == b"0\n" {
+        if !require("setpriv") {
+            return;
+        }
         // The capability lets that user reach the binary.
         args.extend(["setpriv", "--reuid=61937", "--inh-caps=+dac_override"]);
         args.push("--ambient-caps=+dac_override");

@@ -4,10 +4,12 @@
 use std::process::Command;
 use std::time::Duration;
 
+use phalanx_test_support::require;
+
 use crate::cli::fixture::{
     BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, phalanx, wait_for_view,
 };
-use crate::support::{is_installed, wait_until};
+use crate::support::wait_until;
 use crate::tls::openssl_recipes::NodeCertFiles;
 
 #[test]
@@ -98,8 +100,7 @@ fn retrying_joiner_logs_remedy_once() {
 /// The chain files lack the CA, and all certificates have the same name.
 #[test]
 fn missing_ca_is_reported_at_both_ends() {
-    if !is_installed("openssl") {
-        println!("skipped: openssl is not installed");
+    if !require("openssl") {
         return;
     }
     let fixture = BrokerFixture::new(2);

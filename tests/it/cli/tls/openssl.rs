@@ -2,13 +2,13 @@
 
 use std::process::{Command, Stdio};
 
+use phalanx_test_support::require;
+
 use crate::cli::fixture::BrokerFixture;
-use crate::support::is_installed;
 
 #[test]
 fn openssl_client_connects_only_with_tls13() {
-    if !is_installed("openssl") {
-        println!("SKIPPED: openssl is not installed");
+    if !require("openssl") {
         return;
     }
     let fixture = BrokerFixture::new(1);

@@ -5,11 +5,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use phalanx_test_support::require;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
 
 use crate::cli::fixture::{BrokerFixture, BrokerSecurity, alive, phalanx, request, wait_for_view};
-use crate::support::is_installed;
 use crate::tls::openssl_recipes::NodeCertFiles;
 use crate::transport::packet_capture::pcap::PacketCapture;
 use crate::transport::packet_capture::tcpdump::Tcpdump;
@@ -29,8 +29,7 @@ const WRONG_PASSWORD: &str = "planted-wrong-password-42";
 /// is installed.
 #[test]
 fn secrets_never_appear_in_output_or_traffic() {
-    if !is_installed("openssl") {
-        println!("SKIPPED: openssl is not installed");
+    if !require("openssl") {
         return;
     }
     let fixture = BrokerFixture::new(4);

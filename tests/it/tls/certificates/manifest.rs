@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::Command;
 
-use phalanx_test_support::repository;
+use phalanx_test_support::{repository, require};
 use phalanx_trust::{PeerIdentityConfig, PeerRole};
 use serde::Deserialize;
 use tempfile::{NamedTempFile, TempDir};
@@ -73,7 +73,9 @@ pub(crate) enum ExpectedResult {
 impl CertCorpus {
     /// Runs the generator. Returns `None` if openssl is not installed.
     pub(crate) fn generate() -> Option<Self> {
-        Command::new("openssl").arg("version").output().ok()?;
+        if !require("openssl") || !require("bash") {
+            return None;
+        }
         let directory = tempfile::tempdir().unwrap();
         let script = repository().join("tests/certs/generate.sh");
         let output = Command::new("bash")

@@ -6,10 +6,11 @@ use std::ops::RangeInclusive;
 use std::process::Command;
 use std::time::Duration;
 
+use phalanx_test_support::{require, skip};
 use tempfile::TempDir;
 
 use super::pcap::PacketCapture;
-use crate::support::{ChildProcess, is_installed, wait_until};
+use crate::support::{ChildProcess, wait_until};
 
 /// A running tcpdump.
 pub(crate) struct Tcpdump {
@@ -22,10 +23,9 @@ impl Tcpdump {
     /// Starts tcpdump for TCP and UDP packets from or to these ports, and waits until it captures.
     /// No program may use the last port, because the mark goes there.
     ///
-    /// Prints a note and returns `None` if tcpdump is not installed or not permitted.
+    /// Reports a skip and returns `None` if tcpdump is not installed or not permitted.
     pub(crate) fn start(ports: &RangeInclusive<u16>) -> Option<Self> {
-        if !is_installed("tcpdump") {
-            println!("skipped: tcpdump is not installed");
+        if !require("tcpdump") {
             return None;
         }
         let directory = tempfile::tempdir().unwrap();
@@ -47,7 +47,8 @@ impl Tcpdump {
             }
         });
         if !is_listening {
-            println!("skipped: tcpdump has no permission: {}", process.stderr());
+            println!("tcpdump: {}", process.stderr());
+            skip("the permission to capture packets");
             return None;
         }
         Some(Self {
