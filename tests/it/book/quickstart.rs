@@ -76,7 +76,7 @@ fn examples_build_with_documented_dependencies() {
     let workspace = TempDir::new().unwrap();
     let manifest = fs::read_to_string(repository().join("Cargo.toml")).unwrap();
     let (_, profile) = manifest.split_once("[profile.dev]").unwrap();
-    let (profile, _) = profile.split_once("[profile.release]").unwrap();
+    let (profile, _) = profile.split_once("[profile.test.package]").unwrap();
     // With the profile of the repository, much of the output of `cargo test` can be used here as
     // well.
     let manifest =
