@@ -22,7 +22,7 @@ jobs:
       matrix:
         # `.ci/run --list` explains the steps.
         steps:
-          - test slow examples
+          - examples test full sockets
           - processes fuzz bench
           - lint doc package deny
           - simulations verdicts deployment
@@ -32,7 +32,7 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install stable --profile default && rustup default stable
-      - run: sudo .ci/run install
+      - run: sudo .ci/run install && sudo chown -R "$USER" target
       - run: .ci/run ${{ matrix.steps }}
 
   other-systems:

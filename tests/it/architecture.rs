@@ -210,7 +210,6 @@ fn only_dev_dependencies_enable_fault_injection() {
         let output = Command::new(env!("CARGO"))
             .current_dir(repository())
             .args(["tree", "--offline", "--format", "{p} {f}", "--edges", edges])
-            .args(["--package", "phalanx", "--package", "phalanx-cli"])
             .arg("--all-features")
             .output()
             .expect("Cargo runs");

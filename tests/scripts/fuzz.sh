@@ -16,8 +16,8 @@ seconds=${1:?"how many seconds?"}
 # work grows faster than its input.
 limits=(-max_len=65536 -timeout=20 -rss_limit_mb=1024)
 
-# The features are those of `cargo test`, so that only the targets must be built.
-cargo build --quiet --workspace --exclude replicated_kv --bin phalanx-fuzz
+# With an example, the features are those of `cargo test`, so that only the targets must be built.
+cargo build --quiet --profile test --workspace --exclude replicated_kv --bin phalanx-fuzz --example embed
 if [ "$seconds" -lt 60 ]; then
     exec target/debug/phalanx-fuzz "$seconds"
 fi

@@ -5,7 +5,8 @@
 #
 #   tests/scripts/minimal.sh cargo test
 #
-# Build the tests first, because there is no network, and Cargo's registry cannot be written.
+# Build the tests first, because there is no network, and Cargo's registry cannot be written. If
+# this machine cannot make such an environment, the script says so and runs the command as it is.
 set -euo pipefail
 script=$(realpath "$0")
 cd "$(dirname "$script")/../.."
@@ -21,8 +22,9 @@ if [ $$ != 1 ]; then
         trap 'rmdir "$root"; chown -R "$owner" target/debug' EXIT
         chown -R nobody target/debug
         unshare --mount --net --pid --kill-child "$script" "$root" "$@"
+        exit
     fi
-    exit
+    exec "$@"
 fi
 
 # This is process 1 of new namespaces, so all mounts and processes end with it.
