@@ -6,8 +6,8 @@
 //! certificates or clocks. Invariants do not stop these runs, because they would fail before the
 //! expectations.
 //!
-//! Slow scenarios are ignored here. `cargo test --release -p phalanx-simulation --features
-//! scenarios --lib mutation_tests -- --ignored` runs them.
+//! Slow scenarios are ignored here. `cargo test --release -p phalanx-simulation --lib
+//! mutation_tests -- --ignored` runs them.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -27,6 +27,8 @@ use crate::{ClockChange, ClockSelection};
 
 /// The number of seeds with which a scenario may pass in spite of its fault before one fails.
 const SEEDS: u64 = 20;
+/// Scenarios whose fault shows only with a few seeds, and the seed to try first, which saves time.
+const FIRST_SEEDS: [(&str, u64); 2] = [("firewall-rejects", 11), ("uniform-loss-10pct", 7)];
 
 /// The cause of the failure.
 #[derive(Clone, Copy, Debug)]
@@ -389,7 +391,9 @@ fn mutation_errors(directory: &str, cost: ScenarioCost) -> Vec<String> {
 
 fn mutation_error(loaded: &LoadedScenario, mutation: InjectedBug) -> Option<String> {
     let name = &loaded.scenario.name;
-    let detected = (1..=SEEDS).find_map(|seed| {
+    let first = FIRST_SEEDS.iter().filter(|(scenario, _)| scenario == name);
+    let mut seeds = first.map(|(_, seed)| *seed).chain(1..=SEEDS);
+    let detected = seeds.find_map(|seed| {
         let mut case = loaded.case(seed);
         let fault_hooks = match mutation {
             InjectedBug::Io(fault_hooks) => fault_hooks,

@@ -236,8 +236,8 @@ pub(crate) fn drop_ping_reqs(
 /// Hides from each member that others suspect it or have declared it dead, so that it cannot
 /// refute.
 pub(crate) fn hide_accusations(
-    _: &mut SimWorld,
-    _: NodeId,
+    world: &mut SimWorld,
+    node: NodeId,
     mut output: MembershipOutput,
 ) -> Option<MembershipOutput> {
     match &mut output {
@@ -245,6 +245,15 @@ pub(crate) fn hide_accusations(
             (!accuses_recipient(payload)).then_some(output)
         }
         MembershipOutput::Send(_, Frame::Body(body)) => (!accuses(body, None)).then_some(output),
+        // A node replies to the probe of a dead member with the accusation and a probe of its own.
+        // Two nodes that see each other as dead, and never refute, would do that without a pause.
+        MembershipOutput::Send(link, Frame::Probe { .. }) => {
+            let core = &world.hosts.process(node)?.membership;
+            let peer = core.connections().members().find(|(open, _)| open == link);
+            let peer = peer.and_then(|(_, id)| core.member(id));
+            peer.is_none_or(|peer| peer.state().is_live())
+                .then_some(output)
+        }
         MembershipOutput::Send(_, Frame::Page { entries, .. }) => {
             entries.retain(|entry| entry.accusation.is_none());
             Some(output)
