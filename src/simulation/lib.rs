@@ -92,6 +92,10 @@
 //! (`phalanx_gossip::fault_injection`). There are four switches, and there should be no more than
 //! ten, because every reader of the state machine must know that they are off.
 
+// The tests include experiments from `benches/papers`, which use this package by its name.
+#[cfg(test)]
+extern crate self as phalanx_simulation;
+
 mod engine;
 mod model;
 pub mod report;

@@ -12,6 +12,7 @@ mod live_view;
 mod membership;
 mod metadata;
 mod network;
+mod performance;
 mod quorum;
 mod quorum_availability;
 mod slow_links;
@@ -28,6 +29,7 @@ use super::{Latency, LinkConfig, NodeId};
 use crate::engine::network::Network;
 use crate::engine::options::{NetworkOptions, plain_options};
 use phalanx_gossip::event::Event;
+use phalanx_test_support::seeds;
 use phalanx_time::Timestamp;
 
 const TEN_MS: Duration = Duration::from_millis(10);
@@ -97,6 +99,22 @@ fn valid_for(seconds: u64) -> CertValidity {
 
 const fn secs(secs: u64) -> Duration {
     Duration::from_secs(secs)
+}
+
+/// Returns the median time of the runs with the seeds 1 to `count`, or with those that
+/// `PHALANX_SEEDS` chooses from them.
+fn median_time(count: u64, run: impl Fn(u64) -> Duration) -> Duration {
+    let mut times: Vec<_> = seeds(1..=count).map(run).collect();
+    times.sort_unstable();
+    println!("{times:.1?}");
+    times[times.len() / 2]
+}
+
+/// Returns the time by which the [`median_time`] to detect a silent host may miss its limit. It is
+/// zero if all `count` seeds run. With fewer, the phase of the probes does not average out.
+fn detection_tolerance(count: u64) -> Duration {
+    let is_complete = seeds(1..=count).len() as u64 >= count;
+    if is_complete { Duration::ZERO } else { secs(2) }
 }
 
 /// Returns when a node first reported this event.

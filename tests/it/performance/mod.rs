@@ -1,7 +1,4 @@
-//! Tests of the published performance figures, and a soak test.
+//! A soak test. `src/simulation/tests/performance` tests the published figures.
 
-mod membership;
-mod membership_tls;
 #[cfg(target_os = "linux")]
 mod soak;
-mod swim_lifeguard;

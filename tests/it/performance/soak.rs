@@ -19,6 +19,7 @@ use phalanx::{
 use phalanx_gossip::wire::hash::sha256;
 use phalanx_node::AdminHandle;
 use phalanx_node::transport::Transport;
+use phalanx_test_support::seeds;
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -59,8 +60,13 @@ const SUBJECTS: [&str; 8] = [
 #[tokio::test(flavor = "multi_thread")]
 async fn member_churn_leaks_no_memory_or_files() {
     let seconds = env_number("PHALANX_SOAK_SECONDS").unwrap_or(60);
-    let seed = env_number("PHALANX_SOAK_SEED").unwrap_or_else(|| now().as_micros());
-    println!("soak: PHALANX_SOAK_SECONDS={seconds} PHALANX_SOAK_SEED={seed}");
+    println!("soak: PHALANX_SOAK_SECONDS={seconds}");
+    for seed in seeds([now().as_micros()]) {
+        soak(seed, seconds).await;
+    }
+}
+
+async fn soak(seed: u64, seconds: u64) {
     let mut cluster = SoakCluster::new(seed);
     for number in 1..=MEMBERS {
         cluster.start(number).await;

@@ -1,22 +1,22 @@
 //! The published performance figures, measured in virtual time with the state machine of
 //! production. Each test prints its results
-//! (`cargo test -- --nocapture performance::membership::`), and its seed if it fails.
+//! (`cargo test --lib -- --nocapture performance::membership::`), and its seed if it fails.
 
 use std::fmt::Display;
 use std::thread;
 use std::time::Duration;
 
-use phalanx_gossip::member::MemberState;
-use phalanx_protocol::membership::MembershipOptions;
-use phalanx_simulation::{
+use crate::tests::secs;
+use crate::{
     FaultEffect, FaultRule, LossModel, Network, NetworkOptions, NodeId, StateChange, plain_options,
 };
+use phalanx_gossip::member::MemberState;
+use phalanx_protocol::membership::MembershipOptions;
+use phalanx_test_support::{assert_doc_table, seeds};
 use phalanx_time::Timestamp;
 use phalanx_trust::{TlsContext, TlsPem};
 
-use phalanx_test_support::assert_doc_table;
-
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(10);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Returns a network with `count` nodes that know each other.
 fn formed(
@@ -36,15 +36,11 @@ fn formed(
     (network, nodes)
 }
 
-pub(crate) const fn secs(secs: u64) -> Duration {
-    Duration::from_secs(secs)
-}
-
-pub(crate) fn print_figure(name: &str, value: impl Display) {
+pub(super) fn print_figure(name: &str, value: impl Display) {
     println!("figure {name}: {value}");
 }
 
-pub(crate) fn millis(durations: &[Duration]) -> String {
+pub(super) fn millis(durations: &[Duration]) -> String {
     let each: Vec<_> = durations
         .iter()
         .map(|one| one.as_millis().to_string())
@@ -177,7 +173,7 @@ fn partition_heal_time(seed: u64, options: impl Fn(u32) -> MembershipOptions) ->
 }
 
 /// Returns the longest time up to now for which any node has declared another one dead.
-pub(crate) fn longest_death(network: &Network) -> Duration {
+pub(super) fn longest_death(network: &Network) -> Duration {
     let mut died = std::collections::BTreeMap::new();
     let mut longest = Duration::ZERO;
     for change in network.transcript().changes() {
@@ -236,7 +232,7 @@ fn measure_packet_loss() -> String {
     }
 }
 
-pub(crate) fn shared_tls_context(now: Timestamp) -> TlsContext {
+pub(super) fn shared_tls_context(now: Timestamp) -> TlsContext {
     // An Ed25519 key is 32 bytes behind a fixed header (RFC 8410 §7).
     let mut der = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20".to_vec();
     der.extend([42; 32]);
@@ -296,7 +292,7 @@ fn restarted_node_rejoins_within_2s() {
         back.expect("back within 30 s")
     };
     for down in [0, 2, 30] {
-        let times: Vec<_> = (1..=5).map(|seed| restarts(seed, down)).collect();
+        let times: Vec<_> = seeds(1..=5).map(|seed| restarts(seed, down)).collect();
         print_figure(
             &format!("restart {down} s after a crash, a member everywhere after"),
             millis(&times),
@@ -328,7 +324,7 @@ fn pause(seed: u64, pause: Duration) -> (Network, Duration) {
 #[test]
 fn short_pause_causes_no_false_death() {
     let floor = plain_options(0).params.suspicion_floor;
-    for seed in 1..=10 {
+    for seed in seeds(1..=10) {
         let (network, _) = pause(seed, floor - POLL_INTERVAL);
         let died = |change: &&StateChange| change.to.state == MemberState::Dead;
         assert_eq!(
@@ -343,7 +339,7 @@ fn short_pause_causes_no_false_death() {
 #[test]
 fn cluster_converges_within_5s_after_long_pause() {
     for length in [secs(8), secs(30), secs(120)] {
-        let times: Vec<_> = (1..=5).map(|seed| pause(seed, length).1).collect();
+        let times: Vec<_> = seeds(1..=5).map(|seed| pause(seed, length).1).collect();
         print_figure(
             &format!("paused for {length:?}, healed after"),
             millis(&times),

@@ -2,10 +2,10 @@
 //! `cargo bench --bench papers`. `docs/explanation/measured-results.md` has the results of the long
 //! versions.
 
-#[path = "../../../benches/papers/lifeguard.rs"]
+#[path = "../../../../benches/papers/lifeguard.rs"]
 #[expect(dead_code, reason = "the long form uses all of it")]
 mod lifeguard;
-#[path = "../../../benches/papers/swim.rs"]
+#[path = "../../../../benches/papers/swim.rs"]
 mod swim;
 
 use std::time::Duration;

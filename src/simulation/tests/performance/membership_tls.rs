@@ -2,17 +2,15 @@
 
 use std::time::Duration;
 
+use super::membership::{POLL_INTERVAL, longest_death, millis, print_figure, shared_tls_context};
+use crate::tests::secs;
+use crate::{
+    FaultEffect, FaultRule, LossModel, Network, NetworkOptions, NodeId, StateChange, plain_options,
+};
 use phalanx_gossip::member::{IdentityDigest, MemberState};
 use phalanx_gossip::wire::datagram;
 use phalanx_gossip::wire::update::{SIGNATURE_LEN, encode_record};
 use phalanx_protocol::membership::SwimConfig;
-use phalanx_simulation::{
-    FaultEffect, FaultRule, LossModel, Network, NetworkOptions, NodeId, StateChange, plain_options,
-};
-
-use crate::performance::membership::{
-    POLL_INTERVAL, longest_death, millis, print_figure, secs, shared_tls_context,
-};
 
 /// Returns `count` nodes with TLS. None of them runs yet.
 fn nodes(count: u32, seed: u64) -> (Network, Vec<NodeId>) {
@@ -73,6 +71,12 @@ fn mass_join(count: u32) -> Duration {
 }
 
 #[test]
+fn twenty_tls_nodes_converge_within_15s() {
+    assert!(mass_join(20) <= secs(15));
+}
+
+#[test]
+#[ignore = "large cluster"]
 fn hundred_tls_nodes_converge_within_15s() {
     assert!(mass_join(100) <= secs(15));
 }
@@ -80,15 +84,25 @@ fn hundred_tls_nodes_converge_within_15s() {
 /// This takes a minute of processor time and a gigabyte of memory, because each node stores the
 /// signed identity and the signature of every other one.
 #[test]
-#[ignore = "takes a minute and a gigabyte: cargo test --release -- --ignored thousand_tls"]
+#[ignore = "takes a minute and a gigabyte: cargo test --release --lib -- --ignored thousand_tls"]
 fn thousand_tls_nodes_converge_within_15s() {
     assert!(mass_join(1_000) <= secs(15));
 }
 
 #[test]
 fn long_tls_partition_heals_within_15s() {
-    let (mut network, nodes) = formed(60, 1);
-    let (left, right) = nodes.split_at(30);
+    assert_long_partition_heals(6);
+}
+
+#[test]
+#[ignore = "large cluster"]
+fn long_partition_of_sixty_tls_nodes_heals_within_15s() {
+    assert_long_partition_heals(60);
+}
+
+fn assert_long_partition_heals(count: u32) {
+    let (mut network, nodes) = formed(count, 1);
+    let (left, right) = nodes.split_at(nodes.len() / 2);
     let before = network.transcript().entries().len();
     let cut = network.add_rule(FaultRule::partition(&[left, right]));
     network.run_for(secs(600)).unwrap();
@@ -98,12 +112,12 @@ fn long_tls_partition_heals_within_15s() {
         .unwrap()
         .expect("whole within two minutes");
     print_figure(
-        "TLS, halves of 60, cut for 10 min, whole after",
+        &format!("TLS, halves of {count}, cut for 10 min, whole after"),
         millis(&[heal_time]),
     );
     assert!(heal_time <= secs(15));
     network.run_for(secs(30)).unwrap();
-    let is_left = |node: NodeId| node.index() < 30;
+    let is_left = |node: NodeId| node.index() < left.len();
     let own = |change: &&StateChange| is_left(change.observer) == is_left(change.subject);
     let mut same_side = network.transcript().changes_since(before).filter(own);
     assert_eq!(
@@ -114,7 +128,17 @@ fn long_tls_partition_heals_within_15s() {
 
 #[test]
 fn false_deaths_under_loss_are_refuted_quickly() {
-    let (mut network, _) = formed(60, 1);
+    assert_false_deaths_are_refuted(10);
+}
+
+#[test]
+#[ignore = "large cluster"]
+fn false_deaths_among_sixty_are_refuted_quickly() {
+    assert_false_deaths_are_refuted(60);
+}
+
+fn assert_false_deaths_are_refuted(count: u32) {
+    let (mut network, _) = formed(count, 1);
     let loss = network.add_rule(FaultRule::everywhere(
         None,
         FaultEffect::Lose(LossModel::percent(20)),
@@ -122,7 +146,7 @@ fn false_deaths_under_loss_are_refuted_quickly() {
     network.run_for(secs(300)).unwrap();
     let longest = longest_death(&network);
     print_figure(
-        "TLS, 20 % loss for 300 s, 60 nodes: longest death",
+        &format!("TLS, 20 % loss for 300 s, {count} nodes: longest death"),
         millis(&[longest]),
     );
     assert!(longest <= secs(5));

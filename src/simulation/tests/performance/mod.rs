@@ -1,0 +1,5 @@
+//! Tests of the published performance figures.
+
+mod membership;
+mod membership_tls;
+mod swim_lifeguard;
