@@ -6,6 +6,7 @@ use crate::engine::input::NodeInput;
 use crate::engine::world::SimWorld;
 use crate::tests::fault_injection::{FaultHook, change_metadata_forever};
 use phalanx_protocol::membership::MembershipOutput;
+use phalanx_test_support::seeds;
 
 const FILE: &str = "halves.yaml";
 
@@ -407,7 +408,7 @@ fn shrink_minimizes_invariant_violation() {
 #[test]
 fn random_faults_respect_end_time_and_concurrency_limit() {
     let text = HALVES.replace(SPLIT, "at: 5s, chaos: {mean_gap: 1s, until: 30s}");
-    for seed in 1..50 {
+    for seed in seeds(1..50) {
         let case = parse(&text).unwrap().case(seed);
         let span = &case.plan.spans[0];
         assert!(

@@ -13,6 +13,7 @@ use crate::{ProcessState, Testbed, for_each_seed};
 use phalanx_gossip::member::MemberId;
 use phalanx_node::transport::Transport;
 use phalanx_node::{Node, NodeBuilder, Request};
+use phalanx_test_support::seeds;
 
 const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
 
@@ -370,7 +371,7 @@ fn shrinking_keeps_error_of_program() {
 
 #[test]
 fn chaos_never_runs_without_faults() {
-    for_each_seed(1..=10, async |network| {
+    for_each_seed(seeds(1..=10), async |network| {
         let chaos = network.chaos(2).duration(secs(2));
         chaos.run(|_, _| idle()).await?;
         assert!(!network.chaos_faults().is_empty());

@@ -9,6 +9,7 @@ use crate::model::traffic::PacketKind;
 use crate::{FaultEffect, FaultRule, LinkSet, LossModel, NodeSet};
 use phalanx_gossip::member::MemberState;
 use phalanx_gossip::swim::SwimConfig;
+use phalanx_test_support::seeds;
 
 /// Returns an idle cluster. Its age depends on the seed, so that the test does not always begin at
 /// the same point of a probe round.
@@ -50,7 +51,7 @@ fn death_declarers(network: &Network, subjects: &[NodeId], but: NodeId) -> Vec<N
 #[test]
 fn crashes_are_detected_within_second() {
     for (count, gone, limit) in [(2, 1, 500), (3, 1, 500), (30, 1, 500), (30, 27, 1_000)] {
-        for seed in 1..=3 {
+        for seed in seeds(1..=3) {
             let took = detection_time(Network::crash, count, gone, seed);
             let limit = Duration::from_millis(limit);
             assert!(took <= limit, "{gone} of {count}, seed {seed}: {took:?}");
@@ -94,7 +95,7 @@ fn silent_hosts_are_detected_in_bounded_time() {
         (10, 7, 20_000),
         (30, 27, 30_000),
     ] {
-        for seed in 1..=3 {
+        for seed in seeds(1..=3) {
             let took = detection_time(Network::vanish, count, gone, seed);
             let limit = Duration::from_millis(limit);
             assert!(took <= limit, "{gone} of {count}, seed {seed}: {took:?}");
@@ -104,7 +105,7 @@ fn silent_hosts_are_detected_in_bounded_time() {
 
 #[test]
 fn lost_rack_changes_view_at_most_twice() {
-    for seed in 1..=3 {
+    for seed in seeds(1..=3) {
         let (mut network, nodes) = idle_cluster(30, seed);
         let (left, rack) = nodes.split_at(20);
         for node in rack {

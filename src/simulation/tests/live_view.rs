@@ -4,6 +4,7 @@ use super::*;
 use crate::FaultRule;
 use phalanx_gossip::member::MemberId;
 use phalanx_protocol::membership::LiveView;
+use phalanx_test_support::seeds;
 
 const SEEDS: u64 = 5;
 
@@ -28,7 +29,7 @@ fn are_views_complete(network: &Network) -> bool {
 /// The joiner's contact point tells the others about it. Only the joiner has its metadata.
 #[test]
 fn joiner_with_metadata_becomes_live_within_second() {
-    for (seed, has_tls) in (1..=SEEDS).flat_map(|seed| [(seed, false), (seed, true)]) {
+    for (seed, has_tls) in seeds(1..=SEEDS).flat_map(|seed| [(seed, false), (seed, true)]) {
         let mut network = Network::new(options(IDEAL_LINK), seed);
         let mut authority = CertificateAuthority::new(seed, "red", valid_for(86_400));
         let contact = plain_options(0).local.advertised;
@@ -56,7 +57,7 @@ fn joiner_with_metadata_becomes_live_within_second() {
 /// that.
 #[test]
 fn live_views_converge_after_repeated_partitions() {
-    for seed in 1..=SEEDS {
+    for seed in seeds(1..=SEEDS) {
         let (mut network, nodes) = formed(5, options(IDEAL_LINK), seed);
         let (few, many) = nodes.split_at(2);
         for _ in 0..3 {

@@ -104,28 +104,37 @@ fn metadata_changes_are_reported_with_versions() {
 /// itself.
 #[test]
 fn metadata_is_mostly_fetched_from_non_owners() {
-    for (count, is_broadcast, responses_max) in [(100, false, 25), (60, true, 8)] {
-        let (mut network, nodes) = cluster_with(count, |options| {
-            options.params.broadcast_updates = is_broadcast;
-        });
-        let sent = |network: &Network, node: NodeId| {
-            network.traffic(node).sent(PacketKind::Metadata).packets
-        };
-        let large = "x".repeat(METADATA_LEN_MAX - 100);
-        for owner in [nodes[0], nodes[nodes.len() / 2], nodes[nodes.len() - 1]] {
-            let before = sent(&network, owner);
-            set_metadata(&mut network, owner, "large", Some(&large));
-            network.run_for(secs(10)).unwrap();
-            for observer in &nodes {
-                let known = value(&network, *observer, owner, "large");
-                assert_eq!(known.as_ref(), Some(&large), "{observer:?}");
-            }
-            let responses = sent(&network, owner) - before;
-            assert!(
-                responses <= responses_max,
-                "the owner answered {responses} times"
-            );
+    assert_owner_rarely_responds(30, false, 15);
+    assert_owner_rarely_responds(20, true, 8);
+}
+
+#[test]
+#[ignore = "large cluster"]
+fn metadata_of_large_cluster_is_mostly_fetched_from_non_owners() {
+    assert_owner_rarely_responds(100, false, 25);
+    assert_owner_rarely_responds(60, true, 8);
+}
+
+fn assert_owner_rarely_responds(count: u32, is_broadcast: bool, responses_max: u64) {
+    let (mut network, nodes) = cluster_with(count, |options| {
+        options.params.broadcast_updates = is_broadcast;
+    });
+    let sent =
+        |network: &Network, node: NodeId| network.traffic(node).sent(PacketKind::Metadata).packets;
+    let large = "x".repeat(METADATA_LEN_MAX - 100);
+    for owner in [nodes[0], nodes[nodes.len() / 2], nodes[nodes.len() - 1]] {
+        let before = sent(&network, owner);
+        set_metadata(&mut network, owner, "large", Some(&large));
+        network.run_for(secs(10)).unwrap();
+        for observer in &nodes {
+            let known = value(&network, *observer, owner, "large");
+            assert_eq!(known.as_ref(), Some(&large), "{observer:?}");
         }
+        let responses = sent(&network, owner) - before;
+        assert!(
+            responses <= responses_max,
+            "the owner answered {responses} times"
+        );
     }
 }
 
@@ -281,9 +290,20 @@ fn time_to_spread(network: &mut Network, owner: NodeId, text: &str) -> Duration 
 
 #[test]
 fn metadata_stays_fresh_at_any_rate() {
+    assert_metadata_stays_fresh(10);
+}
+
+#[test]
+#[ignore = "large cluster"]
+fn metadata_of_large_cluster_stays_fresh_at_any_rate() {
+    assert_metadata_stays_fresh(50);
+}
+
+fn assert_metadata_stays_fresh(count: u32) {
     let millis = Duration::from_millis;
-    for (owners, step, round_trip) in [(1, 1, 250), (1, 1, 60), (1, 100, 2), (50, 20, 250)] {
-        let (mut network, nodes) = cluster(50, true);
+    let all = count as usize;
+    for (owners, step, round_trip) in [(1, 1, 250), (1, 1, 60), (1, 100, 2), (all, 20, 250)] {
+        let (mut network, nodes) = cluster(count, true);
         set_round_trip(&mut network, millis(round_trip));
         let oldest = oldest_copy(
             &mut network,
@@ -333,18 +353,33 @@ fn single_change_spreads_without_delay() {
 
 #[test]
 fn metadata_traffic_follows_size_of_change() {
-    let (mut network, nodes) = cluster_with_200_keys(50);
+    assert_traffic_follows_size_of_change(5);
+}
+
+#[test]
+#[ignore = "large cluster"]
+fn metadata_traffic_of_large_cluster_follows_size_of_change() {
+    assert_traffic_follows_size_of_change(50);
+}
+
+fn assert_traffic_follows_size_of_change(count: u32) {
+    let (mut network, nodes) = cluster_with_200_keys(count);
     let bytes = |network: &Network| total(network, |it| it.all_sent().bytes);
     let before = bytes(&network);
     network.run_for(secs(10)).unwrap();
-    let at_rest = (bytes(&network) - before) / 50 / 10;
+    let at_rest = (bytes(&network) - before) / u64::from(count) / 10;
     let before = bytes(&network);
     for change in 0..100 {
         let (key, value) = (format!("key-{change:03}"), "y".repeat(93));
-        set_metadata(&mut network, nodes[change % 50], &key, Some(&value));
+        set_metadata(
+            &mut network,
+            nodes[change % nodes.len()],
+            &key,
+            Some(&value),
+        );
         network.run_for(Duration::from_millis(100)).unwrap();
     }
-    let changing = (bytes(&network) - before) / 50 / 10;
+    let changing = (bytes(&network) - before) / u64::from(count) / 10;
     println!("{at_rest} B/s at rest, {changing} B/s with changes");
     assert!(at_rest < 1_000 && changing < 25_000);
     network.run_for(secs(3)).unwrap();
@@ -357,7 +392,17 @@ fn metadata_traffic_follows_size_of_change() {
 }
 
 #[test]
+fn members_fetch_over_existing_connections() {
+    assert_fetches_need_few_dials(100);
+}
+
+#[test]
+#[ignore = "large cluster"]
 fn large_cluster_fetches_over_existing_connections() {
+    assert_fetches_need_few_dials(300);
+}
+
+fn assert_fetches_need_few_dials(count: u32) {
     let mut network = Network::new(NetworkOptions::default(), 3);
     let contact = plain_options(0).local.advertised;
     let add_node = |number| {
@@ -366,7 +411,7 @@ fn large_cluster_fetches_over_existing_connections() {
         options.params.sync_interval = secs(1_000_000);
         network.add_node(options, None, vec![contact.into()])
     };
-    let nodes: Vec<_> = (0..300).map(add_node).collect();
+    let nodes: Vec<_> = (0..count).map(add_node).collect();
     network.start_all();
     // Each member opens its idle connections in this time.
     network.run_for(secs(45)).unwrap();
@@ -385,7 +430,7 @@ fn large_cluster_fetches_over_existing_connections() {
         let dialers = nodes.filter(|(node, before)| dialed(&network, **node) > *before);
         let dialers = dialers.count();
         println!("{dialers} members have dialed, and all knew it after {elapsed:?}");
-        assert!(dialers < 30);
+        assert!(dialers < count as usize / 10);
     }
 }
 

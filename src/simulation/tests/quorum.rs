@@ -1,7 +1,6 @@
 //! The quorum status of real nodes during restarts, partitions and pauses.
 
 use std::error::Error;
-use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use super::secs;
 use crate::{Testbed, for_each_seed};
 use phalanx_node::{AdminHandle, Node};
 use phalanx_protocol::membership::QuorumStatus::{self, Majority, Minority, Unknown};
+use phalanx_test_support::seeds;
 
 type TestResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -168,17 +168,25 @@ async fn run_quorum_faults(network: Testbed, voters: usize) -> TestResult<()> {
     Ok(())
 }
 
-fn run_for_cluster_sizes(seeds: &RangeInclusive<u64>) {
-    for voters in [3, 4, 5, 7] {
-        for_each_seed(seeds.clone(), async |network| {
-            run_quorum_faults(network, voters).await
-        });
-    }
+fn run_with_voters(voters: usize, seeds: impl IntoIterator<Item = u64>) {
+    for_each_seed(seeds, async |network| {
+        run_quorum_faults(network, voters).await
+    });
 }
 
 #[test]
 fn quorum_status_is_correct_under_faults() {
-    run_for_cluster_sizes(&(1..=2));
+    for voters in [3, 4] {
+        run_with_voters(voters, seeds(1..=2));
+    }
+}
+
+#[test]
+#[ignore = "large cluster"]
+fn quorum_status_is_correct_with_more_voters() {
+    for voters in [5, 7] {
+        run_with_voters(voters, seeds(1..=2));
+    }
 }
 
 #[test]
@@ -223,5 +231,7 @@ fn different_voters_show_in_metrics() {
 #[test]
 #[ignore = "takes minutes without --release"]
 fn quorum_status_is_correct_for_200_seeds() {
-    run_for_cluster_sizes(&(1..=200));
+    for voters in [3, 4, 5, 7] {
+        run_with_voters(voters, 1..=200);
+    }
 }

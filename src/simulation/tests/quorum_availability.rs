@@ -2,10 +2,10 @@
 //! majority soon after a cut. The seed chooses the size of the cluster, its certificates and
 //! whether it has UDP.
 
-use std::ops::Range;
 use std::path::Path;
 
 use crate::scenario::{LoadedScenario, SimRunner, run};
+use phalanx_test_support::seeds;
 
 const SIZES: [u32; 4] = [3, 5, 7, 12];
 
@@ -57,7 +57,7 @@ expect:
     )
 }
 
-fn assert_quorum_is_available(seeds: Range<u64>) {
+fn assert_quorum_is_available(seeds: impl Iterator<Item = u64>) {
     let failure = |seed| {
         let file = Path::new("quorum-availability.yaml");
         let loaded = LoadedScenario::parse(&scenario(seed), file).unwrap();
@@ -71,7 +71,8 @@ fn assert_quorum_is_available(seeds: Range<u64>) {
 
 #[test]
 fn node_reaching_majority_never_reports_minority() {
-    assert_quorum_is_available(0..6);
+    // Seed 5 comes first, because it also renews a shared certificate.
+    assert_quorum_is_available(seeds((0..6).rev()));
 }
 
 /// `cargo test --release -p phalanx-simulation --lib tests::quorum -- --ignored`

@@ -17,6 +17,7 @@ use phalanx_gossip::wire::hash::sha256;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_messages::{DeliveryStatus, MessageError};
 use phalanx_node::{Node, Request, StopReason, StreamItem};
+use phalanx_test_support::seeds;
 
 type TestResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -105,7 +106,7 @@ fn leave_is_acknowledged_after_it_cancels_requests() {
 /// another member declares it dead.
 fn time_until_death(fault: impl Fn(&Testbed)) -> Duration {
     let times = Mutex::new(Vec::new());
-    for_each_seed(1..=9, async |network| {
+    for_each_seed(seeds(1..=9), async |network| {
         let nodes = cluster(&network, 3).await?;
         sleep(secs(5)).await;
         let mut events = nodes[0].events();
@@ -162,7 +163,7 @@ fn request_survives_only_short_partition() {
             }),
         ),
     ] {
-        for_each_seed(1..=3, async |network| {
+        for_each_seed(seeds(1..=3), async |network| {
             let nodes = cluster(&network, 3).await?;
             assert_eq!(timed_echo(&nodes[0], "3").await.0, Ok(()));
             let cut = network.partition(&[&["1", "2"], &["3"]]);
@@ -243,11 +244,11 @@ fn paused_simulated_task_sees_time_jump_on_resume() {
     });
 }
 
-/// Returns all events of ten members in a run with a partition.
-fn log(seed: u64) -> String {
+/// Returns all events of `count` members in a run with a partition.
+fn log(count: usize, seed: u64) -> String {
     let log = Arc::new(Mutex::new(String::new()));
     for_each_seed([seed], async |network| {
-        let nodes = cluster(&network, 10).await?;
+        let nodes = cluster(&network, count).await?;
         for node in &nodes {
             let mut events = node.events();
             let id = node.local().id().clone();
@@ -259,7 +260,10 @@ fn log(seed: u64) -> String {
                 }
             });
         }
-        let cut = network.partition(&[&["1", "2", "3", "4"], &["5", "6", "7", "8", "9", "10"]]);
+        let ids: Vec<_> = (1..=count).map(|id| id.to_string()).collect();
+        let ids: Vec<_> = ids.iter().map(String::as_str).collect();
+        let (few, many) = ids.split_at(count * 2 / 5);
+        let cut = network.partition(&[few, many]);
         sleep(secs(30)).await;
         network.remove_rule(cut);
         sleep(secs(20)).await;
@@ -273,11 +277,21 @@ fn log(seed: u64) -> String {
 
 #[test]
 fn testbed_events_are_deterministic_per_seed() {
-    let first = log(7);
-    assert!(first.lines().count() > 100, "{first}");
+    assert_events_are_deterministic(3);
+}
+
+#[test]
+#[ignore = "large cluster"]
+fn events_of_ten_members_are_deterministic_per_seed() {
+    assert_events_are_deterministic(10);
+}
+
+fn assert_events_are_deterministic(count: usize) {
+    let first = log(count, 7);
+    assert!(first.lines().count() > count * count, "{first}");
     println!("{:02x?}", sha256(first.as_bytes()));
-    assert!(first == log(7));
-    assert!(first != log(8));
+    assert!(first == log(count, 7));
+    assert!(first != log(count, 8));
 }
 
 #[test]

@@ -17,6 +17,7 @@ use tokio::time::sleep;
 #[path = "../../../examples/cache.rs"]
 mod example;
 use example::Cache;
+use phalanx_test_support::seeds;
 
 const KEYS: usize = 200;
 const ROUNDS: usize = 10;
@@ -86,7 +87,7 @@ async fn write(
 
 #[test]
 fn cache_keeps_writes_during_membership_churn() {
-    simulation::for_each_seed(1..=2, async |network| {
+    simulation::for_each_seed(seeds(1..=2), async |network| {
         let cluster = Arc::new(CacheCluster {
             network,
             caches: Mutex::default(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use phalanx::simulation::{self, FaultEffect, FaultRule, Latency};
 use phalanx::testing;
-use phalanx_test_support::repository;
+use phalanx_test_support::{repository, seeds};
 use tokio::time::Instant;
 
 use super::page::{MarkdownPage, pages};
@@ -100,7 +100,9 @@ fn http_and_grpc_work_on_simulated_network() {
 /// `.ci/run` tries 200 seeds. It also checks that the same test finds a known bug.
 #[test]
 fn shard_never_has_two_owners() {
-    simulation::for_each_seed(1..=3, async |network| shards::test(network, false).await);
+    simulation::for_each_seed(seeds(1..=3), async |network| {
+        shards::test(network, false).await
+    });
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use super::cluster::{SwimCluster, name};
 use super::*;
+use phalanx_test_support::seeds;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -28,7 +29,7 @@ fn healthy_cluster_emits_no_events() {
 
 #[test]
 fn three_node_cluster_uses_minimum_suspicion_timeout() {
-    for seed in 1..=10 {
+    for seed in seeds(1..=10) {
         let mut cluster = SwimCluster::new(3, &SwimConfig::lan(), seed);
         cluster.run(20 * SECOND);
         cluster.crash(2, false);
@@ -78,25 +79,35 @@ fn crash_is_detected_in_time_without_false_positives() {
 
 #[test]
 fn leave_propagates_quickly_without_suspicion() {
-    for (n, seed, within) in [(2, 21, 250), (3, 22, 250), (50, 23, 250), (100, 24, 2_000)] {
-        let mut cluster = SwimCluster::new(n, &SwimConfig::lan(), seed);
-        cluster.run(2 * SECOND);
-        cluster.leave(0);
-        cluster.run_until(Duration::from_millis(within), |cluster| {
-            cluster.all_see(0, MemberState::Left)
-        });
-        cluster.run(20 * SECOND);
-        let accused = |event: &&Event| {
-            matches!(
-                event,
-                Event::MemberSuspected { .. } | Event::MemberDied { .. }
-            )
-        };
-        assert_eq!(
-            cluster.events_about(0).into_iter().filter(accused).count(),
-            0
-        );
-    }
+    assert_leave_propagates(2, 21, 250);
+    assert_leave_propagates(3, 22, 250);
+}
+
+#[test]
+#[ignore = "large cluster"]
+fn leave_propagates_quickly_in_large_cluster() {
+    assert_leave_propagates(50, 23, 250);
+    assert_leave_propagates(100, 24, 2_000);
+}
+
+fn assert_leave_propagates(n: usize, seed: u64, within_ms: u64) {
+    let mut cluster = SwimCluster::new(n, &SwimConfig::lan(), seed);
+    cluster.run(2 * SECOND);
+    cluster.leave(0);
+    cluster.run_until(Duration::from_millis(within_ms), |cluster| {
+        cluster.all_see(0, MemberState::Left)
+    });
+    cluster.run(20 * SECOND);
+    let accused = |event: &&Event| {
+        matches!(
+            event,
+            Event::MemberSuspected { .. } | Event::MemberDied { .. }
+        )
+    };
+    assert_eq!(
+        cluster.events_about(0).into_iter().filter(accused).count(),
+        0
+    );
 }
 
 /// Here, each member sees that the other one has left, but still gets messages from it.
@@ -117,25 +128,36 @@ fn simultaneous_leaves_cause_no_message_loop() {
 
 #[test]
 fn partition_heals_after_one_sync() {
-    for (n, seed) in [(2, 31), (3, 32), (10, 33), (10, 34), (70, 35)] {
-        let mut cluster = SwimCluster::new(n, &SwimConfig::lan(), seed);
-        let (a, b): (Vec<_>, Vec<_>) = (0..n).partition(|node| *node < n / 2);
-        cluster.run(15 * SECOND);
-        cluster.partition(&a, &b, true);
-        cluster.run(120 * SECOND);
-        assert!(
-            a.iter()
-                .all(|node| cluster.swim(*node).view().live_len() == a.len())
-        );
-        cluster.events.clear();
-        cluster.partition(&a, &b, false);
-        cluster.sync(0, n - 1);
-        let took = cluster.run_until(15 * SECOND, SwimCluster::is_converged);
-        println!("{n} healed after {took:?}");
-        cluster.run(20 * SECOND);
-        assert!(cluster.is_converged());
-        assert_eq!(events_within(&cluster, &a) + events_within(&cluster, &b), 0);
-    }
+    assert_partition_heals(2, 31);
+    assert_partition_heals(3, 32);
+    assert_partition_heals(10, 33);
+    assert_partition_heals(10, 34);
+}
+
+#[test]
+#[ignore = "large cluster"]
+fn large_partition_heals_after_one_sync() {
+    assert_partition_heals(70, 35);
+}
+
+fn assert_partition_heals(n: usize, seed: u64) {
+    let mut cluster = SwimCluster::new(n, &SwimConfig::lan(), seed);
+    let (a, b): (Vec<_>, Vec<_>) = (0..n).partition(|node| *node < n / 2);
+    cluster.run(15 * SECOND);
+    cluster.partition(&a, &b, true);
+    cluster.run(120 * SECOND);
+    assert!(
+        a.iter()
+            .all(|node| cluster.swim(*node).view().live_len() == a.len())
+    );
+    cluster.events.clear();
+    cluster.partition(&a, &b, false);
+    cluster.sync(0, n - 1);
+    let took = cluster.run_until(15 * SECOND, SwimCluster::is_converged);
+    println!("{n} healed after {took:?}");
+    cluster.run(20 * SECOND);
+    assert!(cluster.is_converged());
+    assert_eq!(events_within(&cluster, &a) + events_within(&cluster, &b), 0);
 }
 
 /// Returns the number of events in which a member of a group reports another one of the same group

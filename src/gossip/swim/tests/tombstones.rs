@@ -2,6 +2,7 @@
 
 use super::cluster::{SwimCluster, name};
 use super::*;
+use phalanx_test_support::seeds;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -33,7 +34,7 @@ fn forgetting(swim: &Swim) -> usize {
 
 #[test]
 fn forgetting_member_removes_its_tombstone_cluster_wide() {
-    for seed in 1..=10 {
+    for seed in seeds(1..=10) {
         let mut cluster = cluster_with_dead_member(seed);
         let now = cluster.now;
         cluster.with(0, |swim| swim.forget(now, &name(4)).unwrap());

@@ -6,6 +6,7 @@ use rand_pcg::Pcg64;
 use rand_pcg::rand_core::{Rng, SeedableRng};
 
 use super::*;
+use phalanx_test_support::seeds;
 
 struct TestRng(Pcg64);
 
@@ -518,7 +519,7 @@ impl RandomSessionRun {
 
 #[test]
 fn random_calls_complete_once_and_streams_arrive_intact() {
-    for seed in 0..150 {
+    for seed in seeds(0..150) {
         let mut run = RandomSessionRun::new(seed);
         for _ in 0..400 {
             run.step();
@@ -530,7 +531,7 @@ fn random_calls_complete_once_and_streams_arrive_intact() {
 
 #[test]
 fn random_native_streams_arrive_intact() {
-    for seed in 0..100 {
+    for seed in seeds(0..100) {
         let mut run = RandomSessionRun::with_streams(seed, true);
         for _ in 0..400 {
             run.step();
@@ -556,7 +557,7 @@ fn same_seed_gives_same_session_bytes() {
 
 #[test]
 fn connection_loss_fails_all_pending_operations() {
-    for seed in 0..100 {
+    for seed in seeds(0..100) {
         let mut run = RandomSessionRun::new(seed);
         for _ in 0..200 {
             run.step();
@@ -592,7 +593,9 @@ fn connection_loss_fails_all_pending_operations() {
 #[test]
 fn corrupted_session_bytes_never_panic() {
     let mut violations = 0;
-    for seed in 0..100 {
+    let seeds = seeds(0..100);
+    let runs = seeds.len();
+    for seed in seeds {
         let mut run = RandomSessionRun::new(seed);
         let mut transcript = Vec::new();
         for _ in 0..80 {
@@ -629,5 +632,9 @@ fn corrupted_session_bytes_never_panic() {
         }
         violations += usize::from(victim.violation().is_some());
     }
-    assert!(violations > 10, "{violations} of 100 noticed");
+    // Most changes hit a payload, so a few runs may have no violation.
+    assert!(
+        runs < 100 || violations > runs / 10,
+        "{violations} of {runs} noticed"
+    );
 }

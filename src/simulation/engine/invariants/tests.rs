@@ -30,6 +30,7 @@ use phalanx_protocol::crypto::RngSeed;
 use phalanx_protocol::membership::{
     Event, Member, Membership, MembershipOptions, MembershipOutput, NextWakeup,
 };
+use phalanx_test_support::seeds;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -250,7 +251,7 @@ fn invariants_hold_without_injected_bugs() {
         short_pause,
     ];
     for workload in workloads {
-        for seed in 1..=3 {
+        for seed in seeds(1..=3) {
             let mut network = Network::new(NetworkOptions::default(), seed);
             let result = workload(&mut network);
             assert_eq!(result, Ok(()), "{}", network.transcript());

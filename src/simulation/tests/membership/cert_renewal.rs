@@ -13,6 +13,7 @@ use phalanx_gossip::wire::frame::PeerCheckFailure;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::DEFAULT_TRUST_OVERLAP;
 use phalanx_protocol::membership::*;
+use phalanx_test_support::seeds;
 use phalanx_trust::TlsContext;
 
 fn membership_of(network: &Network, node: NodeId) -> &Membership {
@@ -293,7 +294,7 @@ fn old_ca_stays_trusted_while_members_still_use_it() {
 #[test]
 fn dropping_leaked_ca_keeps_healthy_nodes_connected() {
     let [old, new] = [TestCa::new(1), TestCa::new(2)];
-    for seed in 31..36 {
+    for seed in seeds(31..36) {
         let (mut network, nodes) = fast_sync_cluster(&old, seed);
         network.run_for(secs(5)).unwrap();
         let (thief, healthy) = nodes.split_last().unwrap();

@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::tests::secs;
 use crate::{FaultRule, Network, NetworkOptions, NodeId};
 use phalanx_gossip::member::MemberId;
+use phalanx_test_support::seeds;
 use phalanx_time::Timestamp;
 
 const SEEDS: u64 = 2;
@@ -61,16 +62,26 @@ fn is_flapping(network: &Network, observer: NodeId, subject: NodeId) -> bool {
     subject.is_flapping()
 }
 
-/// The last node is cut off and comes back, again and again for an hour. Each side declares the
-/// other dead and sees it return.
 #[test]
 fn repeated_partitions_emit_bounded_membership_events() {
+    assert_events_are_bounded(2 * FLAP_WINDOW);
+}
+
+#[test]
+#[ignore = "it simulates several hours"]
+fn hour_of_partitions_emits_bounded_membership_events() {
+    assert_events_are_bounded(secs(3_600));
+}
+
+/// The last node is cut off and comes back, again and again for this time. Each side declares the
+/// other dead and sees it return.
+fn assert_events_are_bounded(duration: Duration) {
     for (off, on) in [(20, 20), (60, 60), (8, 30)] {
-        for seed in 1..=SEEDS {
+        for seed in seeds(1..=SEEDS) {
             let (mut network, nodes) = formed(seed);
             let (last, others) = nodes.split_last().unwrap();
             let mut was_flapping = false;
-            for _ in 0..3_600 / (off + on) {
+            for _ in 0..duration.as_secs() / (off + on) {
                 let cut = network.add_rule(FaultRule::partition(&[&[*last], others]));
                 network.run_for(secs(off)).unwrap();
                 network.remove_rule(cut);
@@ -116,7 +127,7 @@ fn repeated_partitions_emit_bounded_membership_events() {
 /// Each process of the member dies only once.
 #[test]
 fn repeated_restarts_are_not_flapping() {
-    for seed in 1..=SEEDS {
+    for seed in seeds(1..=SEEDS) {
         let (mut network, nodes) = formed(seed);
         let (last, others) = nodes.split_last().unwrap();
         const KILLS: usize = 10;

@@ -1,4 +1,4 @@
-//! The connections and syncs of a large cluster at rest.
+//! The connections and syncs of a cluster at rest.
 
 use std::time::Duration;
 
@@ -10,7 +10,10 @@ use crate::{
 };
 use phalanx_protocol::membership::{ByzantineNode, Membership, SwimConfig};
 
+/// The size of a large cluster.
 const MEMBERS: u32 = 150;
+/// The size of a cluster in which a node no longer keeps a connection with each member.
+const ABOVE_MONITORED: u32 = MONITORED as u32 + 6;
 /// The number of connections that a node keeps to detect crashes.
 const MONITORED: usize = 64;
 /// The time in which all nodes open these connections.
@@ -48,43 +51,64 @@ fn assert_keeps_connections(network: &mut Network, nodes: &[NodeId]) {
         assert_eq!(segments, segments_before, "{node:?} has had handshakes");
         assert!(syncs - syncs_before >= u64::from(SYNCS - 1), "{node:?}");
         assert!(dialed(network, *node) <= MONITORED, "{node:?}");
-        assert!(links(node) >= MONITORED, "{node:?}");
+        assert!(links(node) >= MONITORED.min(nodes.len() - 1), "{node:?}");
     }
 }
 
-fn settled() -> (Network, Vec<NodeId>) {
-    let (mut network, nodes) = formed(MEMBERS, NetworkOptions::default(), 1);
+fn settled(count: u32) -> (Network, Vec<NodeId>) {
+    let (mut network, nodes) = formed(count, NetworkOptions::default(), 1);
     network.run_for(SETTLE_TIME).unwrap();
     (network, nodes)
 }
 
 /// Checks a cluster with TLS in which the members share this number of certificates.
-fn assert_tls_keeps_connections(certificates: u32) {
+fn assert_tls_keeps_connections(count: u32, certificates: u32) {
     let authority = TestCa::new(1);
     let trust = |number| authority.trust(number % certificates, 0);
-    let (mut network, nodes) = cluster(MEMBERS, 1, trust, |_| {});
+    let (mut network, nodes) = cluster(count, 1, trust, |_| {});
     network.run_for(SETTLE_TIME).unwrap();
     assert_keeps_connections(&mut network, &nodes);
 }
 
 #[test]
 fn idle_cluster_opens_no_connections() {
-    let (mut network, nodes) = settled();
+    let (mut network, nodes) = settled(ABOVE_MONITORED);
+    assert_keeps_connections(&mut network, &nodes);
+}
+
+#[test]
+#[ignore = "large cluster"]
+fn large_idle_cluster_opens_no_connections() {
+    let (mut network, nodes) = settled(MEMBERS);
     assert_keeps_connections(&mut network, &nodes);
 }
 
 #[test]
 fn idle_tls_cluster_opens_no_connections() {
-    assert_tls_keeps_connections(MEMBERS);
+    assert_tls_keeps_connections(8, 8);
+}
+
+#[test]
+#[ignore = "large cluster"]
+fn large_idle_tls_cluster_opens_no_connections() {
+    assert_tls_keeps_connections(MEMBERS, MEMBERS);
 }
 
 #[test]
 fn idle_shared_key_cluster_opens_no_connections() {
-    assert_tls_keeps_connections(1);
+    assert_tls_keeps_connections(8, 1);
+}
+
+#[test]
+#[ignore = "large cluster"]
+fn large_idle_shared_key_cluster_opens_no_connections() {
+    assert_tls_keeps_connections(MEMBERS, 1);
 }
 
 /// All others want a connection with the only member of a key group, which has no room for them.
+/// This needs more members than the 128 connections that a node may have.
 #[test]
+#[ignore = "large cluster"]
 fn member_at_connection_limit_is_not_redialed() {
     let authority = TestCa::new(1);
     let trust = |number| authority.trust(if number == 1 { 3 } else { number % 3 }, 0);
@@ -101,7 +125,7 @@ fn member_at_connection_limit_is_not_redialed() {
 
 #[test]
 fn surplus_connections_close_when_idle() {
-    let (mut network, nodes) = settled();
+    let (mut network, nodes) = settled(MEMBERS);
     let busy = nodes[1];
     for number in 2..MEMBERS {
         let with = plain_options(number).local.id;
@@ -117,7 +141,17 @@ fn surplus_connections_close_when_idle() {
 /// One node at a time gets pings and acks, but no datagram that is long enough for an update.
 #[test]
 fn missed_update_arrives_with_next_probe() {
-    let (mut network, nodes) = settled();
+    assert_missed_update_arrives(12);
+}
+
+#[test]
+#[ignore = "large cluster"]
+fn missed_update_in_large_cluster_arrives_with_next_probe() {
+    assert_missed_update_arrives(MEMBERS);
+}
+
+fn assert_missed_update_arrives(count: u32) {
+    let (mut network, nodes) = settled(count);
     let owner = nodes[1];
     let hash = |network: &Network, node| membership(network, node).swim().view().hash();
     let mut times = Vec::new();

@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use crate::tests::{TEN_MS, formed, secs};
 use crate::{FaultRule, Network, NetworkOptions, NodeId};
+use phalanx_test_support::seeds;
 
 /// The number of seeds for each test.
 const SEEDS: u64 = 10;
-/// The number of seeds that may take longer than five seconds.
-const SLOW_MAX: usize = 1;
 
 /// Returns whether these nodes see each other as alive.
 fn is_converged(network: &Network, nodes: &[NodeId]) -> bool {
@@ -33,12 +32,13 @@ fn partition_and_heal(network: &mut Network, groups: [&[NodeId]; 2]) -> Duration
     healed.unwrap().expect("it heals at all")
 }
 
+/// Asserts that at most one run in ten takes longer than five seconds.
 fn assert_fast(what: &str, healing_time: impl Fn(u64) -> Duration) {
-    let mut took: Vec<_> = (1..=SEEDS).map(healing_time).collect();
+    let mut took: Vec<_> = seeds(1..=SEEDS).map(healing_time).collect();
     took.sort_unstable();
     println!("{what}: {took:.1?}");
     let slow = took.iter().filter(|took| **took > secs(5)).count();
-    assert!(slow <= SLOW_MAX, "{what}: {took:?}");
+    assert!(slow <= took.len() / 10, "{what}: {took:?}");
 }
 
 /// The first node is the contact point of all others.

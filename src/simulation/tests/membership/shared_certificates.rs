@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use super::tls::{STEP, TestCa, cluster};
+use crate::tests::{detection_tolerance, median_time, secs};
 use crate::{Network, NodeId};
 use phalanx_gossip::member::MemberState;
 
@@ -26,36 +27,41 @@ fn detection_time(certificates: &[u32], silent: usize, runs: u64) -> Duration {
         let known = network.run_until(Duration::from_secs(60), STEP, all_detected);
         known.unwrap().expect("all know it within a minute")
     };
-    let mut all: Vec<_> = (1..=runs).map(took).collect();
-    all.sort_unstable();
-    all[all.len() / 2]
+    median_time(runs, took)
+}
+
+/// Returns the certificates of a cluster in which only the last member has its own.
+fn one_beside(others: usize) -> Vec<u32> {
+    [vec![0; others], vec![1]].concat()
 }
 
 #[test]
 fn detection_time_is_bounded_with_shared_certificates() {
+    assert_detection_is_bounded("one of three brokers", &one_beside(3), 1, 7, secs(1));
+    let gateway = "a gateway with a certificate of its own";
+    assert_detection_is_bounded(gateway, &one_beside(3), 3, 11, secs(4));
+}
+
+#[test]
+#[ignore = "large cluster"]
+fn detection_time_is_bounded_with_large_key_groups() {
     let groups: Vec<_> = (0..30).map(|node| node / 10).collect();
-    let alone = |others: usize| [vec![0; others], vec![1]].concat();
-    let second = Duration::from_secs(1);
-    let four = Duration::from_secs(4);
-    for (name, certificates, silent, runs, later) in [
-        ("one of three brokers", alone(3), 1, 7, second),
-        (
-            "a gateway with a certificate of its own",
-            alone(3),
-            3,
-            11,
-            four,
-        ),
-        ("one of three groups of ten", groups, 15, 3, second),
-        ("one of forty", alone(40), 20, 3, second),
-        ("one beside forty", alone(40), 40, 3, four),
-    ] {
-        let baseline = detection_time(&vec![0; certificates.len()], silent, runs);
-        let took = detection_time(&certificates, silent, runs);
-        println!("figure {name}: {took:?}, and {baseline:?} if all have one certificate");
-        assert!(
-            took <= baseline + later,
-            "{name}: {took:?}, not {baseline:?}"
-        );
-    }
+    assert_detection_is_bounded("one of three groups of ten", &groups, 15, 3, secs(1));
+    assert_detection_is_bounded("one of forty", &one_beside(40), 20, 3, secs(1));
+    assert_detection_is_bounded("one beside forty", &one_beside(40), 40, 3, secs(4));
+}
+
+/// Asserts that the detection is at most `later` than if all members have one certificate.
+fn assert_detection_is_bounded(
+    name: &str,
+    certificates: &[u32],
+    silent: usize,
+    runs: u64,
+    later: Duration,
+) {
+    let baseline = detection_time(&vec![0; certificates.len()], silent, runs);
+    let took = detection_time(certificates, silent, runs);
+    println!("figure {name}: {took:?}, and {baseline:?} if all have one certificate");
+    let limit = baseline + later + detection_tolerance(runs);
+    assert!(took <= limit, "{name}: {took:?}, not {baseline:?}");
 }

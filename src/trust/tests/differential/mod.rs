@@ -23,8 +23,9 @@ use crate::verify::identity::PeerClaims;
 use crate::verify::path;
 use crate::verify::truststore::Truststore;
 use crate::x509::signature;
+use phalanx_test_support::seeds;
 
-/// The seed. `PHALANX_CHAINS_SEED=7 cargo test generated_chains` tests other chains.
+/// Its chains show every difference. `PHALANX_SEEDS=7 cargo test generated_chains` tests others.
 const SEED: u64 = 20_260_101;
 const CHAINS: usize = 4_000;
 
@@ -37,8 +38,10 @@ struct VerifierResults {
 
 #[test]
 fn generated_chains_match_webpki_except_documented_differences() {
-    let seed = std::env::var("PHALANX_CHAINS_SEED").map_or(SEED, |seed| seed.parse().unwrap());
-    println!("seed {seed}");
+    seeds([SEED]).for_each(compare_chains);
+}
+
+fn compare_chains(seed: u64) {
     let keys = ChainKeys::new();
     let mut rng = Pcg64::seed_from_u64(seed);
     let mut counts: BTreeMap<VerifierResults, usize> = BTreeMap::new();

@@ -2,7 +2,7 @@
 //! numbers are at and around their limits. The node must not panic, its replies must be small, and
 //! its memory must stay bounded.
 //!
-//! `PHALANX_ATTACK_SEEDS=100` runs 100 seeds, and `PHALANX_ATTACK_SEEDS=7..8` runs only seed 7.
+//! `PHALANX_SEEDS=100` runs 100 seeds, and `PHALANX_SEEDS=9..9` runs only seed 9.
 
 mod boundary_values;
 mod cluster;
@@ -11,7 +11,6 @@ mod frames;
 mod metadata;
 
 use std::alloc::System;
-use std::ops::Range;
 use std::process::Command;
 use std::time::Duration;
 use std::{env, thread};
@@ -32,11 +31,14 @@ use phalanx_gossip::swim::MEMBERS_MAX;
 use phalanx_gossip::wire::frame::{DigestEntry, Frame, SyncPageEntry, WANTED_METADATA_MAX};
 use phalanx_gossip::wire::hash::id_hash;
 use phalanx_gossip::wire::message::MessageKind;
+use phalanx_test_support::seeds;
 
 #[global_allocator]
 static ALLOCATOR: Cap<System> = Cap::new(System, usize::MAX);
 
 const MIB: usize = 1 << 20;
+/// With TLS, this seed sends a digest with more unknown ids than fit into one `Want`.
+const SEED: u64 = 7;
 
 /// Runs the current test again in a process of its own, because the allocator also counts the
 /// memory of other tests.
@@ -57,15 +59,6 @@ fn in_own_process(test: impl FnOnce()) {
     assert!(output.status.success() && stdout.contains(" 1 passed"));
 }
 
-fn seeds() -> Range<u64> {
-    let Ok(seeds) = env::var("PHALANX_ATTACK_SEEDS") else {
-        // With TLS, this seed sends a digest with more unknown ids than fit into one `Want`.
-        return 7..8;
-    };
-    let (first, end) = seeds.split_once("..").unwrap_or(("0", &seeds));
-    first.parse().unwrap()..end.parse().unwrap()
-}
-
 /// Checks the peak memory of the process, and the memory that the victim keeps in the end.
 fn check_memory(mut cluster: AttackCluster, peak_max: usize, kept_max: usize) {
     let before = ALLOCATOR.allocated();
@@ -77,7 +70,6 @@ fn check_memory(mut cluster: AttackCluster, peak_max: usize, kept_max: usize) {
 }
 
 fn attack(tls: bool, seed: u64) {
-    println!("seed {seed}");
     let mut rng = Pcg64::seed_from_u64(seed);
     let mut cluster = AttackCluster::new(tls);
     let mut examples = examples();
@@ -131,12 +123,12 @@ fn attack(tls: bool, seed: u64) {
 
 #[test]
 fn plaintext_node_survives_frames_with_extreme_values() {
-    in_own_process(|| seeds().for_each(|seed| attack(false, seed)));
+    in_own_process(|| seeds([SEED]).for_each(|seed| attack(false, seed)));
 }
 
 #[test]
 fn tls_node_survives_frames_with_extreme_values() {
-    in_own_process(|| seeds().for_each(|seed| attack(true, seed)));
+    in_own_process(|| seeds([SEED]).for_each(|seed| attack(true, seed)));
 }
 
 /// Fills the member table, or with TLS the table of records that wait for a signed identity.

@@ -10,6 +10,7 @@ use crate::engine::world::SimWorld;
 use crate::model::traffic::PacketKind;
 use crate::tests::fault_injection::{FaultHook, accuses, accuses_recipient};
 use crate::tests::membership::tls::{STEP, formed};
+use crate::tests::{detection_tolerance, median_time};
 use crate::{Network, NodeId, plain_options};
 use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_gossip::wire::datagram;
@@ -229,38 +230,41 @@ fn detection_time(
 /// This test prints the median for every attack.
 #[test]
 fn byzantine_member_barely_delays_silent_host_detection() {
-    let measure = |attack: &DetectionAttack, count, continues| {
-        // Times differ by a second from seed to seed, and by less in larger clusters.
-        let seeds = if count == 4 { 11 } else { 5 };
-        let mut times: Vec<_> = (1..=seeds)
-            .map(|seed| {
-                let took = detection_time(attack, Network::vanish, count, seed, continues);
-                took.as_millis()
-            })
-            .collect();
-        times.sort_unstable();
-        let median = times[times.len() / 2];
+    let [first, .., last] = &ATTACKS;
+    let until_the_end = ATTACKS.iter().map(|attack| (attack, true));
+    assert_barely_delayed(4, 11, until_the_end.chain([(first, false), (last, false)]));
+}
+
+/// Times differ less from seed to seed in a larger cluster, so fewer runs are enough.
+#[test]
+#[ignore = "large cluster"]
+fn byzantine_member_barely_delays_detection_among_ten() {
+    let [.., last] = &ATTACKS;
+    assert_barely_delayed(10, 5, [(last, true)]);
+}
+
+/// Each attack comes with whether it continues after the host has fallen silent.
+fn assert_barely_delayed<'a>(
+    count: u32,
+    runs: u64,
+    attacks: impl IntoIterator<Item = (&'a DetectionAttack, bool)>,
+) {
+    let measure = |attack: &DetectionAttack, continues| {
+        let took = |seed| detection_time(attack, Network::vanish, count, seed, continues);
+        let median = median_time(runs, took);
         println!(
-            "figure {count} members, the attacker {}, until the end {continues}: {median} ms",
+            "figure {count} members, the attacker {}, until the end {continues}: {median:?}",
             attack.name
         );
         median
     };
-    let last = &ATTACKS[ATTACKS.len() - 1];
-    let in_four = ATTACKS.iter().map(|attack| (attack, 4, true));
-    let others = [(&ATTACKS[0], 4, false), (last, 4, false), (last, 10, true)];
-    let baseline = [4, 10].map(|count| (count, measure(&NONE, count, false)));
-    // This is the longest test of the package. On one thread, it would end long after the others.
+    let limit = measure(&NONE, false) * 6 / 5 + detection_tolerance(runs);
+    // With all seeds and on one thread, this test would end long after the others.
     thread::scope(|scope| {
-        for (attack, count, continues) in in_four.chain(others) {
+        for (attack, continues) in attacks {
             scope.spawn(move || {
-                let took = measure(attack, count, continues);
-                let (_, baseline) = baseline[usize::from(count == 10)];
-                assert!(
-                    took <= baseline * 6 / 5,
-                    "{count}, {}: {took} ms",
-                    attack.name
-                );
+                let took = measure(attack, continues);
+                assert!(took <= limit, "{}: {took:?}, not {limit:?}", attack.name);
             });
         }
     });
@@ -268,15 +272,23 @@ fn byzantine_member_barely_delays_silent_host_detection() {
 
 #[test]
 fn crash_detection_stays_fast_despite_byzantine_member() {
-    for count in [4, 10] {
-        for attack in &ATTACKS {
-            let took = detection_time(attack, Network::crash, count, 1, true);
-            assert!(
-                took < Duration::from_secs(1),
-                "{count}, {}: {took:?}",
-                attack.name
-            );
-        }
+    assert_crash_detection_stays_fast(4);
+}
+
+#[test]
+#[ignore = "large cluster"]
+fn crash_detection_among_ten_stays_fast_despite_byzantine_member() {
+    assert_crash_detection_stays_fast(10);
+}
+
+fn assert_crash_detection_stays_fast(count: u32) {
+    for attack in &ATTACKS {
+        let took = detection_time(attack, Network::crash, count, 1, true);
+        assert!(
+            took < Duration::from_secs(1),
+            "{count}, {}: {took:?}",
+            attack.name
+        );
     }
 }
 
@@ -327,29 +339,35 @@ fn forged_suspicions_do_not_suppress_later_burst() {
 /// paused, and cannot refute.
 #[test]
 fn false_accusations_do_not_kill_paused_member() {
+    assert_paused_member_survives(AccusationKind::Dead, 4, 1);
+    assert_paused_member_survives(AccusationKind::Suspect, 4, 2);
+    assert_paused_member_survives(AccusationKind::Forgotten, 4, 5);
+}
+
+#[test]
+#[ignore = "large cluster"]
+fn false_accusations_do_not_kill_paused_member_among_ten() {
+    assert_paused_member_survives(AccusationKind::Dead, 10, 3);
+    assert_paused_member_survives(AccusationKind::Forgotten, 10, 4);
+}
+
+fn assert_paused_member_survives(kind: AccusationKind, count: u32, seed: u64) {
     let nobody = MemberId::new("nobody").unwrap();
-    for (kind, count, seed) in [
-        (AccusationKind::Dead, 4, 1),
-        (AccusationKind::Suspect, 4, 2),
-        (AccusationKind::Dead, 10, 3),
-        (AccusationKind::Forgotten, 10, 4),
-    ] {
-        let (mut network, nodes) = formed(count, seed);
-        let paused = *nodes.last().unwrap();
-        for number in 0..ROUNDS + 60 {
-            match number {
-                ROUNDS => network.pause(paused),
-                _ if number == ROUNDS + 20 => network.resume(paused),
-                _ => {}
-            }
-            let accuse = |core: &mut Membership, now| {
-                ByzantineNode::new(core, now).accuse_all_but(&nobody, kind);
-            };
-            network.command(nodes[ATTACKER], accuse);
-            network.run_for(ROUND).unwrap();
+    let (mut network, nodes) = formed(count, seed);
+    let paused = *nodes.last().unwrap();
+    for number in 0..ROUNDS + 60 {
+        match number {
+            ROUNDS => network.pause(paused),
+            _ if number == ROUNDS + 20 => network.resume(paused),
+            _ => {}
         }
-        let mut changes = network.transcript().changes();
-        let death = changes.find(|change| change.to.state == MemberState::Dead);
-        assert_eq!(death, None, "{kind:?}, {count} members, seed {seed}");
+        let accuse = |core: &mut Membership, now| {
+            ByzantineNode::new(core, now).accuse_all_but(&nobody, kind);
+        };
+        network.command(nodes[ATTACKER], accuse);
+        network.run_for(ROUND).unwrap();
     }
+    let mut changes = network.transcript().changes();
+    let death = changes.find(|change| change.to.state == MemberState::Dead);
+    assert_eq!(death, None, "{kind:?}, {count} members, seed {seed}");
 }

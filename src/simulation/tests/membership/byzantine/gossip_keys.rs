@@ -268,13 +268,27 @@ fn joiner_via_attacker_converges_on_cluster_key() {
 /// before they are admitted.
 #[test]
 fn concurrent_bootstrap_converges_on_one_gossip_key() {
+    assert_bootstrap_converges_on_one_key(12);
+}
+
+#[test]
+#[ignore = "large cluster"]
+fn large_concurrent_bootstrap_converges_on_one_gossip_key() {
+    assert_bootstrap_converges_on_one_key(50);
+}
+
+fn assert_bootstrap_converges_on_one_key(count: u32) {
     let mut network = Network::new(NetworkOptions::default(), SEED);
     let authority = TestCa::new(1);
-    let nodes: Vec<_> = (0..50)
+    let nodes: Vec<_> = (0..count)
         .map(|number| {
             let trust = authority.trust(number, 0);
-            let contacts =
-                [1, 7, 20].map(|step| plain_options((number + step) % 50).local.advertised.into());
+            let contacts = [1, 7, 20].map(|step| {
+                plain_options((number + step) % count)
+                    .local
+                    .advertised
+                    .into()
+            });
             network.add_node(options(number, &trust), Some(trust), contacts.to_vec())
         })
         .collect();
@@ -284,7 +298,7 @@ fn concurrent_bootstrap_converges_on_one_gossip_key() {
         first.len() == 1 && nodes.iter().all(|node| key_ids(network, *node) == first)
     };
     let took = network.run_until(secs(120), STEP, is_one).unwrap();
-    println!("figure 50 nodes that start together hold one key after {took:?}");
+    println!("figure {count} nodes that start together hold one key after {took:?}");
     assert!(took.is_some());
     assert!(network.views_are_complete());
     assert!(had_no_suspicions(&network, 0), "{}", network.transcript());

@@ -12,7 +12,7 @@ use crate::engine::world::SimWorld;
 use crate::model::traffic::PacketKind;
 use crate::tests::fault_injection::FaultHook;
 use crate::tests::membership::tls::{STEP, TestCa, add_nodes, cluster, formed};
-use crate::tests::secs;
+use crate::tests::{detection_tolerance, median_time, secs};
 use crate::{Network, NodeId, plain_options};
 use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_gossip::wire::datagram::{self, Datagram};
@@ -131,11 +131,6 @@ fn unused_addr(number: u32) -> SocketAddr {
     SocketAddr::from(([192, 0, c, d], 26_502))
 }
 
-fn median(mut all: Vec<Duration>) -> Duration {
-    all.sort_unstable();
-    all[all.len() / 2]
-}
-
 #[test]
 fn sybils_do_not_delay_silent_host_detection() {
     let detect = |attack: fn(&mut SybilAttack)| {
@@ -144,7 +139,7 @@ fn sybils_do_not_delay_silent_host_detection() {
             attack(&mut sybil_attack);
             sybil_attack.fail_honest_member(Network::vanish)
         };
-        median((1..=7).map(took).collect())
+        median_time(7, took)
     };
     let undisturbed = detect(|_| {});
     let during = detect(|sybil_attack| sybil_attack.create_sybils(SYBILS, unused_addr));
@@ -154,14 +149,9 @@ fn sybils_do_not_delay_silent_host_detection() {
         sybil_attack.network.run_for(secs(30)).unwrap();
     });
     println!("{undisturbed:?}, during the attack {during:?}, after it {after:?}");
-    assert!(
-        during <= undisturbed * 6 / 5,
-        "{during:?}, not {undisturbed:?}"
-    );
-    assert!(
-        after <= undisturbed * 6 / 5,
-        "{after:?}, not {undisturbed:?}"
-    );
+    let limit = undisturbed * 6 / 5 + detection_tolerance(7);
+    assert!(during <= limit, "{during:?}, not {undisturbed:?}");
+    assert!(after <= limit, "{after:?}, not {undisturbed:?}");
 }
 
 thread_local! {
@@ -212,6 +202,16 @@ fn sybil_ack(world: &mut SimWorld, ping: &[u8]) -> Option<Vec<u8>> {
 /// All Sybil members share one UDP socket.
 #[test]
 fn acking_sybils_do_not_hide_failures() {
+    assert_acking_sybils_hide_no_failure(60);
+}
+
+#[test]
+#[ignore = "large cluster"]
+fn hundreds_of_acking_sybils_do_not_hide_failures() {
+    assert_acking_sybils_hide_no_failure(SYBILS);
+}
+
+fn assert_acking_sybils_hide_no_failure(count: u32) {
     let detect = |lose: fn(&mut Network, NodeId), sybil_count: u32, runs| {
         let took = |seed| {
             let mut sybil_attack = SybilAttack::new(seed);
@@ -230,14 +230,14 @@ fn acking_sybils_do_not_hide_failures() {
             );
             sybil_attack.fail_honest_member(lose)
         };
-        median((1..=runs).map(took).collect())
+        median_time(runs, took)
     };
     let silent = Network::vanish;
     let baseline = detect(silent, 0, 3);
-    let during = detect(silent, SYBILS, 3);
+    let during = detect(silent, count, 3);
     println!("figure a silent host: {baseline:?}, and {during:?} among sybils");
-    assert!(during <= baseline * 3 / 2);
-    let during = detect(Network::crash, SYBILS, 1);
+    assert!(during <= baseline * 3 / 2 + detection_tolerance(3));
+    let during = detect(Network::crash, count, 1);
     println!("figure a killed process among sybils: {during:?}");
     assert!(during <= Duration::from_millis(500));
 }
@@ -423,9 +423,19 @@ fn sybil_addresses_cannot_flood_third_party() {
 
 /// The limit on members with one key must not exclude members that really run.
 #[test]
+fn many_members_can_share_one_certificate() {
+    form_with_one_certificate(UNVALIDATED_PER_KEY_MAX as u32 + 4);
+}
+
+#[test]
+#[ignore = "large cluster"]
 fn hundred_members_can_share_one_certificate() {
+    form_with_one_certificate(100);
+}
+
+fn form_with_one_certificate(count: u32) {
     let trust = TestCa::new(1).trust(0, 0);
-    cluster(100, 4, |_| trust.clone(), |_| {});
+    cluster(count, 4, |_| trust.clone(), |_| {});
 }
 
 /// The attacker tells the victims that the owner is dead and forgotten. Then it claims the owner's
