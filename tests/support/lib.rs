@@ -4,12 +4,14 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+mod certificates;
 mod doc_tables;
 mod seeds;
 mod skip;
 
 use std::path::Path;
 
+pub use certificates::{TestCa, TestCertificate};
 pub use doc_tables::assert_doc_table;
 pub use seeds::seeds;
 pub use skip::{is_installed, require, require_open_files, skip};

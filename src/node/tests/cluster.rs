@@ -1,55 +1,45 @@
-//! [`ProxiedCluster`]: three real nodes with TLS, each behind a [`CapturingProxy`].
+//! The nodes of these tests, and [`ProxiedCluster`]: three of them, each behind a
+//! [`CapturingProxy`].
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, KeyUsagePurpose,
-};
 use tokio::time::{sleep, timeout};
 
 use super::recording_proxy::CapturingProxy;
 use crate::runtime::clock::wall_clock;
-use crate::{AdminHandle, Node};
+use crate::{AdminHandle, Node, NodeBuilder};
 use phalanx_gossip::member::{Generation, MemberRecord, MemberState};
 use phalanx_gossip::swim::Member;
-use phalanx_protocol::membership::SwimConfig;
+use phalanx_protocol::membership::{LiveView, SwimConfig};
+use phalanx_test_support::{TestCa, TestCertificate};
 use phalanx_trust::{ClientAuth, TlsContext, TlsPem};
 
 pub(super) const SIZE: usize = 3;
 /// This is for steps that take milliseconds on an idle machine.
 pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The CA that signs the certificates.
-pub(super) struct NodeTestCa(CertifiedIssuer<'static, KeyPair>);
+/// Returns the builder of a node on a free port of loopback. Its limits are long, because these
+/// tests do not check failure detection on a busy machine.
+pub(super) fn builder(id: impl ToString) -> NodeBuilder {
+    let builder = Node::builder().member_id(id).bind("127.0.0.1:0");
+    builder.membership(patient_membership())
+}
 
-impl NodeTestCa {
-    pub(super) fn new(name: &str) -> Self {
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, name);
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
+fn patient_membership() -> SwimConfig {
+    SwimConfig {
+        probe_timeout: Duration::from_secs(2),
+        failure_timeout: TEST_TIMEOUT,
+        suspicion_floor: TEST_TIMEOUT,
+        ..SwimConfig::lan()
     }
+}
 
-    pub(super) fn der(&self) -> &[u8] {
-        self.0.der()
-    }
-
-    /// Issues a certificate for `name`. Returns a TLS context that requests client certificates.
-    pub(super) fn issue(&self, name: &str) -> TlsContext {
-        let (chain, key) = self.issue_pem(name);
-        tls_context(&chain, &key)
-    }
-
-    /// Issues a certificate for `name`. Returns its chain and its private key.
-    pub(super) fn issue_pem(&self, name: &str) -> (String, String) {
-        let key = KeyPair::generate().unwrap();
-        let params = CertificateParams::new([name.to_owned()]).unwrap();
-        let certificate = params.signed_by(&key, &self.0).unwrap();
-        (certificate.pem() + &self.0.pem(), key.serialize_pem())
-    }
+/// Returns the TLS context of a new certificate for `name`.
+pub(super) fn issue(ca: &TestCa, name: &str) -> TlsContext {
+    let TestCertificate { chain, key, .. } = ca.issue(name);
+    tls_context(&chain, &key)
 }
 
 /// Returns a TLS context that requests client certificates.
@@ -65,7 +55,7 @@ pub(super) fn tls_context(chain: &str, key: &str) -> TlsContext {
 
 /// Three members, each behind a proxy.
 pub(super) struct ProxiedCluster {
-    pub(super) ca: NodeTestCa,
+    pub(super) ca: TestCa,
     pub(super) nodes: Vec<Node>,
     pub(super) proxies: Vec<Arc<CapturingProxy>>,
     /// The certificates, by node. A restarted node keeps its certificate.
@@ -99,9 +89,9 @@ impl ProxiedCluster {
 
     /// Like [`ProxiedCluster::form`], but with these settings.
     pub(super) async fn form_with(options: ProxiedClusterOptions) -> Self {
-        let ca = NodeTestCa::new("cluster");
+        let ca = TestCa::new("cluster");
         let mut cluster = Self {
-            tls_contexts: (0..SIZE).map(|index| ca.issue(&name(index))).collect(),
+            tls_contexts: (0..SIZE).map(|index| issue(&ca, &name(index))).collect(),
             ca,
             nodes: Vec::new(),
             proxies: Vec::new(),
@@ -116,11 +106,11 @@ impl ProxiedCluster {
             let node = cluster.start(index).await;
             cluster.nodes.push(node);
         }
-        cluster.wait_converged(Generation::new(0)).await;
+        cluster.wait_for_last(Generation::new(0)).await;
         let previous = cluster.nodes[SIZE - 1].local().record().generation;
         cluster.nodes[SIZE - 1].abort().await;
         cluster.nodes[SIZE - 1] = cluster.start(SIZE - 1).await;
-        cluster.wait_converged(previous).await;
+        cluster.wait_for_last(previous).await;
         // A node can have the whole view before it reports `Ready`, and tests count later events.
         let joined = cluster.nodes[SIZE - 1].joined();
         timeout(TEST_TIMEOUT, joined).await.unwrap().unwrap();
@@ -129,17 +119,11 @@ impl ProxiedCluster {
 
     async fn start(&self, index: usize) -> Node {
         let proxy = &self.proxies[index];
-        // The limits are long, because these tests do not check failure detection on a busy
-        // machine.
         let params = SwimConfig {
-            probe_timeout: Duration::from_secs(2),
-            failure_timeout: Duration::from_secs(60),
-            suspicion_floor: Duration::from_secs(60),
             sync_interval: self.options.sync_interval,
-            ..SwimConfig::lan()
+            ..patient_membership()
         };
-        let builder = Node::builder()
-            .member_id(index.to_string())
+        let builder = builder(index)
             .bind(proxy.node_addr.to_string())
             .advertise(proxy.addr.to_string())
             .contact_point(self.proxies[0].addr)
@@ -149,38 +133,21 @@ impl ProxiedCluster {
         builder.start().await.unwrap()
     }
 
-    /// Waits until all nodes know each other, the last one in a later generation than `previous`,
-    /// and no updates are left.
-    async fn wait_converged(&self, previous: Generation) {
-        let last = (SIZE - 1).to_string();
-        let is_later = |(record, state): &(MemberRecord, MemberState)| {
-            *state == MemberState::Alive
-                && (record.id.as_str() != last || record.generation > previous)
+    /// Waits until all live views are complete, and have the last node in a generation after
+    /// `previous`.
+    async fn wait_for_last(&self, previous: Generation) {
+        let last = self.nodes[SIZE - 1].local();
+        let is_complete = |live: &LiveView| {
+            live.len() == SIZE
+                && live
+                    .get(last.id())
+                    .is_some_and(|it| it.generation() > previous)
         };
-        let is_converged = || {
-            let views = self.views();
-            views
-                .iter()
-                .all(|view| view.len() == SIZE && view.iter().all(is_later))
-        };
-        wait_until("all know all", is_converged, || {
-            format!("{:#?}", self.describe_nodes())
-        })
-        .await;
-    }
-
-    /// Returns the members and the refusals that each node sees.
-    fn describe_nodes(&self) -> Vec<String> {
-        let describe = |node: &Node| {
-            let view = node.members();
-            let members = view.iter().map(|member| format!("{member:?}"));
-            format!(
-                "{:?}, refused {:?}",
-                members.collect::<Vec<_>>(),
-                node.refusals()
-            )
-        };
-        self.nodes.iter().map(describe).collect()
+        for node in &self.nodes {
+            let waited = timeout(TEST_TIMEOUT, node.wait_until(is_complete)).await;
+            let is_ok = matches!(waited, Ok(Ok(_)));
+            assert!(is_ok, "{:#?}, refused {:?}", self.views(), node.refusals());
+        }
     }
 
     /// Returns the view of each node.

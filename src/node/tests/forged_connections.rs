@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rand::RngExt;
+use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -13,7 +14,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use super::cluster::NodeTestCa;
+use super::cluster::issue;
 use super::forged_datagrams::DatagramForger;
 use crate::DEFAULT_CLUSTER;
 use phalanx_gossip::member::{ClusterOrigin, IdentityDigest, ProtocolRange};
@@ -25,6 +26,7 @@ use phalanx_gossip::wire::hello::{Hello, IdentityClaims, JoinId, LinkPurpose, Si
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_gossip::wire::update::{encode_record, record_body};
 use phalanx_protocol::crypto::{GossipKeyPair, RngSeed, SecretGenerator};
+use phalanx_test_support::{TestCa, TestCertificate};
 use phalanx_trust::{ALPN, TlsContext};
 
 /// The maximum time that a node may take to close a connection with only false data.
@@ -57,16 +59,15 @@ pub(super) struct FrameForger {
 }
 
 impl FrameForger {
-    pub(super) fn new(cluster_ca: &NodeTestCa) -> Self {
+    pub(super) fn new(cluster_ca: &TestCa) -> Self {
         let mut roots = RootCertStore::empty();
-        roots
-            .add(CertificateDer::from_slice(cluster_ca.der()))
-            .unwrap();
-        let pair = rcgen::generate_simple_self_signed(["node-0".to_owned()]).unwrap();
+        let ca = CertificateDer::from_pem_slice(cluster_ca.pem().as_bytes());
+        roots.add(ca.unwrap()).unwrap();
+        let TestCertificate { leaf, key, .. } = TestCertificate::self_signed(b"forger");
         Self {
-            own: NodeTestCa::new("intruder").issue("node-0"),
-            certificate: pair.cert.der().clone(),
-            key: PrivatePkcs8KeyDer::from(pair.signing_key.serialize_der()),
+            own: issue(&TestCa::new("intruder"), "node-0"),
+            certificate: CertificateDer::from_pem_slice(leaf.as_bytes()).unwrap(),
+            key: PrivatePkcs8KeyDer::from_pem_slice(key.as_bytes()).unwrap(),
             roots: Arc::new(roots),
         }
     }

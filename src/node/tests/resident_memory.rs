@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
-use super::cluster::{NodeTestCa, TEST_TIMEOUT, tls_context, wait_until};
+use super::cluster::{self, TEST_TIMEOUT, issue, tls_context, wait_until};
 use crate::transport::handshake::BoxedStream;
 use crate::transport::messages::MessageIo;
 use crate::{AdminHandle, MessagingConfig, Node, NodeBuilder, Request};
@@ -25,7 +25,8 @@ use phalanx_messages::wire::{
     HEADER_LEN, PayloadEncoding, RequestHead, SEGMENT_LEN_MAX, SUBJECT_LEN_MAX, SessionFrame,
     SessionFrameHeader, SessionSettings,
 };
-use phalanx_protocol::membership::{MESSAGE_LINKS_MAX, SwimConfig};
+use phalanx_protocol::membership::MESSAGE_LINKS_MAX;
+use phalanx_test_support::{TestCa, TestCertificate};
 use phalanx_trust::TlsContext;
 
 const IDS: usize = 12;
@@ -75,16 +76,16 @@ async fn run_attack(frames_for: fn(&SessionSettings) -> AttackFrames) {
     if let (Ok(chain), Ok(key)) = (env::var(CHAIN_VARIABLE), env::var(KEY_VARIABLE)) {
         return run_victim(tls_context(&chain, &key)).await;
     }
-    let ca = NodeTestCa::new("cluster");
+    let ca = TestCa::new("cluster");
     let victim = VictimProcess::spawn(&ca);
     let join = |id: &str, tls| builder(id, tls).contact_point(victim.addr).start();
-    let honest = join("honest", ca.issue("honest")).await.unwrap();
+    let honest = join("honest", issue(&ca, "honest")).await.unwrap();
     let has_joined = || honest.members().iter().any(|it| *it.id() == victim_id());
     wait_until("the honest member has joined", has_joined, String::new).await;
     query_usage(&honest).await;
     let at_start = victim.memory("VmRSS:");
 
-    let stolen = ca.issue("attacker");
+    let stolen = issue(&ca, "attacker");
     let mut attackers = Vec::new();
     for number in 0..IDS {
         let id = format!("sybil-{number}");
@@ -127,24 +128,14 @@ async fn run_attack(frames_for: fn(&SessionSettings) -> AttackFrames) {
     assert!(growth <= GROWTH_MAX, "{growth} bytes");
 }
 
-/// The limits are long, so that a busy machine ends no membership and no connection.
+/// The limits are long, so that a busy machine ends no connection.
 fn builder(id: &str, tls: TlsContext) -> NodeBuilder {
-    Node::builder()
-        .member_id(id)
-        .bind("127.0.0.1:0")
-        .trust(tls)
-        .membership(SwimConfig {
-            probe_timeout: Duration::from_secs(2),
-            failure_timeout: TEST_TIMEOUT,
-            suspicion_floor: TEST_TIMEOUT,
-            ..SwimConfig::lan()
-        })
-        .messaging(MessagingConfig {
-            heartbeat_timeout: 5 * TEST_TIMEOUT,
-            idle_timeout: 5 * TEST_TIMEOUT,
-            request_timeout: TEST_TIMEOUT,
-            ..MessagingConfig::default()
-        })
+    cluster::builder(id).trust(tls).messaging(MessagingConfig {
+        heartbeat_timeout: 5 * TEST_TIMEOUT,
+        idle_timeout: 5 * TEST_TIMEOUT,
+        request_timeout: TEST_TIMEOUT,
+        ..MessagingConfig::default()
+    })
 }
 
 fn victim_id() -> MemberId {
@@ -186,8 +177,8 @@ struct VictimProcess {
 }
 
 impl VictimProcess {
-    fn spawn(ca: &NodeTestCa) -> Self {
-        let (chain, key) = ca.issue_pem("victim");
+    fn spawn(ca: &TestCa) -> Self {
+        let TestCertificate { chain, key, .. } = ca.issue("victim");
         let test = thread::current().name().unwrap().to_owned();
         let mut child = Command::new(env::current_exe().unwrap())
             .args(["--exact", &test, "--nocapture"])

@@ -8,13 +8,15 @@ use tokio::net::TcpSocket;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::cluster::{NodeTestCa, wait_until};
+use super::cluster::{builder, issue, wait_until};
 use crate::transport::TransportSecurity;
 use crate::transport::handshake;
 use crate::transport::tcp::SocketOptions;
 use crate::{AdminHandle, Node};
 use phalanx_gossip::member::MemberState;
 use phalanx_gossip::wire::frame::FRAME_MAGIC;
+use phalanx_protocol::membership::SwimConfig;
+use phalanx_test_support::TestCa;
 use phalanx_trust::TlsContext;
 
 /// The number of addresses of unauthenticated peers, and of the connections that each address
@@ -50,7 +52,7 @@ fn flood(target: SocketAddr, bytes: &'static [u8]) -> JoinSet<()> {
 }
 
 async fn start(trust: Option<&TlsContext>, id: &str, contact: Option<SocketAddr>) -> Node {
-    let mut builder = Node::builder().member_id(id).bind("127.0.0.1:0");
+    let mut builder = builder(id).membership(SwimConfig::lan());
     if let Some(contact) = contact {
         builder = builder.contact_point(contact);
     }
@@ -73,8 +75,8 @@ async fn wait_for_members(node: &Node, count: usize) {
 }
 
 async fn assert_joins_succeed_during_flood(is_tls: bool, bytes: &'static [u8]) {
-    let ca = NodeTestCa::new("company");
-    let trusts: Vec<_> = ["0", "1", "2"].map(|id| ca.issue(id)).into();
+    let ca = TestCa::new("company");
+    let trusts: Vec<_> = ["0", "1", "2"].map(|id| issue(&ca, id)).into();
     let trust = |index: usize| is_tls.then(|| &trusts[index]);
     let contact = start(trust(0), "0", None).await;
     let addr = contact.local().record().addr;
@@ -117,10 +119,10 @@ async fn partial_plaintext_hello_flood_does_not_block_joins() {
 #[ignore = "it takes seconds"]
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_handshakes_from_one_address_succeed() {
-    let ca = NodeTestCa::new("company");
-    let node = start(Some(&ca.issue("0")), "0", None).await;
+    let ca = TestCa::new("company");
+    let node = start(Some(&issue(&ca, "0")), "0", None).await;
     let target = node.local().record().addr;
-    let security = TransportSecurity::Tls(ca.issue("1"));
+    let security = TransportSecurity::Tls(issue(&ca, "1"));
     let mut dials = JoinSet::new();
     for _ in 0..60 {
         let security = security.clone();
@@ -141,13 +143,13 @@ async fn concurrent_handshakes_from_one_address_succeed() {
 #[ignore = "needs a release build: .ci/run long"]
 async fn connectivity_check_passes_with_sixty_colocated_members() {
     const COUNT: usize = 60;
-    let ca = NodeTestCa::new("company");
-    let first = start(Some(&ca.issue("0")), "0", None).await;
+    let ca = TestCa::new("company");
+    let first = start(Some(&issue(&ca, "0")), "0", None).await;
     let contact = Some(first.local().record().addr);
     let mut nodes = vec![first];
     for index in 1..COUNT {
         let id = index.to_string();
-        nodes.push(start(Some(&ca.issue(&id)), &id, contact).await);
+        nodes.push(start(Some(&issue(&ca, &id)), &id, contact).await);
     }
     for node in &nodes {
         wait_for_members(node, COUNT).await;

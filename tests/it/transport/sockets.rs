@@ -1,5 +1,6 @@
 //! The transport: ports, the handshake in both directions, and links. Raw sockets are the other
-//! end, so the tests use the real bytes.
+//! end, so the tests use the real bytes. They run on the real clock, because they test how the
+//! transport uses the sockets of the operating system.
 
 use std::any::Any;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -20,9 +21,11 @@ use phalanx_node::transport::tls::session::TlsSession;
 use phalanx_node::transport::tls::sniff::UNEXPECTED_MESSAGE;
 use phalanx_node::transport::udp::{DATAGRAM_LEN_MAX, GossipSocket};
 use phalanx_node::transport::{LinkError, TransportSecurity};
+use phalanx_test_support::TestCertificate;
 use phalanx_time::Timestamp;
 use phalanx_trust::{TlsContext, TlsPem};
-use rcgen::{CertifiedKey, KeyPair};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, ServerConfig};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -720,9 +723,7 @@ trait SecurityExt {
 impl SecurityExt for TransportSecurity {
     /// Returns TLS with one shared certificate, because these tests do not check trust.
     fn tls() -> Self {
-        let CertifiedKey { cert, signing_key } = &*CERTIFICATE;
-        let chain = cert.pem();
-        let key = signing_key.serialize_pem();
+        let TestCertificate { chain, key, .. } = &*CERTIFICATE;
         let pem = TlsPem {
             certificate_chain: chain.as_bytes(),
             private_key: key.as_bytes(),
@@ -734,9 +735,9 @@ impl SecurityExt for TransportSecurity {
 }
 
 fn leaf_hash() -> [u8; 32] {
-    sha256(CERTIFICATE.cert.der())
+    sha256(&CertificateDer::from_pem_slice(CERTIFICATE.leaf.as_bytes()).unwrap())
 }
 
 /// One certificate for the whole run.
-static CERTIFICATE: LazyLock<CertifiedKey<KeyPair>> =
-    LazyLock::new(|| rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap());
+static CERTIFICATE: LazyLock<TestCertificate> =
+    LazyLock::new(|| TestCertificate::self_signed(b"all"));

@@ -1,6 +1,8 @@
+//! These tests run on the real clock, because they drive quinn's endpoint on the UDP sockets of the
+//! operating system, and look into its private state.
+
 use std::net::UdpSocket;
 
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::client::Resumption;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinHandle;
@@ -10,45 +12,30 @@ use crate::transport::handshake;
 use crate::transport::tcp::SocketOptions;
 use crate::transport::{TransportSecurity, link, tcp};
 use phalanx_gossip::wire::frame::{FRAME_MAGIC, Frame};
+use phalanx_test_support::TestCa;
 use phalanx_time::Timestamp;
 use phalanx_trust::{ClientAuth, TlsPem};
 
 /// This is longer than anything in these tests takes.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-struct QuicTestCa(CertifiedIssuer<'static, KeyPair>);
+/// Returns a node that trusts `ca` and has a certificate from `issuer`.
+fn context_issued_by(ca: &TestCa, issuer: &TestCa, client_auth: ClientAuth) -> TlsContext {
+    let certificate = issuer.issue("node");
+    let trusted = ca.pem();
+    let pem = TlsPem {
+        certificate_chain: certificate.chain.as_bytes(),
+        private_key: certificate.key.as_bytes(),
+        trusted_certificates: Some(trusted.as_bytes()),
+        client_auth,
+        ..TlsPem::default()
+    };
+    let now = Timestamp::from_secs(1_800_000_000);
+    TlsContext::from_pem(&pem, now).unwrap().0
+}
 
-impl QuicTestCa {
-    fn new(name: &str) -> Self {
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, name);
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().unwrap();
-        Self(CertifiedIssuer::self_signed(params, key).unwrap())
-    }
-
-    /// Returns a node that trusts this CA and has a certificate from `issuer`.
-    fn context_issued_by(&self, issuer: &Self, client_auth: ClientAuth) -> TlsContext {
-        let key = KeyPair::generate().unwrap();
-        let params = CertificateParams::new(vec!["node".to_owned()]).unwrap();
-        let leaf = params.signed_by(&key, &issuer.0).unwrap();
-        let chain = leaf.pem() + &issuer.0.pem();
-        let key = key.serialize_pem();
-        let trusted = self.0.pem();
-        let pem = TlsPem {
-            certificate_chain: chain.as_bytes(),
-            private_key: key.as_bytes(),
-            trusted_certificates: Some(trusted.as_bytes()),
-            client_auth,
-            ..TlsPem::default()
-        };
-        let now = Timestamp::from_secs(1_800_000_000);
-        TlsContext::from_pem(&pem, now).unwrap().0
-    }
-
-    fn context(&self, client_auth: ClientAuth) -> TlsContext {
-        self.context_issued_by(self, client_auth)
-    }
+fn context(ca: &TestCa, client_auth: ClientAuth) -> TlsContext {
+    context_issued_by(ca, ca, client_auth)
 }
 
 fn endpoint(trust: &TlsContext) -> (QuicEndpoint, SocketAddr) {
@@ -73,8 +60,8 @@ fn spawn_accept(
 
 #[tokio::test]
 async fn quic_peers_derive_same_exporter() {
-    let ca = QuicTestCa::new("ours");
-    let [dialer_tls, listener_tls] = [0, 1].map(|_| ca.context(ClientAuth::Required));
+    let ca = TestCa::new("ours");
+    let [dialer_tls, listener_tls] = [0, 1].map(|_| context(&ca, ClientAuth::Required));
     let (listener, addr) = endpoint(&listener_tls);
     let (dialer, _) = endpoint(&dialer_tls);
     let mut seen = Vec::new();
@@ -123,11 +110,11 @@ async fn quic_peers_derive_same_exporter() {
 /// A refused peer learns the same code over QUIC as over TCP.
 #[tokio::test]
 async fn untrusted_quic_client_gets_same_refusal_as_tcp() {
-    let ours = QuicTestCa::new("ours");
-    let theirs = QuicTestCa::new("theirs");
-    let trust = ours.context(ClientAuth::Required);
+    let ours = TestCa::new("ours");
+    let theirs = TestCa::new("theirs");
+    let trust = context(&ours, ClientAuth::Required);
     // The untrusted dialer trusts our CA.
-    let untrusted = ours.context_issued_by(&theirs, ClientAuth::Required);
+    let untrusted = context_issued_by(&ours, &theirs, ClientAuth::Required);
     let (listener, addr) = endpoint(&trust);
     let (dialer, _) = endpoint(&untrusted);
     let accepted = spawn_accept(&listener, &trust);
@@ -177,10 +164,10 @@ async fn untrusted_quic_client_gets_same_refusal_as_tcp() {
 
 #[tokio::test]
 async fn untrusted_listener_receives_refusal_code() {
-    let ours = QuicTestCa::new("ours");
-    let theirs = QuicTestCa::new("theirs");
-    let trust = ours.context(ClientAuth::None);
-    let untrusted = theirs.context(ClientAuth::None);
+    let ours = TestCa::new("ours");
+    let theirs = TestCa::new("theirs");
+    let trust = context(&ours, ClientAuth::None);
+    let untrusted = context(&theirs, ClientAuth::None);
     let (listener, addr) = endpoint(&untrusted);
     let (dialer, _) = endpoint(&trust);
     let accepted = spawn_accept(&listener, &untrusted);
@@ -214,7 +201,7 @@ async fn initial(trust: &TlsContext) -> Vec<u8> {
 /// No state is stored for a source before its address is validated.
 #[tokio::test]
 async fn initial_packet_gets_stateless_retry() {
-    let trust = QuicTestCa::new("ours").context(ClientAuth::None);
+    let trust = context(&TestCa::new("ours"), ClientAuth::None);
     let bytes = initial(&trust).await;
     let (listener, addr) = endpoint(&trust);
     let accepting = listener.clone();
@@ -234,7 +221,7 @@ async fn initial_packet_gets_stateless_retry() {
 /// No reply to an unvalidated address is longer than the packet that caused it.
 #[tokio::test]
 async fn invalid_packets_are_not_amplified() {
-    let trust = QuicTestCa::new("ours").context(ClientAuth::None);
+    let trust = context(&TestCa::new("ours"), ClientAuth::None);
     let (listener, addr) = endpoint(&trust);
     let mut unknown_version = vec![0_u8; 1_250];
     unknown_version[..6].copy_from_slice(&[0xC0, 0x1A, 0x2A, 0x3A, 0x4A, 8]);
@@ -277,7 +264,7 @@ async fn invalid_packets_are_not_amplified() {
 /// A resumed handshake would skip the verifier.
 #[tokio::test]
 async fn quic_session_resumption_is_disabled() {
-    let trust = QuicTestCa::new("ours").context(ClientAuth::None);
+    let trust = context(&TestCa::new("ours"), ClientAuth::None);
     let (listener, addr) = endpoint(&trust);
     let (dialer, _) = endpoint(&trust);
     let (tls, _) = trust.quic_client_config(&[]);
@@ -305,7 +292,7 @@ async fn quic_session_resumption_is_disabled() {
 
 #[tokio::test]
 async fn unknown_alpn_protocol_is_refused() {
-    let trust = QuicTestCa::new("ours").context(ClientAuth::None);
+    let trust = context(&TestCa::new("ours"), ClientAuth::None);
     let (listener, addr) = endpoint(&trust);
     let (dialer, _) = endpoint(&trust);
     let (tls, _) = trust.quic_client_config(&[]);
@@ -325,7 +312,7 @@ async fn unknown_alpn_protocol_is_refused() {
 
 #[tokio::test]
 async fn silent_peer_hits_handshake_timeout() {
-    let trust = QuicTestCa::new("ours").context(ClientAuth::None);
+    let trust = context(&TestCa::new("ours"), ClientAuth::None);
     let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
     let (dialer, _) = endpoint(&trust);
     let soon = Duration::from_millis(100);
@@ -356,7 +343,7 @@ async fn silent_peer_hits_handshake_timeout() {
 /// A link over QUIC delivers its last frame before it ends, like a link over TCP.
 #[tokio::test]
 async fn refusal_frame_arrives_before_close() {
-    let trust = QuicTestCa::new("ours").context(ClientAuth::None);
+    let trust = context(&TestCa::new("ours"), ClientAuth::None);
     let (listener, addr) = endpoint(&trust);
     let (dialer, _) = endpoint(&trust);
     let accepted = spawn_accept(&listener, &trust);

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use rustls::pki_types::CertificateDer;
@@ -19,6 +20,7 @@ use phalanx_gossip::wire::frame::{
 };
 use phalanx_gossip::wire::hello::{ConnectionSide, IdentityClaims, IdentityHash, SignedIdentity};
 use phalanx_gossip::wire::update::{encode_record, record_body, record_statement};
+use phalanx_test_support::TestCertificate;
 use phalanx_trust::{IdentitySignature, PeerClaims, TlsContext, TlsPem};
 
 pub(super) const KEY: [u8; 32] = [0x5e; 32];
@@ -804,11 +806,11 @@ pub(super) fn trust() -> &'static TlsContext {
 
 /// Returns another self-signed certificate.
 pub(super) fn another_trust() -> TlsContext {
-    let generated = rcgen::generate_simple_self_signed(["node".to_owned()]).unwrap();
-    let certificate = generated.cert.pem();
-    let key = generated.signing_key.serialize_pem();
+    static COUNT: AtomicU64 = AtomicU64::new(0);
+    let key_seed = COUNT.fetch_add(1, Ordering::Relaxed).to_be_bytes();
+    let TestCertificate { chain, key, .. } = TestCertificate::self_signed(&key_seed);
     let pem = TlsPem {
-        certificate_chain: certificate.as_bytes(),
+        certificate_chain: chain.as_bytes(),
         private_key: key.as_bytes(),
         ..TlsPem::default()
     };

@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, KeyUsagePurpose,
-};
+use rcgen::CertificateParams;
 
 use crate::tests::secs;
 use crate::{Network, NetworkOptions, NodeId, plain_options};
@@ -13,17 +11,13 @@ use phalanx_protocol::membership::MembershipOptions;
 use phalanx_time::Timestamp;
 use phalanx_trust::{PeerIdentityConfig, TlsContext, TlsPem};
 
-/// The CA that signs the nodes' certificates.
-pub(super) struct TestCa(CertifiedIssuer<'static, KeyPair>);
+/// Gives numbered nodes their certificates, and decides what they trust.
+pub(super) struct TestCa(phalanx_test_support::TestCa);
 
 impl TestCa {
     pub(super) fn new(number: u8) -> Self {
-        let mut params = CertificateParams::default();
         let name = format!("authority {number}");
-        params.distinguished_name.push(DnType::CommonName, name);
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        Self(CertifiedIssuer::self_signed(params, key([number; 32])).unwrap())
+        Self(phalanx_test_support::TestCa::with_key(&name, &[number; 32]))
     }
 
     /// Returns the certificate with this serial number for a node. Each certificate has its own
@@ -91,26 +85,17 @@ impl TestCa {
     ) -> TlsContext {
         let mut seed = [serial; 32];
         seed[..4].copy_from_slice(&number.to_be_bytes());
-        let key = key(seed);
-        let certificate = params.signed_by(&key, &self.0).unwrap();
+        let certificate = self.0.issue_for_key(&params, &seed);
         let listed: String = listed.iter().map(|one| one.0.pem()).collect();
-        let chain = certificate.pem() + &listed;
-        let key = key.serialize_pem();
+        let chain = certificate.leaf + &listed;
         let pem = TlsPem {
             certificate_chain: chain.as_bytes(),
-            private_key: key.as_bytes(),
+            private_key: certificate.key.as_bytes(),
             identity,
             ..TlsPem::default()
         };
         TlsContext::from_pem(&pem, start()).unwrap().0
     }
-}
-
-/// Returns the key of this seed. An Ed25519 key is 32 bytes behind a fixed header (RFC 8410 §7).
-fn key(seed: [u8; 32]) -> KeyPair {
-    let mut der = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20".to_vec();
-    der.extend(seed);
-    KeyPair::try_from(der).unwrap()
 }
 
 fn start() -> Timestamp {

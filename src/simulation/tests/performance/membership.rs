@@ -12,7 +12,7 @@ use crate::{
 };
 use phalanx_gossip::member::MemberState;
 use phalanx_protocol::membership::MembershipOptions;
-use phalanx_test_support::{assert_doc_table, seeds};
+use phalanx_test_support::{TestCertificate, assert_doc_table, seeds};
 use phalanx_time::Timestamp;
 use phalanx_trust::{TlsContext, TlsPem};
 
@@ -233,15 +233,7 @@ fn measure_packet_loss() -> String {
 }
 
 pub(super) fn shared_tls_context(now: Timestamp) -> TlsContext {
-    // An Ed25519 key is 32 bytes behind a fixed header (RFC 8410 §7).
-    let mut der = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20".to_vec();
-    der.extend([42; 32]);
-    let key = rcgen::KeyPair::try_from(der).unwrap();
-    let certificate = rcgen::CertificateParams::default()
-        .self_signed(&key)
-        .unwrap();
-    let chain = certificate.pem();
-    let key = key.serialize_pem();
+    let TestCertificate { chain, key, .. } = TestCertificate::self_signed(&[42; 32]);
     let pem = TlsPem {
         certificate_chain: chain.as_bytes(),
         private_key: key.as_bytes(),

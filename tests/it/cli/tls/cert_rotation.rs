@@ -5,10 +5,10 @@ use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
+use phalanx_test_support::TestCa;
 use phalanx_time::Timestamp;
 use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
-    KeyPair, KeyUsagePurpose, SanType, date_time_ymd,
+    CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyUsagePurpose, SanType, date_time_ymd,
 };
 use serde_json::Value;
 
@@ -17,8 +17,6 @@ use crate::cli::fixture::{
 };
 use crate::support::{now, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;
-
-type IssuingCa = CertifiedIssuer<'static, KeyPair>;
 
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
 
@@ -29,18 +27,6 @@ fn params(name: &str) -> CertificateParams {
     params.not_before = date(now() - Duration::from_secs(60));
     params.not_after = date(now() + YEAR);
     params
-}
-
-fn new_ca(name: &str, signed_by: Option<&IssuingCa>) -> IssuingCa {
-    let mut params = params(name);
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-    let key = KeyPair::generate().unwrap();
-    match signed_by {
-        Some(root) => CertifiedIssuer::signed_by(params, key, root),
-        None => CertifiedIssuer::self_signed(params, key),
-    }
-    .unwrap()
 }
 
 /// Files that all brokers share, like a Secret that is mounted into all of them.
@@ -61,7 +47,7 @@ impl MountedSecret<'_> {
 
     /// Replaces the files of these brokers by one new certificate. If `with_ca` is true, the file
     /// also has the CA.
-    fn replace(&self, ids: &[usize], issuer: &IssuingCa, with_ca: bool) {
+    fn replace(&self, ids: &[usize], issuer: &TestCa, with_ca: bool) {
         let mut params = params("zeebe");
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![
@@ -69,15 +55,12 @@ impl MountedSecret<'_> {
             ExtendedKeyUsagePurpose::ClientAuth,
         ];
         params.subject_alt_names = vec![SanType::IpAddress(IpAddr::V4(Ipv4Addr::LOCALHOST))];
-        let key = KeyPair::generate().unwrap();
-        let mut chain = params.signed_by(&key, issuer).unwrap().pem();
-        if with_ca {
-            chain += &issuer.pem();
-        }
+        let issued = issuer.issue_with(&params);
+        let chain = if with_ca { issued.chain } else { issued.leaf };
         for id in ids {
             let files = self.files(*id);
             fs::write(&files.chain, &chain).unwrap();
-            fs::write(&files.key, key.serialize_pem()).unwrap();
+            fs::write(&files.key, &issued.key).unwrap();
         }
     }
 
@@ -128,8 +111,8 @@ fn assert_no_member_lost(brokers: &[BrokerProcess]) {
 /// One Secret has either only the new certificate, or the certificate and a new CA.
 #[test]
 fn simultaneous_certificate_rotation_loses_no_member() {
-    let old = new_ca("old", None);
-    let new = new_ca("new", None);
+    let old = TestCa::new("old");
+    let new = TestCa::new("new");
     for (next, with_ca) in [(&old, false), (&new, true)] {
         let fixture = BrokerFixture::new(3);
         let secret = MountedSecret { fixture: &fixture };
@@ -148,8 +131,8 @@ fn simultaneous_certificate_rotation_loses_no_member() {
 /// CAs such as Let's Encrypt use several intermediate certificates, and the root is in no file.
 #[test]
 fn rotation_to_new_intermediate_ca_succeeds() {
-    let root = new_ca("root", None);
-    let [one, two] = ["R12", "R13"].map(|name| new_ca(name, Some(&root)));
+    let root = TestCa::new("root");
+    let [one, two] = ["R12", "R13"].map(|name| root.intermediate(name));
     let fixture = BrokerFixture::new(3);
     let secret = MountedSecret { fixture: &fixture };
     secret.replace(&[0, 1, 2], &one, true);
@@ -174,8 +157,8 @@ fn rotation_to_new_intermediate_ca_succeeds() {
 /// next certificates, so it does not give up.
 #[test]
 fn daemon_restarted_during_ca_rotation_rejoins() {
-    let old = new_ca("old", None);
-    let new = new_ca("new", None);
+    let old = TestCa::new("old");
+    let new = TestCa::new("new");
     let fixture = BrokerFixture::new(3);
     let secret = MountedSecret { fixture: &fixture };
     secret.replace(&[0, 1, 2], &old, true);
@@ -210,8 +193,8 @@ fn daemon_restarted_during_ca_rotation_rejoins() {
 /// excluded as soon as an operator ends the trust.
 #[test]
 fn reload_with_no_overlap_flag_distrusts_old_ca() {
-    let leaked = new_ca("leaked", None);
-    let new = new_ca("new", None);
+    let leaked = TestCa::new("leaked");
+    let new = TestCa::new("new");
     let fixture = BrokerFixture::new(3);
     let secret = MountedSecret { fixture: &fixture };
     secret.replace(&[0, 1, 2], &leaked, true);

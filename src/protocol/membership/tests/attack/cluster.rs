@@ -14,6 +14,7 @@ use crate::membership::tests::NOW;
 use crate::membership::*;
 use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, FrameHeader, PAGE_LEN_MAX};
 use phalanx_gossip::wire::hello::ConnectionSide;
+use phalanx_test_support::TestCertificate;
 use phalanx_trust::{IdentitySignature, PeerClaims, TlsContext, TlsPem};
 
 /// The honest node that runs from the beginning to the end.
@@ -408,13 +409,9 @@ fn transfer(frame: &Frame) -> Option<Frame> {
 
 /// Returns the certificate of all nodes. Its Ed25519 key is fixed, so that runs are repeatable.
 fn trust() -> TlsContext {
-    const PKCS8_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
-    let key = rcgen::KeyPair::try_from([PKCS8_PREFIX, &[7; 32]].concat()).unwrap();
-    let params = rcgen::CertificateParams::new(["node".to_owned()]).unwrap();
-    let certificate = params.self_signed(&key).unwrap().pem();
-    let key = key.serialize_pem();
+    let TestCertificate { chain, key, .. } = TestCertificate::self_signed(&[7; 32]);
     let pem = TlsPem {
-        certificate_chain: certificate.as_bytes(),
+        certificate_chain: chain.as_bytes(),
         private_key: key.as_bytes(),
         ..TlsPem::default()
     };
