@@ -35,6 +35,7 @@
 //! # }
 //! ```
 
+use std::borrow::Borrow;
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -93,7 +94,8 @@ pub fn node(id: impl ToString) -> NodeBuilder {
 /// # Panics
 ///
 /// If that takes longer than 30 s, or a node has ended. The text names both members.
-pub async fn wait_converged(nodes: &[Node]) {
+pub async fn wait_converged(nodes: &[impl Borrow<Node>]) {
+    let nodes: Vec<&Node> = nodes.iter().map(Borrow::borrow).collect();
     let ids: Vec<MemberId> = nodes
         .iter()
         .map(|node| node.local().record().id.clone())
@@ -120,6 +122,7 @@ pub async fn wait_converged(nodes: &[Node]) {
     }
 }
 
+/// These tests run on the real clock, because real sockets are what this module provides.
 #[cfg(test)]
 mod tests {
     use std::thread;

@@ -212,6 +212,7 @@ async fn serve_http(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static
 
 // The test needs 127.0.0.2 and many open files.
 #[cfg(target_os = "linux")]
+/// This test uses the real clock, because it fills the accept queue of a real socket.
 #[cfg(test)]
 mod tests {
     use phalanx_config::{AdminConfig, ReloadableConfig};

@@ -430,6 +430,7 @@ phalanx_time::debug_as_text! {
     CertCheckError;
 }
 
+/// One test starts real nodes, because it needs an error text of the operating system.
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -32,8 +32,8 @@
 //! * Each queue that another node can fill has a limit.
 //!
 //! Run the tests with `cargo test -p phalanx-node --features quic`. With `-- --include-ignored`,
-//! they include attackers on the same host (Linux only). `tests/it` has the tests with several
-//! processes.
+//! they include attackers on the same host (Linux only). `tests/it/api` tests the public API on the
+//! simulated network, and `tests/it/cli` with several processes.
 
 pub mod transport;
 

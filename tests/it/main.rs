@@ -1,5 +1,7 @@
-//! Integration tests of the library, the binary and the book. They use loopback sockets and newly
-//! created certificates. No test uses fixed ports or sleeps. Each waits for a condition, with a
+//! Integration tests of the library, the binary and the book.
+//!
+//! Tests of nodes in this process run on the simulated network, unless they test the operating
+//! system. The others use loopback sockets without fixed ports, and wait for conditions with a
 //! generous timeout.
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]

@@ -1,4 +1,6 @@
 //! No security setting is lost silently, for example through an empty text.
+//!
+//! The test of a reload runs on the real clock, because a thread reads the changed file.
 
 use std::fs;
 use std::path::Path;

@@ -351,6 +351,7 @@ fn is_name(host: &str) -> bool {
     host.parse::<IpAddr>().is_err()
 }
 
+/// These tests use the resolver and a socket of the operating system.
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -34,8 +34,6 @@ mod pool;
 mod registry;
 mod request;
 mod stats;
-#[cfg(test)]
-mod tests;
 
 use std::fmt;
 use std::sync::Arc;

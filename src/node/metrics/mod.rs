@@ -242,6 +242,3 @@ impl Node {
         PrometheusCollector::new(self)
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -465,15 +465,6 @@ mod tests {
         }
     }
 
-    #[tokio::test]
-    async fn set_contact_points_ignores_empty_elements() {
-        let builder = NodeBuilder::new().member_id("1").bind("127.0.0.1:0");
-        let node = builder.start().await.unwrap();
-        node.set_contact_points(" ".split(',')).await.unwrap();
-        assert!(node.set_contact_points([" a "]).await.is_err());
-        node.abort().await;
-    }
-
     #[test]
     fn builder_error_names_invalid_field() {
         type BuilderStep = fn(NodeBuilder) -> NodeBuilder;

@@ -324,7 +324,7 @@ mod tests {
         Arc::new(NodeState::new(clock, core, Arc::default(), None, messaging))
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn lagging_event_reader_gets_new_snapshot() {
         let shared = shared();
         let node = Node::new(Arc::clone(&shared), mpsc::channel(1).0);
@@ -343,7 +343,7 @@ mod tests {
         };
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn event_stream_next_is_cancel_safe() {
         let shared = shared();
         let node = Node::new(Arc::clone(&shared), mpsc::channel(1).0);
@@ -361,7 +361,7 @@ mod tests {
         assert_eq!(events.position(), 2);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn event_stream_ends_after_last_event() {
         let shared = shared();
         let node = Node::new(Arc::clone(&shared), mpsc::channel(1).0);
@@ -378,7 +378,7 @@ mod tests {
         assert_eq!(node.stopped().await, StopReason::Aborted);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn waiting_for_join_succeeds_after_joined_node_stops() {
         let shared = shared();
         let node = Node::new(Arc::clone(&shared), mpsc::channel(1).0);

@@ -210,6 +210,7 @@ fn machine_name() -> Option<String> {
     (!name.is_empty()).then(|| name.to_owned())
 }
 
+/// The detection asks the operating system for its routes, on the real clock.
 #[cfg(test)]
 mod tests {
     use super::*;

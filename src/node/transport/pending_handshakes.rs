@@ -240,7 +240,7 @@ mod tests {
         evicted
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn handshake_limit_evicts_connection_of_busiest_source() {
         let one = v4(1);
         let two = v4(2);
@@ -279,7 +279,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn released_handshake_permit_frees_its_slot() {
         let handshakes = PendingHandshakes::new(1);
         let first = handshakes.acquire(v4(1));

@@ -102,6 +102,7 @@ impl AsyncTcpStream for BoxedTcpStream {
     }
 }
 
+/// This test uses the real clock, because it tests the threads of the operating system.
 #[cfg(test)]
 mod tests {
     use super::*;

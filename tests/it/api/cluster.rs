@@ -1,21 +1,31 @@
 //! Nodes in one process, with certificates, addresses and settings that few tests need.
+//!
+//! The tests of ports, IPv6 and the resolver run on the real clock, because these belong to the
+//! operating system.
 
-use phalanx::options::SwimConfig;
 use phalanx::{Node, NodeBuilder, NodeStopped, StartError, StopReason};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::transport::tcp::{self, SocketOptions};
+use phalanx_test_support::{TestCa, TestCertificate};
 use phalanx_trust::{ClientAuth, HostnameVerification, PeerIdentityConfig, TlsContext, TlsPem};
-use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, IsCa, KeyPair,
-};
+use rcgen::{CertificateParams, DistinguishedName, DnType};
 
-use crate::support::{TIMEOUT, now, until, wait_until, with_timeout};
+use crate::support::{NodeFixture, TIMEOUT, node_tests, now, until, wait_until, with_timeout};
 
-#[tokio::test]
-async fn plaintext_cluster_forms_with_and_without_udp() {
+node_tests!(Simulated, [plaintext]:
+    plaintext_cluster_forms_with_and_without_udp,
+    set_contact_points_ignores_empty_elements,
+);
+node_tests!(Simulated, [tls]:
+    identity_rule_binds_certificate_to_member_id,
+    hostname_verification_rejects_name_mismatch,
+    nodes_with_different_client_auth_modes_form_cluster,
+);
+
+async fn plaintext_cluster_forms_with_and_without_udp(fixture: NodeFixture) {
     for udp in [true, false] {
-        let one = start(builder("1").udp(udp)).await;
-        let two = start(builder("2").udp(udp).contact_point(one.addr())).await;
+        let one = start(fixture.builder("1").udp(udp)).await;
+        let two = start(fixture.builder("2").udp(udp).contact_point(one.addr())).await;
         for node in [&one, &two] {
             until_live(node, 2).await;
             assert_eq!(node.local().record().udp, udp);
@@ -26,9 +36,8 @@ async fn plaintext_cluster_forms_with_and_without_udp() {
 }
 
 /// With `{memberId}` in a rule, a certificate of the cluster can take only its own id.
-#[tokio::test]
-async fn identity_rule_binds_certificate_to_member_id() {
-    let ca = ClusterCa::new();
+async fn identity_rule_binds_certificate_to_member_id(fixture: NodeFixture) {
+    let ca = TestCa::new("ours");
     let rules = || TlsPem {
         identity: PeerIdentityConfig {
             common_name: vec!["node-{memberId}".to_owned()],
@@ -36,7 +45,7 @@ async fn identity_rule_binds_certificate_to_member_id() {
         },
         ..TlsPem::default()
     };
-    let node = |id, name| ca.node(id, ClusterCa::named(name), rules());
+    let node = |id, name| with_trust(fixture.builder(id), &ca.issue_with(&named(name)), rules());
     let first = start(node("1", "node-1")).await;
     let second = start(node("2", "node-2").contact_point(first.addr())).await;
     with_timeout(second.joined()).await.unwrap();
@@ -49,9 +58,8 @@ async fn identity_rule_binds_certificate_to_member_id() {
 
 /// The contact point is dialed by name, and the certificate of the node that accepts must have that
 /// name.
-#[tokio::test]
-async fn hostname_verification_rejects_name_mismatch() {
-    let ca = ClusterCa::new();
+async fn hostname_verification_rejects_name_mismatch(fixture: NodeFixture) {
+    let ca = TestCa::new("ours");
     let verifying = || TlsPem {
         identity: PeerIdentityConfig {
             hostname_verification: HostnameVerification::Require,
@@ -62,16 +70,17 @@ async fn hostname_verification_rejects_name_mismatch() {
     let node = |id, names: &[&str]| {
         let names: Vec<_> = names.iter().map(ToString::to_string).collect();
         let params = CertificateParams::new(names).unwrap();
-        ca.node(id, params, verifying())
+        with_trust(fixture.builder(id), &ca.issue_with(&params), verifying())
     };
-    let first = start(node("1", &["127.0.0.1", "localhost"])).await;
-    let port = first.addr().port();
-    let by_name = node("2", &["127.0.0.1"]).contact_point(format!("localhost:{port}"));
+    let ip = |id| fixture.any_port(id).ip().to_string();
+    let name_and_port =
+        |id, node: &Node| format!("{}:{}", fixture.host_name(id), node.addr().port());
+    let first = start(node("first", &[&ip("first"), fixture.host_name("first")])).await;
+    let by_name = node("2", &[&ip("2")]).contact_point(name_and_port("first", &first));
     let by_name = start(by_name).await;
     with_timeout(by_name.joined()).await.unwrap();
-    let other = start(node("3", &["127.0.0.1"])).await;
-    let port = other.addr().port();
-    let misled = node("4", &["127.0.0.1"]).contact_point(format!("localhost:{port}"));
+    let other = start(node("other", &[&ip("other")])).await;
+    let misled = node("4", &[&ip("4")]).contact_point(name_and_port("other", &other));
     let misled = start(misled).await;
     until(|| {
         let refusals = misled.refusals();
@@ -80,7 +89,7 @@ async fn hostname_verification_rejects_name_mismatch() {
             .any(|it| it.code == RefusalCode::NameMismatch)
     })
     .await;
-    let advertises_another = node("5", &["10.0.0.1"]).contact_point(first.addr());
+    let advertises_another = node("5", &["203.0.113.1"]).contact_point(first.addr());
     let advertises_another = start(advertises_another).await;
     assert_eq!(
         refusal_code(&advertises_another).await,
@@ -89,15 +98,18 @@ async fn hostname_verification_rejects_name_mismatch() {
 }
 
 /// Listeners with required, optional and no client authentication form one cluster.
-#[tokio::test]
-async fn nodes_with_different_client_auth_modes_form_cluster() {
-    let ca = ClusterCa::new();
+async fn nodes_with_different_client_auth_modes_form_cluster(fixture: NodeFixture) {
+    let ca = TestCa::new("ours");
     let node = |id: &str, client_auth| {
         let more = TlsPem {
             client_auth,
             ..TlsPem::default()
         };
-        ca.node(id, CertificateParams::default(), more)
+        with_trust(
+            fixture.builder(id),
+            &ca.issue_with(&CertificateParams::default()),
+            more,
+        )
     };
     let first = start(node("1", ClientAuth::Required)).await;
     let mut nodes = vec![first];
@@ -110,9 +122,19 @@ async fn nodes_with_different_client_auth_modes_form_cluster() {
     }
     let mut serves_only = CertificateParams::default();
     serves_only.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
-    let one_way = ca.node("4", serves_only, TlsPem::default());
+    let one_way = with_trust(
+        fixture.builder("4"),
+        &ca.issue_with(&serves_only),
+        TlsPem::default(),
+    );
     let one_way = start(one_way.contact_point(nodes[0].addr())).await;
     assert_eq!(refusal_code(&one_way).await, RefusalCode::WrongUsage);
+}
+
+async fn set_contact_points_ignores_empty_elements(fixture: NodeFixture) {
+    let node = fixture.start("1", None).await;
+    node.set_contact_points(" ".split(',')).await.unwrap();
+    assert!(node.set_contact_points([" a "]).await.is_err());
 }
 
 #[tokio::test]
@@ -147,12 +169,9 @@ async fn nodes_join_by_ipv6_or_hostname() {
     until_live(&four, 2).await;
 }
 
-/// Returns the builder of a node on a free port.
+/// Returns the builder of a node on a free port of loopback.
 fn builder(id: &str) -> NodeBuilder {
-    Node::builder()
-        .member_id(id)
-        .bind("127.0.0.1:0")
-        .membership(SwimConfig::local())
+    NodeFixture::plaintext().builder(id)
 }
 
 async fn start(builder: NodeBuilder) -> Node {
@@ -173,38 +192,21 @@ async fn refusal_code(node: &Node) -> RefusalCode {
     }
 }
 
-/// A CA for this test.
-struct ClusterCa(CertifiedIssuer<'static, KeyPair>);
+/// Gives a node this certificate. `more` adds trusted certificates and rules.
+fn with_trust(node: NodeBuilder, certificate: &TestCertificate, more: TlsPem<'_>) -> NodeBuilder {
+    let pem = TlsPem {
+        certificate_chain: certificate.chain.as_bytes(),
+        private_key: certificate.key.as_bytes(),
+        ..more
+    };
+    let (trust, _warnings) = TlsContext::from_pem(&pem, now()).unwrap();
+    node.trust(trust)
+}
 
-impl ClusterCa {
-    fn new() -> Self {
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, "ours");
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().unwrap();
-        Self(CertifiedIssuer::self_signed(params, key).unwrap())
-    }
-
-    /// Returns a node with a certificate of this kind. `more` adds trusted certificates and rules.
-    fn node(&self, id: &str, params: CertificateParams, more: TlsPem<'_>) -> NodeBuilder {
-        let key = KeyPair::generate().unwrap();
-        let certificate = params.signed_by(&key, &self.0).unwrap();
-        let chain = certificate.pem() + &self.0.pem();
-        let key = key.serialize_pem();
-        let pem = TlsPem {
-            certificate_chain: chain.as_bytes(),
-            private_key: key.as_bytes(),
-            ..more
-        };
-        let (trust, _warnings) = TlsContext::from_pem(&pem, now()).unwrap();
-        builder(id).trust(trust)
-    }
-
-    /// Returns the parameters of a certificate with only this name.
-    fn named(name: &str) -> CertificateParams {
-        let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
-        params.distinguished_name = DistinguishedName::new();
-        params.distinguished_name.push(DnType::CommonName, name);
-        params
-    }
+/// Returns the parameters of a certificate with only this name.
+fn named(name: &str) -> CertificateParams {
+    let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params
 }

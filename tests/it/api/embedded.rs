@@ -1,5 +1,5 @@
 //! Tests of a node within another program, at the end of that program, and beside the program's own
-//! use of TLS.
+//! use of TLS. They run on the real clock, because they need processes, signals and threads.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use phalanx::options::SwimConfig;
 use phalanx::testing::{self, DevCertificates};
-use phalanx::{Event, EventStream, Node, NodeBuilder, StreamItem};
+use phalanx::{Event, EventStream, NodeBuilder, StreamItem};
 use rustls::crypto::CryptoProvider;
 use rustls::{ClientConfig, RootCertStore};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 
-use crate::support::{ChildProcess, cargo, now};
+use crate::support::{ChildProcess, NodeFixture, cargo, now};
 
 /// This is longer than any step takes, including the build of an example.
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -56,9 +56,8 @@ async fn first<T>(events: &mut EventStream, wanted: impl Fn(Event) -> Option<T>)
 async fn member_example_leaves_on_signal() {
     let directory = TempDir::new().unwrap();
     let certificates = DevCertificates::new(now()).unwrap();
-    let watcher = Node::builder()
-        .member_id("watcher")
-        .bind("127.0.0.1:0")
+    let watcher = NodeFixture::plaintext()
+        .builder("watcher")
         .tls(certificates.tls_config("watcher").unwrap())
         .start()
         .await

@@ -3,5 +3,7 @@
 mod cache_example;
 mod cluster;
 mod embedded;
+mod live_view;
 mod messaging;
+mod metrics;
 mod serialization;

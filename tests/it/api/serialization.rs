@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use phalanx::options::{JoinTokenSource, SwimConfig};
 use phalanx::tls::{ClientAuth, Passphrase};
-use phalanx::{Event, Node, NodeConfig, StreamItem, testing};
+use phalanx::{Event, Node, NodeConfig, StreamItem};
 use serde_json::{Value, from_value, json, to_value};
 
-use crate::support::with_timeout;
+use crate::support::{NodeFixture, node_tests, with_timeout};
+
+node_tests!(Simulated, [tls]: members_and_events_serialize_without_secrets);
 
 #[test]
 fn node_config_deserializes_with_defaults() {
@@ -87,12 +89,13 @@ fn admin_config_rejects_null_protection() {
     }
 }
 
-#[tokio::test]
-async fn members_and_events_serialize_without_secrets() {
+async fn members_and_events_serialize_without_secrets(fixture: NodeFixture) {
     let token = "5f0c1b7e9a3d4c28b6e1";
-    let one = testing::node("1").token(token).start().await.unwrap();
+    fixture.issue("1");
+    fixture.issue("2");
+    let one = fixture.builder("1").token(token).start().await.unwrap();
     let mut events = one.events();
-    let two = testing::node("2").token(token).contact_point(one.addr());
+    let two = fixture.builder("2").token(token).contact_point(one.addr());
     let two = two.metadata("zone", "b").metadata("raw", [255]);
     let two: Node = two.start().await.unwrap();
     let live = with_timeout(one.wait_until(|live| live.len() == 2))

@@ -1,4 +1,6 @@
 //! Tests that the programs in the book are parts of those in `examples/`, which are built and run.
+//!
+//! Programs that open loopback sockets or measure time run unchanged, and so on the real clock.
 
 use std::fs;
 use std::time::Duration;

@@ -1,11 +1,13 @@
-//! Test helpers: child processes, free ports, waits with a timeout, and browsers.
+//! Test helpers: nodes, child processes, free ports, waits with a timeout, and browsers.
 
 pub(crate) mod browser;
+mod nodes;
 mod ports;
 mod process;
 mod wait;
 pub(crate) mod webdriver;
 
+pub(crate) use nodes::{NodeFixture, TestRuntime, node_tests};
 pub(crate) use ports::free_ports;
 pub(crate) use process::{ChildProcess, cargo, send_signal};
 pub(crate) use wait::{TIMEOUT, until, wait_until, with_timeout};

@@ -1,37 +1,41 @@
 //! The key exchange. It is hybrid with ML-KEM if both ends support that, and `requirePostQuantum`
 //! can require it.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::transport::handshake::{self, SecuredStream};
-use phalanx_node::transport::tcp::{self, ClusterListener, SocketOptions};
+use phalanx_node::transport::tcp::{self, ClusterListener};
 use phalanx_node::transport::{LinkError, TransportSecurity};
+use phalanx_test_support::TestCertificate;
 use phalanx_trust::{ALPN, TlsContext, TlsPem};
 use rustls::crypto::aws_lc_rs::{self, kx_group};
 use rustls::crypto::{CryptoProvider, SupportedKxGroup};
+use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, NamedGroup, ServerConfig};
 use tokio::io::{AsyncRead, AsyncReadExt};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use crate::support::now;
+use crate::support::{NodeFixture, node_tests, now};
 use crate::tls::certificates::handshake::AcceptAnyServerCert;
 
+node_tests!(Simulated, [tls]:
+    require_post_quantum_rejects_classical_key_exchange,
+    hybrid_key_exchange_is_negotiated,
+);
+
 const TIMEOUT: Duration = Duration::from_secs(30);
-const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
 /// A node that requires it refuses other nodes, as listener and as dialer, and the other end reads
 /// the code. A node that does not require it reports the key exchange that was agreed.
-#[tokio::test]
-async fn require_post_quantum_rejects_classical_key_exchange() {
-    let fixture = KeyExchangeFixture::new();
+async fn require_post_quantum_rejects_classical_key_exchange(fixture: NodeFixture) {
+    let fixture = KeyExchangeFixture::new(fixture);
     let classical = kx_group::X25519;
     for required in [false, true] {
         let (listened, dialer_read) = fixture.listen(required, classical).await;
@@ -62,9 +66,8 @@ async fn require_post_quantum_rejects_classical_key_exchange() {
     }
 }
 
-#[tokio::test]
-async fn hybrid_key_exchange_is_negotiated() {
-    let fixture = KeyExchangeFixture::new();
+async fn hybrid_key_exchange_is_negotiated(fixture: NodeFixture) {
+    let fixture = KeyExchangeFixture::new(fixture);
     let (listened, _) = fixture.listen(true, kx_group::X25519MLKEM768).await;
     let (dialed, _) = fixture.dial(true, kx_group::X25519MLKEM768).await;
     for secured in [listened, dialed] {
@@ -77,6 +80,7 @@ async fn hybrid_key_exchange_is_negotiated() {
 
 /// One self-signed certificate for a node and a peer. The key exchange of the peer can be chosen.
 struct KeyExchangeFixture {
+    hosts: NodeFixture,
     chain: String,
     key: String,
     der: CertificateDer<'static>,
@@ -84,14 +88,22 @@ struct KeyExchangeFixture {
 }
 
 impl KeyExchangeFixture {
-    fn new() -> Self {
-        let generated = rcgen::generate_simple_self_signed(["node".to_owned()]).unwrap();
+    fn new(hosts: NodeFixture) -> Self {
+        let TestCertificate { chain, key, .. } = TestCertificate::self_signed(b"node");
         Self {
-            chain: generated.cert.pem(),
-            key: generated.signing_key.serialize_pem(),
-            der: generated.cert.der().clone(),
-            key_der: PrivateKeyDer::try_from(generated.signing_key.serialize_der()).unwrap(),
+            hosts,
+            der: CertificateDer::from_pem_slice(chain.as_bytes()).unwrap(),
+            key_der: PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap(),
+            chain,
+            key,
         }
+    }
+
+    fn bind(&self) -> (ClusterListener, SocketAddr) {
+        let runtime = self.hosts.runtime("listener");
+        let (listener, _) = tcp::bind(self.hosts.any_port("listener"), false, &*runtime).unwrap();
+        let addr = listener.local_addr().unwrap();
+        (listener, addr)
     }
 
     fn security(&self, require_post_quantum: bool) -> TransportSecurity {
@@ -111,7 +123,7 @@ impl KeyExchangeFixture {
         required: bool,
         group: KxGroup,
     ) -> (Result<SecuredStream, LinkError>, Vec<u8>) {
-        let (listener, addr) = bind();
+        let (listener, addr) = self.bind();
         let mut client = ClientConfig::builder_with_provider(provider(group))
             .with_protocol_versions(&[&TLS13])
             .unwrap()
@@ -120,9 +132,11 @@ impl KeyExchangeFixture {
             .with_no_client_auth();
         client.alpn_protocols = vec![ALPN.to_vec()];
         let peer = async {
-            let stream = TcpStream::connect(addr).await.unwrap();
+            let runtime = self.hosts.runtime("dialer");
+            let source = self.hosts.any_port("dialer").ip();
+            let stream = runtime.connect(addr, source).await.unwrap();
             let connector = TlsConnector::from(Arc::new(client));
-            let stream = connector.connect(LOOPBACK.into(), stream).await.unwrap();
+            let stream = connector.connect(addr.ip().into(), stream).await.unwrap();
             read_refusal(stream, required, group).await
         };
         let security = self.security(required);
@@ -140,7 +154,7 @@ impl KeyExchangeFixture {
         required: bool,
         group: KxGroup,
     ) -> (Result<SecuredStream, LinkError>, Vec<u8>) {
-        let (listener, addr) = bind();
+        let (listener, addr) = self.bind();
         let mut server = ServerConfig::builder_with_provider(provider(group))
             .with_protocol_versions(&[&TLS13])
             .unwrap()
@@ -155,8 +169,8 @@ impl KeyExchangeFixture {
             read_refusal(stream, required, group).await
         };
         let security = self.security(required);
-        let options = SocketOptions::default();
-        let node = handshake::dial(addr.into(), &options, &security, TIMEOUT);
+        let runtime = self.hosts.runtime("dialer");
+        let node = handshake::dial(addr.into(), &*runtime, &security, TIMEOUT);
         tokio::join!(node, peer)
     }
 }
@@ -178,13 +192,6 @@ async fn read_refusal(
     let mut received = Vec::new();
     let _ = timeout(limit, stream.read_to_end(&mut received)).await;
     received
-}
-
-fn bind() -> (ClusterListener, SocketAddr) {
-    let options = SocketOptions::default();
-    let (listener, _) = tcp::bind("127.0.0.1:0".parse().unwrap(), false, &options).unwrap();
-    let addr = listener.local_addr().unwrap();
-    (listener, addr)
 }
 
 fn provider(group: KxGroup) -> Arc<CryptoProvider> {

@@ -1,9 +1,6 @@
 //! The live view: the members that an application can give work to. Draining removes a node from
 //! the live views of all members.
 
-#[cfg(test)]
-mod tests;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;

@@ -366,4 +366,45 @@ impl connect::Connection for ByteStream {
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    use super::*;
+
+    fn id(text: &str) -> MemberId {
+        MemberId::new(text).unwrap()
+    }
+
+    #[test]
+    fn member_id_round_trips_through_uri_host() {
+        let letters: String = ('!'..='`').collect();
+        let others: String = ('a'..='~').collect();
+        for text in [
+            "1",
+            "node-1.example",
+            "Broker-1",
+            "[::1]:26502",
+            "~41",
+            "%41",
+            "a@b/c?d#e",
+            &letters,
+            &others,
+        ] {
+            let uri = format!("http://{}/path?query", host(&id(text)))
+                .parse::<Uri>()
+                .unwrap();
+            assert_eq!(member(&uri), Some(id(text)), "{uri}");
+            assert_eq!(uri.path(), "/path");
+            // Some clients change the case of the host.
+            let lower = uri.to_string().to_lowercase().parse().unwrap();
+            assert_eq!(member(&lower), Some(id(text)), "{lower}");
+        }
+        // Usual ids do not need `host`.
+        for text in ["1", "node_1", "Broker-1", "10.0.0.1", "a~b"] {
+            for port in ["", ":", ":80", ":8080"] {
+                let uri = format!("http://{text}{port}/").parse().unwrap();
+                assert_eq!(member(&uri), Some(id(text)), "{uri}");
+            }
+        }
+        assert_eq!(host(&id("node-1.example")), "node-1.example");
+        assert_eq!(member(&Uri::from_static("/path")), None);
+    }
+}

@@ -1,6 +1,7 @@
 //! Each way in which a message can fail has its own error, which also says whether the message may
 //! have arrived.
 
+use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -13,14 +14,15 @@ use phalanx_messages::SessionOptions;
 use phalanx_node::transport::messages::{
     self, IncomingCall, IncomingHandler, MessageIo, OfferedStream,
 };
-use phalanx_node::transport::tcp::SocketOptions;
 use phalanx_node::transport::{TransportSecurity, handshake};
+use phalanx_test_support::TestCertificate;
 use phalanx_trust::{TlsContext, TlsPem};
 
 use super::echo;
 use super::fixture::{
     NodeFixture, abort_and_reserve_port, id, open, send_request, until, with_timeout,
 };
+use crate::support::node_tests;
 use phalanx_node::AdminHandle;
 
 over_all_transports!(
@@ -31,6 +33,12 @@ over_all_transports!(
     aborted_node_fails_pending_requests,
     unauthenticated_peer_cannot_send_requests,
 );
+node_tests!(Simulated, [plaintext]: messenger_of_dropped_node_names_cause);
+
+/// Panics without calling the panic hook, through which the testbed would fail the run.
+fn panic_without_hook() -> Result<Bytes, HandlerError> {
+    resume_unwind(Box::new("not today"))
+}
 
 async fn failed_request_returns_specific_error(fixture: NodeFixture) {
     let options = MessagingConfig {
@@ -48,14 +56,10 @@ async fn failed_request_returns_specific_error(fixture: NodeFixture) {
             let number: u32 = "seven".parse()?;
             Ok::<_, HandlerError>(number.to_string())
         }),
-        served.handle("panics", async |request: Request| {
-            assert!(request.payload().is_empty(), "not today");
-            Ok::<_, HandlerError>("")
-        }),
-        served.handle("panics later", async |request: Request| {
+        served.handle("panics", async |_: Request| panic_without_hook()),
+        served.handle("panics later", async |_: Request| {
             tokio::task::yield_now().await;
-            assert!(request.payload().is_empty(), "not today");
-            Ok::<_, HandlerError>("")
+            panic_without_hook()
         }),
     ];
     let failed = |message: &str| MessageError::HandlerFailed {
@@ -217,10 +221,8 @@ async fn handler_is_cancelled_when_caller_gives_up(fixture: NodeFixture) {
     until(has_no_call).await;
 }
 
-#[tokio::test]
-async fn messenger_of_dropped_node_names_cause() {
-    let builder = phalanx::Node::builder().member_id("1").bind("127.0.0.1:0");
-    let node = builder.start().await.unwrap();
+async fn messenger_of_dropped_node_names_cause(fixture: NodeFixture) {
+    let node = fixture.start("1", None).await;
     let messenger = node.messenger();
     let mut events = node.events();
     drop(node);
@@ -276,9 +278,9 @@ async fn unauthenticated_peer_cannot_send_requests(fixture: NodeFixture) {
         None => TransportSecurity::Plain,
         Some(ca_pem) => TransportSecurity::Tls(self_signed_context(&ca_pem)),
     };
-    let sockets = SocketOptions::default();
+    let runtime = fixture.runtime("intruder");
     let timeout = Duration::from_secs(10);
-    let dialed = handshake::dial(one.addr().into(), &sockets, &security, timeout);
+    let dialed = handshake::dial(one.addr().into(), &*runtime, &security, timeout);
     let secured = with_timeout(dialed).await.unwrap();
     let opened = MessageIo {
         io: secured.stream,
@@ -289,7 +291,7 @@ async fn unauthenticated_peer_cannot_send_requests(fixture: NodeFixture) {
         budget: None,
     };
     let options = SessionOptions::default();
-    let (channel, task) = messages::open(opened, options, Arc::new(NullHandler), Arc::new(sockets));
+    let (channel, task) = messages::open(opened, options, Arc::new(NullHandler), runtime);
     let task = tokio::spawn(task);
     let reply = channel.request("secret", Bytes::from_static(b"x"), timeout);
     with_timeout(reply).await.unwrap_err();
@@ -308,9 +310,7 @@ impl IncomingHandler for NullHandler {
 
 /// Returns a TLS context that trusts the cluster's CA, but has a self-signed certificate.
 pub(super) fn self_signed_context(ca_pem: &str) -> TlsContext {
-    let generated = rcgen::generate_simple_self_signed(["untrusted".to_owned()]).unwrap();
-    let chain = generated.cert.pem();
-    let key = generated.signing_key.serialize_pem();
+    let TestCertificate { chain, key, .. } = TestCertificate::self_signed(b"untrusted");
     let pem = TlsPem {
         certificate_chain: chain.as_bytes(),
         private_key: key.as_bytes(),

@@ -1,5 +1,5 @@
 //! Floods: an endless series of handshakes from one address, and requests of many members with one
-//! key.
+//! key. The handshakes test the accept queue of a real socket, so they run on the real clock.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -19,7 +19,13 @@ use tokio_rustls::TlsConnector;
 
 use super::echo;
 use super::fixture::{NodeFixture, id, send_request, until, wait_converged};
+use crate::support::node_tests;
 use phalanx_node::AdminHandle;
+
+node_tests!(Threads, [tls]: handshake_flood_disturbs_no_connection_or_probe);
+node_tests!(SimulatedOrThreads, [tls, quic]:
+    members_sharing_certificate_key_share_one_memory_limit,
+);
 
 /// An address of this machine that no member has.
 const ATTACKER_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
@@ -33,9 +39,7 @@ const PROBES: u64 = 3;
 
 /// Unauthenticated peers make a handshake and close the connection, write garbage, or send nothing.
 /// Meanwhile, existing connections stay open, and heartbeats, probes and requests succeed.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn handshake_flood_disturbs_no_connection_or_probe() {
-    let fixture = NodeFixture::tls();
+async fn handshake_flood_disturbs_no_connection_or_probe(fixture: NodeFixture) {
     let options = MessagingConfig {
         heartbeat_interval: Duration::from_millis(500),
         heartbeat_timeout: Duration::from_secs(20),
@@ -88,8 +92,7 @@ async fn handshake_flood_disturbs_no_connection_or_probe() {
 
 /// Twelve members share a key that the receiver does not have, as during a renewal. Their requests
 /// wait for busy handlers, and all succeed later.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_sharing_certificate_key_share_one_memory_limit() {
+async fn members_sharing_certificate_key_share_one_memory_limit(fixture: NodeFixture) {
     const LEN: usize = 4 << 20;
     const SUBJECTS: [&str; 2] = ["first", "second"];
     let options = MessagingConfig {
@@ -97,52 +100,49 @@ async fn members_sharing_certificate_key_share_one_memory_limit() {
         request_timeout: Duration::from_secs(600),
         ..MessagingConfig::default()
     };
-    for fixture in [NodeFixture::tls(), NodeFixture::quic()] {
-        let receiver = fixture.start_with("receiver", None, options).await;
-        fixture.issue("shared");
-        let mut senders = Vec::new();
-        for number in 0..12 {
-            let builder = fixture
-                .builder("shared")
-                .member_id(format!("sender-{number}"))
-                .messaging(options)
-                .contact_point(receiver.addr());
-            senders.push(builder.start().await.unwrap());
+    let receiver = fixture.start_with("receiver", None, options).await;
+    fixture.issue("shared");
+    let mut senders = Vec::new();
+    for number in 0..12 {
+        let builder = fixture
+            .builder(&format!("sender-{number}"))
+            .tls(fixture.files("shared"))
+            .messaging(options)
+            .contact_point(receiver.addr());
+        senders.push(builder.start().await.unwrap());
+    }
+    wait_converged(&senders.iter().chain([&receiver]).collect::<Vec<_>>()).await;
+    let (resume, resumed) = tokio::sync::watch::channel(false);
+    let _handlers = SUBJECTS.map(|subject| {
+        let resumed = resumed.clone();
+        receiver
+            .messenger()
+            .handle(subject, move |request: Request| {
+                let mut resumed = resumed.clone();
+                async move {
+                    resumed.wait_for(|resumed| *resumed).await.unwrap();
+                    echo(request).await
+                }
+            })
+    });
+    let payload = Bytes::from(vec![7; LEN]);
+    let mut requests = JoinSet::new();
+    for sender in &senders {
+        for subject in SUBJECTS {
+            let messenger = sender.messenger().clone();
+            let payload = payload.clone();
+            requests
+                .spawn(async move { messenger.request(&id("receiver"), subject, payload).await });
         }
-        wait_converged(&senders.iter().chain([&receiver]).collect::<Vec<_>>()).await;
-        let (resume, resumed) = tokio::sync::watch::channel(false);
-        let _handlers = SUBJECTS.map(|subject| {
-            let resumed = resumed.clone();
-            receiver
-                .messenger()
-                .handle(subject, move |request: Request| {
-                    let mut resumed = resumed.clone();
-                    async move {
-                        resumed.wait_for(|resumed| *resumed).await.unwrap();
-                        echo(request).await
-                    }
-                })
-        });
-        let payload = Bytes::from(vec![7; LEN]);
-        let mut requests = JoinSet::new();
-        for sender in &senders {
-            for subject in SUBJECTS {
-                let messenger = sender.messenger().clone();
-                let payload = payload.clone();
-                requests.spawn(async move {
-                    messenger.request(&id("receiver"), subject, payload).await
-                });
-            }
-        }
-        let received = || AdminHandle::new(&receiver).stats().messaging.bytes_in;
-        until(|| received() >= 20 << 20).await;
-        // A slow machine only weakens this check. Without a budget, all 96 MiB arrive.
-        tokio::time::sleep(Duration::from_secs(3)).await;
-        assert!(received() < 56 << 20, "{} bytes", received());
-        resume.send_replace(true);
-        while let Some(reply) = requests.join_next().await {
-            assert!(reply.unwrap().unwrap() == payload);
-        }
+    }
+    let received = || AdminHandle::new(&receiver).stats().messaging.bytes_in;
+    until(|| received() >= 20 << 20).await;
+    // A slow machine only weakens this check. Without a budget, all 96 MiB arrive.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert!(received() < 56 << 20, "{} bytes", received());
+    resume.send_replace(true);
+    while let Some(reply) = requests.join_next().await {
+        assert!(reply.unwrap().unwrap() == payload);
     }
 }
 

@@ -1,4 +1,5 @@
-//! The metrics of a program's messages, read from the management port beside its handlers.
+//! The metrics of a program's messages, read from the management port beside its handlers. The
+//! tests run on the real clock, because that port is always a socket of the operating system.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use tokio::io::AsyncReadExt;
 use tokio::sync::Semaphore;
 
 use super::fixture::{NodeFixture, TIMEOUT, id, open, send_request, wait_converged, with_timeout};
+use crate::support::node_tests;
 
 /// The book shows this program.
 #[path = "../../../../examples/dashboard.rs"]
@@ -15,9 +17,11 @@ mod dashboard_example;
 #[path = "../../../../examples/metrics.rs"]
 mod metrics_example;
 
-#[tokio::test]
-async fn application_registry_includes_node_metrics() {
-    let node = NodeFixture::plain().start("1", None).await;
+node_tests!(Sockets, [plaintext]: application_registry_includes_node_metrics);
+over_all_transports!(Sockets: messaging_metrics_track_calls_and_bytes);
+
+async fn application_registry_includes_node_metrics(fixture: NodeFixture) {
+    let node = fixture.start("1", None).await;
     let registry = prometheus::Registry::new();
     registry.register(Box::new(node.collector())).unwrap();
     let addr = metrics_example::serve(registry).await.unwrap();
@@ -27,71 +31,68 @@ async fn application_registry_includes_node_metrics() {
     );
 }
 
-#[tokio::test]
-async fn messaging_metrics_track_calls_and_bytes() {
-    for fixture in NodeFixture::all() {
-        let two = fixture.start("2", None).await;
-        fixture.issue("1");
-        let one = fixture.builder("1").contact_point(two.addr());
-        let (one, admin_addr) = dashboard_example::start_with_admin(one).await.unwrap();
-        wait_converged(&[&one, &two]).await;
-        let value = async |name| metric(admin_addr, name).await;
-        let [count, sum] =
-            ["count", "sum"].map(|part| format!("phalanx_messaging_call_seconds_{part}"));
-        let [calls, streams] = ["calls", "streams"]
-            .map(|what| format!("phalanx_messaging_in_flight{{what=\"{what}\"}}"));
-        let [sent, received] =
-            ["sent", "received"].map(|what| format!("phalanx_messaging_{what}_bytes_total"));
-        for name in [&count, &sum, &calls, &streams, &sent, &received] {
-            assert_eq!(value(name).await, 0.0, "{name}");
-        }
-
-        let may_end = Arc::new(Semaphore::new(0));
-        let _echo = two.messenger().handle("echo", {
-            let may_end = Arc::clone(&may_end);
-            move |request: Request| {
-                let may_end = Arc::clone(&may_end);
-                async move {
-                    may_end.acquire().await?.forget();
-                    Ok::<_, HandlerError>(request.into_payload())
-                }
-            }
-        });
-        let _log = two
-            .messenger()
-            .handle_streams("log", async |stream: IncomingStream| {
-                let mut stream = stream.accept();
-                let _ = stream.read_to_end(&mut Vec::new()).await;
-            });
-        let payload = vec![7; 10_000];
-        let call = tokio::spawn({
-            let one = one.clone();
-            let payload = payload.clone();
-            async move { send_request(&one, "2", "echo", payload).await }
-        });
-        until(admin_addr, &calls, |value| value == 1.0).await;
-        let stream = open(&one, "2", "log").await.unwrap();
-        until(admin_addr, &streams, |value| value == 1.0).await;
-        assert_eq!(value(&count).await, 0.0, "the call is not over");
-
-        may_end.add_permits(1);
-        assert_eq!(with_timeout(call).await.unwrap().unwrap(), payload);
-        drop(stream);
-        for name in [&calls, &streams] {
-            until(admin_addr, name, |value| value == 0.0).await;
-        }
-        assert_eq!(value(&count).await, 1.0);
-        assert!(value(&sum).await > 0.0);
-        for name in [&sent, &received] {
-            let bytes = value(name).await;
-            assert!((10_000.0..20_000.0).contains(&bytes), "{name} {bytes}");
-        }
-
-        let nobody = one.messenger().request(&id("2"), "nobody", "").await;
-        assert_eq!(nobody.unwrap_err().name(), "NoHandler");
-        let failures = "phalanx_messaging_call_failures_total{error=\"NoHandler\"}";
-        assert_eq!(value(failures).await, 1.0);
+async fn messaging_metrics_track_calls_and_bytes(fixture: NodeFixture) {
+    let two = fixture.start("2", None).await;
+    fixture.issue("1");
+    let one = fixture.builder("1").contact_point(two.addr());
+    let (one, admin_addr) = dashboard_example::start_with_admin(one).await.unwrap();
+    wait_converged(&[&one, &two]).await;
+    let value = async |name| metric(admin_addr, name).await;
+    let [count, sum] =
+        ["count", "sum"].map(|part| format!("phalanx_messaging_call_seconds_{part}"));
+    let [calls, streams] =
+        ["calls", "streams"].map(|what| format!("phalanx_messaging_in_flight{{what=\"{what}\"}}"));
+    let [sent, received] =
+        ["sent", "received"].map(|what| format!("phalanx_messaging_{what}_bytes_total"));
+    for name in [&count, &sum, &calls, &streams, &sent, &received] {
+        assert_eq!(value(name).await, 0.0, "{name}");
     }
+
+    let may_end = Arc::new(Semaphore::new(0));
+    let _echo = two.messenger().handle("echo", {
+        let may_end = Arc::clone(&may_end);
+        move |request: Request| {
+            let may_end = Arc::clone(&may_end);
+            async move {
+                may_end.acquire().await?.forget();
+                Ok::<_, HandlerError>(request.into_payload())
+            }
+        }
+    });
+    let _log = two
+        .messenger()
+        .handle_streams("log", async |stream: IncomingStream| {
+            let mut stream = stream.accept();
+            let _ = stream.read_to_end(&mut Vec::new()).await;
+        });
+    let payload = vec![7; 10_000];
+    let call = tokio::spawn({
+        let one = one.clone();
+        let payload = payload.clone();
+        async move { send_request(&one, "2", "echo", payload).await }
+    });
+    until(admin_addr, &calls, |value| value == 1.0).await;
+    let stream = open(&one, "2", "log").await.unwrap();
+    until(admin_addr, &streams, |value| value == 1.0).await;
+    assert_eq!(value(&count).await, 0.0, "the call is not over");
+
+    may_end.add_permits(1);
+    assert_eq!(with_timeout(call).await.unwrap().unwrap(), payload);
+    drop(stream);
+    for name in [&calls, &streams] {
+        until(admin_addr, name, |value| value == 0.0).await;
+    }
+    assert_eq!(value(&count).await, 1.0);
+    assert!(value(&sum).await > 0.0);
+    for name in [&sent, &received] {
+        let bytes = value(name).await;
+        assert!((10_000.0..20_000.0).contains(&bytes), "{name} {bytes}");
+    }
+
+    let nobody = one.messenger().request(&id("2"), "nobody", "").await;
+    assert_eq!(nobody.unwrap_err().name(), "NoHandler");
+    let failures = "phalanx_messaging_call_failures_total{error=\"NoHandler\"}";
+    assert_eq!(value(failures).await, 1.0);
 }
 
 async fn metric(admin_addr: SocketAddr, name: &str) -> f64 {

@@ -1,35 +1,16 @@
-//! Messages and streams between whole nodes on loopback sockets, in plaintext, over TLS and over
-//! QUIC.
+//! Messages and streams between whole nodes, in plaintext, over TLS and over QUIC.
 //!
-//! This is the conformance suite of the transports. A test is an `async fn` that takes a
-//! [`NodeFixture`], and is listed in `over_all_transports!`. A function that is not listed causes a
-//! warning about dead code.
+//! This is the conformance suite of the transports. It runs on the simulated network, and with
+//! `PHALANX_REAL_SOCKETS=1` on loopback sockets. Tests of the operating system always use these.
 
-/// Runs each of these functions as the tests `NAME::plaintext`, `NAME::tls` and `NAME::quic`. An
-/// attribute before the list replaces `#[tokio::test]`.
+/// Runs each of these functions as the tests `NAME::plaintext`, `NAME::tls` and `NAME::quic`. The
+/// runtime is `Simulated`, unless another one comes before the list.
 macro_rules! over_all_transports {
-    (#[$test:meta] $($name:ident),+ $(,)?) => {$(
-        mod $name {
-            use crate::api::messaging::fixture::NodeFixture;
-
-            #[$test]
-            async fn plaintext() {
-                super::$name(NodeFixture::plain()).await;
-            }
-
-            #[$test]
-            async fn tls() {
-                super::$name(NodeFixture::tls()).await;
-            }
-
-            #[$test]
-            async fn quic() {
-                super::$name(NodeFixture::quic()).await;
-            }
-        }
-    )+};
+    ($runtime:ident: $($name:ident),+ $(,)?) => {
+        crate::support::node_tests!($runtime, [plaintext, tls, quic]: $($name),+);
+    };
     ($($name:ident),+ $(,)?) => {
-        over_all_transports!(#[tokio::test] $($name),+);
+        over_all_transports!(Simulated: $($name),+);
     };
 }
 
@@ -37,6 +18,8 @@ mod failures;
 mod fixture;
 #[cfg(target_os = "linux")]
 mod flood;
+mod handlers;
+mod http;
 mod limits;
 mod metrics;
 #[cfg(target_os = "linux")]
@@ -67,8 +50,8 @@ over_all_transports!(
     requests_succeed_when_peers_dial_simultaneously,
     request_burst_respects_handler_concurrency_limit,
     full_queue_applies_backpressure_without_loss,
+    peers_may_use_different_compression,
 );
-over_all_transports!(peers_may_use_different_compression);
 
 async fn messages_flow_regardless_of_dial_direction(fixture: NodeFixture) {
     let [one, two, three] = fixture.trio().await;

@@ -1,4 +1,7 @@
 //! A message connection that is slow or delivers nothing, while gossip still works.
+//!
+//! On real sockets, a proxy impairs the connection. The slow link always needs them, because its
+//! test measures how many bytes wait in the buffers of the operating system.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -7,6 +10,7 @@ use std::time::Duration;
 
 use phalanx::errors::StreamError;
 use phalanx::options::Transport;
+use phalanx::simulation::{FaultEffect, FaultRule, IpProtocol, RuleId, Testbed};
 use phalanx::{MessagingConfig, Messenger, StartError};
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -24,10 +28,7 @@ over_all_transports!(
     leave_waits_for_delayed_reply,
     leave_waits_for_delayed_stream,
 );
-over_all_transports!(
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    request_overtakes_streams_on_slow_link
-);
+over_all_transports!(Threads: request_overtakes_streams_on_slow_link);
 
 /// This is longer than a node lingers after it has closed a connection.
 const DELAY: Duration = Duration::from_millis(2_500);
@@ -38,9 +39,9 @@ async fn lost_connection_fails_trickling_stream(fixture: NodeFixture) {
         heartbeat_timeout: Duration::from_secs(3),
         ..MessagingConfig::default()
     };
-    let (mut pair, proxy) = ImpairingProxy::start(&fixture, options).await;
+    let (mut pair, mut link) = BlockableLink::start(&fixture, options).await;
     let (mut local, remote) = pair.stream().await;
-    proxy.set(LinkState::Blocked);
+    link.block();
     let trickle = async {
         loop {
             if let Err(error) = local.write_bytes("x".into()).await {
@@ -53,14 +54,14 @@ async fn lost_connection_fails_trickling_stream(fixture: NodeFixture) {
     assert!(matches!(error, StreamError::Closed(_)), "{error}");
     let (_, end) = with_timeout(read_all(remote)).await;
     assert!(matches!(end, Err(StreamError::Closed(_))), "{end:?}");
-    proxy.set(LinkState::Open);
+    link.open();
     pair.assert_echo().await;
 }
 
 /// The whole reply fits into the buffers of the sockets.
 async fn leave_waits_for_delayed_reply(fixture: NodeFixture) {
     const LEN: usize = 10_000;
-    let (pair, proxy) = ImpairingProxy::start(&fixture, MessagingConfig::default()).await;
+    let (pair, mut link) = BlockableLink::start(&fixture, MessagingConfig::default()).await;
     let gate = Arc::new(Semaphore::new(0));
     let server = pair.server.messenger();
     let _gated = server.handle_with("gated", Arc::clone(&gate), async |gate, _| {
@@ -80,9 +81,9 @@ async fn leave_waits_for_delayed_reply(fixture: NodeFixture) {
             {
                 sleep(Duration::from_millis(10)).await;
             }
-            proxy.set(LinkState::Blocked);
+            link.block();
             gate.close();
-            assert_leave_waits(&pair, &proxy).await;
+            assert_leave_waits(&pair, &mut link).await;
         };
         tokio::join!(client_leaves, server_leaves);
     };
@@ -92,7 +93,7 @@ async fn leave_waits_for_delayed_reply(fixture: NodeFixture) {
 
 async fn leave_waits_for_delayed_stream(fixture: NodeFixture) {
     const LEN: usize = 1_000;
-    let (mut pair, proxy) = ImpairingProxy::start(&fixture, MessagingConfig::default()).await;
+    let (mut pair, mut link) = BlockableLink::start(&fixture, MessagingConfig::default()).await;
     let (mut local, mut remote) = pair.stream().await;
     local.finish().unwrap();
     assert_eq!(with_timeout(remote.read_bytes()).await, Ok(None));
@@ -101,19 +102,19 @@ async fn leave_waits_for_delayed_stream(fixture: NodeFixture) {
     while send_request(&pair.client, "2", "echo", "").await.is_ok() {
         sleep(Duration::from_millis(10)).await;
     }
-    proxy.set(LinkState::Blocked);
+    link.block();
     remote.write_bytes(vec![0; LEN].into()).await.unwrap();
     remote.finish().unwrap();
     drop(remote);
-    assert_leave_waits(&pair, &proxy).await;
+    assert_leave_waits(&pair, &mut link).await;
     assert_eq!(with_timeout(read_all(local)).await, (LEN, Ok(())));
 }
 
 /// Checks that the server leaves only after the blocked link is open again.
-async fn assert_leave_waits(pair: &ConnectedNodes, proxy: &ImpairingProxy) {
+async fn assert_leave_waits(pair: &ConnectedNodes, link: &mut BlockableLink) {
     let early = timeout(DELAY, pair.server.leave(Duration::from_secs(60))).await;
     assert!(early.is_err(), "the node left with bytes in flight");
-    proxy.set(LinkState::Open);
+    link.open();
     with_timeout(pair.server.stopped()).await;
 }
 
@@ -155,6 +156,66 @@ async fn request_overtakes_streams_on_slow_link(mut fixture: NodeFixture) {
         let at_handler = u64::from_be_bytes(reply.unwrap()[..].try_into().unwrap());
         let ahead = at_handler.saturating_sub(before);
         assert!(ahead < ahead_max, "the request waited for {ahead} bytes");
+    }
+}
+
+/// The path of the message connection between two nodes.
+enum BlockableLink {
+    Proxy(ImpairingProxy),
+    /// A rule cuts the protocol of the messages. Gossip uses the other one.
+    Simulated {
+        network: Testbed,
+        protocol: IpProtocol,
+        cut: Option<RuleId>,
+    },
+}
+
+impl BlockableLink {
+    async fn start(fixture: &NodeFixture, options: MessagingConfig) -> (ConnectedNodes, Self) {
+        let Some(network) = fixture.network.clone() else {
+            let (pair, proxy) = ImpairingProxy::start(fixture, options).await;
+            return (pair, Self::Proxy(proxy));
+        };
+        let protocol = match fixture.transport {
+            Transport::Quic => IpProtocol::Udp,
+            _ => IpProtocol::Tcp,
+        };
+        let client = fixture.start_with("1", None, options).await;
+        fixture.issue("2");
+        let server = fixture.builder("2").udp(protocol == IpProtocol::Tcp);
+        let server = server.messaging(options).contact_point(client.addr());
+        let server = server.start().await.unwrap();
+        let pair = ConnectedNodes::between(fixture, client, server).await;
+        let cut = None;
+        (
+            pair,
+            Self::Simulated {
+                network,
+                protocol,
+                cut,
+            },
+        )
+    }
+
+    fn block(&mut self) {
+        match self {
+            Self::Proxy(proxy) => proxy.set(LinkState::Blocked),
+            Self::Simulated {
+                network,
+                protocol,
+                cut,
+            } => {
+                let rule = FaultRule::everywhere(Some(*protocol), FaultEffect::Cut);
+                *cut = Some(network.add_rule(rule));
+            }
+        }
+    }
+
+    fn open(&mut self) {
+        match self {
+            Self::Proxy(proxy) => proxy.set(LinkState::Open),
+            Self::Simulated { network, cut, .. } => network.remove_rule(cut.take().unwrap()),
+        }
     }
 }
 

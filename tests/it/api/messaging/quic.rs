@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use phalanx::errors::StreamError;
+use phalanx::simulation::{FaultEffect, FaultRule, IpProtocol};
 use phalanx::{ByteStream, Node, StartError};
 use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_messages::SessionOptions;
@@ -16,19 +17,31 @@ use phalanx_node::transport::messages::{
     self, IncomingCall, IncomingHandler, MessageIo, OfferedStream,
 };
 use phalanx_node::transport::quic::QuicEndpoint;
-use phalanx_node::transport::tcp::SocketOptions;
 use phalanx_trust::{TlsContext, TlsPem};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
 
 use super::echo;
 use super::failures::{NullHandler, self_signed_context};
 use super::fixture::{
     NodeFixture, TIMEOUT, assert_carries, send_request, wait_converged, with_timeout,
 };
+use crate::support::node_tests;
 use phalanx_node::AdminHandle;
+
+node_tests!(Simulated, [quic]:
+    quic_carries_application_messages_but_not_membership,
+    peer_without_quic_falls_back_to_tcp,
+    unauthenticated_quic_peer_cannot_send_requests,
+    quic_port_in_use_fails_to_start,
+    quic_window_follows_stream_window,
+    dropped_session_finishes_no_stream,
+);
+node_tests!(Simulated, [plaintext]: quic_without_tls_fails_to_start);
+// Only Linux has loopback addresses besides 127.0.0.1 by default.
+#[cfg(target_os = "linux")]
+node_tests!(Simulated, [quic]: blocked_udp_falls_back_to_tcp);
 
 /// Returns the transports of a node's connections for messages.
 fn message_transports(node: &Node) -> Vec<Transport> {
@@ -39,9 +52,7 @@ fn message_transports(node: &Node) -> Vec<Transport> {
         .collect()
 }
 
-#[tokio::test]
-async fn quic_carries_application_messages_but_not_membership() {
-    let fixture = NodeFixture::quic();
+async fn quic_carries_application_messages_but_not_membership(fixture: NodeFixture) {
     let (one, two) = fixture.pair().await;
     assert!(one.quic_port().is_some() && one.quic_port() != Some(one.addr().port()));
     let _echo = two.messenger().handle("echo", echo);
@@ -56,9 +67,7 @@ async fn quic_carries_application_messages_but_not_membership() {
 }
 
 /// Some members have no QUIC. They are reached over TCP, and reach others over TCP.
-#[tokio::test]
-async fn peer_without_quic_falls_back_to_tcp() {
-    let mut fixture = NodeFixture::quic();
+async fn peer_without_quic_falls_back_to_tcp(mut fixture: NodeFixture) {
     let one = fixture.start("1", None).await;
     fixture.transport = Transport::Tcp;
     let two = fixture.start("2", Some(&one)).await;
@@ -76,50 +85,51 @@ async fn peer_without_quic_falls_back_to_tcp() {
     );
 }
 
-/// Forwards TCP connections to a node, but no datagrams. The node advertises the returned address.
-async fn tcp_only_proxy() -> (SocketAddr, impl FnOnce(SocketAddr) -> JoinHandle<()>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let addr = listener.local_addr().unwrap();
-    let run = move |to: SocketAddr| {
-        tokio::spawn(async move {
-            while let Ok((mut inbound, _)) = listener.accept().await {
-                tokio::spawn(async move {
-                    let mut outbound = TcpStream::connect(to).await.unwrap();
-                    let _ = tokio::io::copy_bidirectional(&mut inbound, &mut outbound).await;
-                });
-            }
-        })
+/// Starts member 2, which TCP connections reach, but no datagrams. On real sockets, it advertises
+/// the address of a proxy that forwards only TCP.
+async fn start_without_udp(fixture: &NodeFixture, contact: &Node) -> Node {
+    let builder = || {
+        fixture
+            .builder("2")
+            .udp(false)
+            .contact_point(contact.addr())
     };
-    (addr, run)
-}
-
-/// UDP is blocked. The member advertises QUIC, but no datagram reaches it.
-// Only Linux has loopback addresses besides 127.0.0.1 by default.
-#[cfg(target_os = "linux")]
-#[tokio::test]
-async fn blocked_udp_falls_back_to_tcp() {
-    let fixture = NodeFixture::quic();
-    let one = fixture.start("1", None).await;
-    let (advertised, start_proxy) = tcp_only_proxy().await;
-    fixture.issue("2");
-    let (two, bound) = loop {
+    if let Some(network) = &fixture.network {
+        network.add_rule(FaultRule::everywhere(
+            Some(IpProtocol::Udp),
+            FaultEffect::Cut,
+        ));
+        return builder().start().await.unwrap();
+    }
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let advertised = listener.local_addr().unwrap();
+    let (node, bound) = loop {
         let probe = std::net::TcpListener::bind("127.0.0.3:0").unwrap();
         let free = probe.local_addr().unwrap();
         drop(probe);
-        let builder = fixture
-            .builder("2")
-            .bind(free.to_string())
-            .advertise(advertised.to_string())
-            .udp(false)
-            .contact_point(one.addr());
-        match builder.start().await {
+        match builder().bind(free).advertise(advertised).start().await {
             // Neither this port nor the next one, which is for QUIC, is reserved.
             Err(StartError::Bind(error) | StartError::BindQuic(error))
                 if error.source.kind() == std::io::ErrorKind::AddrInUse => {}
             started => break (started.unwrap(), free),
         }
     };
-    let proxy = start_proxy(bound);
+    tokio::spawn(async move {
+        while let Ok((mut inbound, _)) = listener.accept().await {
+            tokio::spawn(async move {
+                let mut outbound = TcpStream::connect(bound).await.unwrap();
+                let _ = tokio::io::copy_bidirectional(&mut inbound, &mut outbound).await;
+            });
+        }
+    });
+    node
+}
+
+/// UDP is blocked. The member advertises QUIC, but no datagram reaches it.
+async fn blocked_udp_falls_back_to_tcp(fixture: NodeFixture) {
+    let one = fixture.start("1", None).await;
+    fixture.issue("2");
+    let two = start_without_udp(&fixture, &one).await;
     wait_converged(&[&one, &two]).await;
     assert!(two.quic_port().is_some());
     let _echo = [&one, &two].map(|node| node.messenger().handle("echo", echo));
@@ -132,17 +142,15 @@ async fn blocked_udp_falls_back_to_tcp() {
             "one connection, one warning"
         );
     }
-    proxy.abort();
 }
 
 /// An unauthenticated peer cannot send messages, neither over QUIC nor over TCP.
-#[tokio::test]
-async fn unauthenticated_quic_peer_cannot_send_requests() {
-    let fixture = NodeFixture::quic();
+async fn unauthenticated_quic_peer_cannot_send_requests(fixture: NodeFixture) {
     let (one, _two) = fixture.pair().await;
     let trust = self_signed_context(&fixture.ca_pem().unwrap());
-    let any = "127.0.0.1:0".parse().unwrap();
-    let endpoint = QuicEndpoint::bind(any, Arc::new(SocketOptions::default()), &trust).unwrap();
+    let runtime = fixture.runtime("intruder");
+    let any = fixture.any_port("intruder");
+    let endpoint = QuicEndpoint::bind(any, Arc::clone(&runtime), &trust).unwrap();
     let addr = SocketAddr::new(one.addr().ip(), one.quic_port().unwrap());
     let dialed = endpoint.dial(addr, &[], &trust, TIMEOUT);
     let secured = with_timeout(dialed).await.unwrap();
@@ -158,7 +166,7 @@ async fn unauthenticated_quic_peer_cannot_send_requests() {
         opened,
         SessionOptions::default(),
         Arc::new(NullHandler),
-        Arc::new(SocketOptions::default()),
+        runtime,
     );
     let task = tokio::spawn(task);
     let reply = channel.request("echo", Bytes::from_static(b"x"), Duration::from_secs(10));
@@ -167,9 +175,7 @@ async fn unauthenticated_quic_peer_cannot_send_requests() {
     assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 0);
 }
 
-#[tokio::test]
-async fn quic_without_tls_fails_to_start() {
-    let mut fixture = NodeFixture::plain();
+async fn quic_without_tls_fails_to_start(mut fixture: NodeFixture) {
     fixture.transport = Transport::Quic;
     let error = fixture.builder("1").start().await.unwrap_err();
     assert!(matches!(error, StartError::Invalid { .. }), "{error}");
@@ -177,11 +183,9 @@ async fn quic_without_tls_fails_to_start() {
 }
 
 /// If a port is taken, the node does not start, and the error names the port.
-#[tokio::test]
-async fn quic_port_in_use_fails_to_start() {
-    let fixture = NodeFixture::quic();
+async fn quic_port_in_use_fails_to_start(fixture: NodeFixture) {
     fixture.issue("1");
-    let taken = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let taken = fixture.runtime("1").bind(fixture.any_port("1")).unwrap();
     let mut config = fixture.builder("1").config().unwrap();
     config.quic_port = Some(taken.local_addr().unwrap().port());
     let error = Node::start(config).await.unwrap_err();
@@ -190,8 +194,7 @@ async fn quic_port_in_use_fails_to_start() {
 }
 
 /// Returns the dialer's and the listener's end of a QUIC connection without nodes.
-async fn connect(stream_window: u32) -> (SecuredStream, SecuredStream) {
-    let fixture = NodeFixture::quic();
+async fn connect(fixture: &NodeFixture, stream_window: u32) -> (SecuredStream, SecuredStream) {
     fixture.issue("1");
     let files = fixture.files("1");
     let pem = TlsPem {
@@ -200,13 +203,13 @@ async fn connect(stream_window: u32) -> (SecuredStream, SecuredStream) {
         ..TlsPem::default()
     };
     let trust = TlsContext::from_pem(&pem, crate::support::now()).unwrap().0;
-    let any: SocketAddr = "127.0.0.1:0".parse().unwrap();
-    let [dialer, listener] = [(); 2].map(|()| {
-        let endpoint = QuicEndpoint::bind(any, Arc::new(SocketOptions::default()), &trust).unwrap();
+    let [dialer, listener] = ["1", "2"].map(|name| {
+        let any = fixture.any_port(name);
+        let endpoint = QuicEndpoint::bind(any, fixture.runtime(name), &trust).unwrap();
         endpoint.with_stream_window(stream_window)
     });
     let dial = async {
-        let addr = SocketAddr::new(any.ip(), listener.port());
+        let addr = SocketAddr::new(fixture.any_port("2").ip(), listener.port());
         let mut dialed = dialer.dial(addr, &[], &trust, TIMEOUT).await.unwrap();
         dialed.stream.write_u8(0).await.unwrap();
         dialed
@@ -221,9 +224,8 @@ async fn connect(stream_window: u32) -> (SecuredStream, SecuredStream) {
 }
 
 /// The bytes that QUIC takes without a reader are those that it can have in flight.
-#[tokio::test]
-async fn quic_window_follows_stream_window() {
-    let (mut dialed, mut accepted) = connect(4 << 20).await;
+async fn quic_window_follows_stream_window(fixture: NodeFixture) {
+    let (mut dialed, mut accepted) = connect(&fixture, 4 << 20).await;
     for end in [&dialed, &accepted] {
         end.quic.as_ref().unwrap().lift_limit();
     }
@@ -245,9 +247,8 @@ impl IncomingHandler for AcceptingHandler {
 
 /// In a node, the end of a dropped stream races with the ends of the first stream and of the
 /// connection. Here the test keeps both open, so the dropped stream always comes first.
-#[tokio::test]
-async fn dropped_session_finishes_no_stream() {
-    let (mut dialed, accepted) = connect(1 << 20).await;
+async fn dropped_session_finishes_no_stream(fixture: NodeFixture) {
+    let (mut dialed, accepted) = connect(&fixture, 1 << 20).await;
     let (near, far) = tokio::io::duplex(1024);
     let first_stream = std::mem::replace(&mut dialed.stream, Box::new(near));
     tokio::spawn(async move {
@@ -273,7 +274,7 @@ async fn dropped_session_finishes_no_stream() {
             quic: secured.quic,
             budget: None,
         };
-        let runtime = Arc::new(SocketOptions::default());
+        let runtime = fixture.runtime("1");
         let (channel, task) =
             messages::open(opened, SessionOptions::default(), inbox.clone(), runtime);
         (channel, tokio::spawn(task))

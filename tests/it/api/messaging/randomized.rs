@@ -1,7 +1,7 @@
 //! Random calls and streams between three nodes, one of which may stop meanwhile.
 //!
-//! A seed determines the options and the operations, but not how threads interleave them.
-//! `PHALANX_MESSAGING_SEEDS` sets the number of seeds, and `PHALANX_MESSAGING_SEED` the first one.
+//! The seed determines the whole run on the simulated network. On real sockets, it determines the
+//! options and the operations, but not how threads interleave them.
 
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -21,12 +21,9 @@ use tokio::io::AsyncWriteExt;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::fixture::{NodeFixture, TIMEOUT, env_number, until, wait_converged, with_timeout};
+use super::fixture::{NodeFixture, TIMEOUT, until, wait_converged, with_timeout};
 
-over_all_transports!(
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    random_operations_keep_delivery_guarantees
-);
+over_all_transports!(SimulatedOrThreads: random_operations_keep_delivery_guarantees);
 
 const OPERATIONS: usize = 80;
 const NODES: usize = 3;
@@ -34,15 +31,20 @@ const NODES: usize = 3;
 const VICTIM: usize = 2;
 
 async fn random_operations_keep_delivery_guarantees(mut fixture: NodeFixture) {
-    let first = env_number("PHALANX_MESSAGING_SEED").unwrap_or(0);
-    let count = env_number("PHALANX_MESSAGING_SEEDS").unwrap_or(4);
-    for seed in first..first + count {
-        println!("PHALANX_MESSAGING_SEED={seed}");
-        fixture.shares_certificate = (seed + seed / 4) % 2 == 1;
-        run(&fixture, seed).await;
+    let metrics = tokio::runtime::Handle::current().metrics();
+    let tasks_of_network = metrics.num_alive_tasks();
+    let mut rng = Pcg64::seed_from_u64(fixture.seed);
+    fixture.shares_certificate = rng.random();
+    for stop in [
+        ShutdownMode::Never,
+        ShutdownMode::Leave,
+        ShutdownMode::ExpiredLeave,
+        ShutdownMode::Abort,
+    ] {
+        fixture.shares_certificate = !fixture.shares_certificate;
+        run(&fixture, &mut rng, stop).await;
         // Nodes that have stopped leave no task behind.
-        let metrics = tokio::runtime::Handle::current().metrics();
-        until(|| metrics.num_alive_tasks() == 0).await;
+        until(|| metrics.num_alive_tasks() == tasks_of_network).await;
     }
 }
 
@@ -54,19 +56,12 @@ enum ShutdownMode {
     Abort,
 }
 
-async fn run(fixture: &NodeFixture, seed: u64) {
-    let mut rng = Pcg64::seed_from_u64(seed);
-    let stop = [
-        ShutdownMode::Never,
-        ShutdownMode::Leave,
-        ShutdownMode::ExpiredLeave,
-        ShutdownMode::Abort,
-    ][seed as usize % 4];
+async fn run(fixture: &NodeFixture, rng: &mut Pcg64, stop: ShutdownMode) {
     let mut nodes: Vec<Node> = Vec::new();
     let mut closes_early = Vec::new();
     for index in 0..NODES {
         let name = index.to_string();
-        let options = options(&mut rng);
+        let options = options(rng);
         closes_early.push(options.idle_timeout < TIMEOUT);
         let node = fixture.start_with(&name, nodes.first(), options);
         nodes.push(node.await);
@@ -74,7 +69,7 @@ async fn run(fixture: &NodeFixture, seed: u64) {
     wait_converged(&nodes.iter().collect::<Vec<_>>()).await;
 
     let operations: Vec<_> = (0..OPERATIONS)
-        .map(|number| Arc::new(RandomCall::new(&mut rng, number)))
+        .map(|number| Arc::new(RandomCall::new(rng, number)))
         .collect();
     let stop_at = rng.random_range(OPERATIONS / 4..OPERATIONS);
     let mut tasks = JoinSet::new();

@@ -11,6 +11,7 @@ use super::fixture::{
     NodeFixture, TIMEOUT, abort_and_reserve_port, id, send_request, until, wait_converged,
     with_timeout,
 };
+use crate::support::node_tests;
 use phalanx_node::AdminHandle;
 
 over_all_transports!(
@@ -19,6 +20,7 @@ over_all_transports!(
     idle_connection_closes_and_reopens_on_demand,
     messenger_does_not_keep_node_alive,
 );
+node_tests!(Simulated, [tls, quic]: credential_rotation_fails_no_request);
 
 /// A member restarts with a new generation at another address. The same messenger reaches it there.
 async fn requests_reach_member_restarted_at_new_address(fixture: NodeFixture) {
@@ -69,14 +71,7 @@ async fn leaving_node_fails_requests_with_node_stopped(fixture: NodeFixture) {
 
 /// Each node sends requests to the next one without a pause, while everything that trust depends on
 /// is replaced: the certificates, then the CA, then the gossip keys.
-#[tokio::test]
-async fn credential_rotation_fails_no_request() {
-    for fixture in [NodeFixture::tls(), NodeFixture::quic()] {
-        rotate_credentials_under_load(fixture).await;
-    }
-}
-
-async fn rotate_credentials_under_load(mut fixture: NodeFixture) {
+async fn credential_rotation_fails_no_request(mut fixture: NodeFixture) {
     let nodes = fixture.trio().await;
     let _echo = nodes
         .each_ref()

@@ -1,4 +1,7 @@
 //! Calls and streams of a node that leaves, is aborted, or loses its runtime.
+//!
+//! The test of truncated streams runs on the real clock, because it tests the order in which the
+//! threads of a runtime drop their tasks.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -8,17 +11,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use phalanx::errors::StreamError;
 use phalanx::{DeliveryStatus, IncomingStream, MessagingConfig};
+use phalanx_test_support::seeds;
 use tokio::sync::{Semaphore, mpsc};
 
 use super::fixture::{
-    ConnectedNodes, NodeFixture, assert_carries, env_number, id, read_all, send_request, until,
-    with_timeout,
+    ConnectedNodes, NodeFixture, assert_carries, id, read_all, send_request, until, with_timeout,
 };
 
-over_all_transports!(
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    truncated_stream_never_ends_cleanly
-);
+over_all_transports!(Threads: truncated_stream_never_ends_cleanly);
 over_all_transports!(
     leave_waits_for_running_request,
     leave_waits_for_message_in_flight,
@@ -42,13 +42,13 @@ const HOUR: Duration = Duration::from_secs(3_600);
 /// This is longer than a leave that waits for nothing.
 const SLOW_HANDLER_TIME: Duration = Duration::from_millis(700);
 
-/// In each round, a node with open streams stops in one of three ways. `PHALANX_STREAM_ROUNDS` sets
-/// the number of rounds.
+/// In each round, a node with open streams stops in one of three ways. Each seed stands for one
+/// round of each way.
 async fn truncated_stream_never_ends_cleanly(fixture: NodeFixture) {
     const CONCURRENCY: usize = 12;
     let fixture = Arc::new(fixture);
     let mut rounds = tokio::task::JoinSet::new();
-    for round in 0..env_number("PHALANX_STREAM_ROUNDS").unwrap_or(12) {
+    for round in seeds(1..=4).flat_map(|seed| 3 * seed..3 * seed + 3) {
         if rounds.len() == CONCURRENCY {
             rounds.join_next().await.unwrap().unwrap();
         }

@@ -1,5 +1,5 @@
 //! Some handlers do not finish. Their waiting requests delay no others, and are dropped when their
-//! callers time out.
+//! callers time out. The test of a handler that blocks its thread needs the real clock.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ over_all_transports!(
     stuck_handler_does_not_block_other_subjects,
     timed_out_requests_leave_handler_queue,
 );
-over_all_transports!(blocking_handler_is_logged_with_subject);
+over_all_transports!(Sockets: blocking_handler_is_logged_with_subject);
 
 /// These are more requests, and more bytes, than a member accepts from another one.
 async fn stuck_handler_does_not_block_other_subjects(fixture: NodeFixture) {

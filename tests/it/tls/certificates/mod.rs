@@ -6,6 +6,8 @@
 //!   client, which is a node if a node starts with these files. The refused end must read the code
 //!   that the other end uses.
 //! * `load` cases test the loader, and `verify` cases only the verifier, at the time in the case.
+//!
+//! The corpus runs on the real clock, because openssl dates its certificates by that clock.
 
 pub(crate) mod handshake;
 mod manifest;
@@ -55,7 +57,7 @@ async fn certificate_corpus_matches_expected_results() {
 }
 
 /// A resumed handshake would skip the verifier, and therefore ignore every change of trust.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn tls_session_resumption_is_disabled() {
     let (verifier, peer) = two_nodes_of_one_ca();
     let client = verifier.client_config(&[]).0;

@@ -3,7 +3,7 @@
 //! With TLS, every TCP stream begins with a TLS handshake record in both directions. Every datagram
 //! has a MAC and the format in `docs/reference/protocol.md`, whose messages have no field for
 //! application bytes. The same check of a cluster without TLS finds neither, which shows that the
-//! check works.
+//! check works. The tests run on the real clock, because tcpdump sees only real sockets.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use phalanx_node::transport::Transport;
 
 use super::pcap::PacketCapture;
 use super::tcpdump::Tcpdump;
-use crate::support::free_ports;
+use crate::support::{NodeFixture, free_ports};
 use crate::tls::openssl_recipes::OpensslRecipe;
 use phalanx_node::AdminHandle;
 
@@ -134,8 +134,8 @@ async fn capture_of_nodes(
     let tcpdump = Tcpdump::start(&ports)?;
     let mut nodes = Vec::new();
     for (number, addr) in contacts.iter().enumerate() {
-        let mut builder = Node::builder()
-            .member_id(number.to_string())
+        let mut builder = NodeFixture::plaintext()
+            .builder(&number.to_string())
             .bind(addr)
             .transport(transport)
             .metadata("note", METADATA);

@@ -1,3 +1,6 @@
+//! The task of a message connection, over pipes in virtual time. Two tests use the real clock: one
+//! for the half-close of a TCP socket, and one for races between threads.
+
 mod budget;
 
 use std::io::IoSlice;
@@ -9,7 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
+use tokio::time::{advance, sleep, timeout};
 
 use super::*;
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -154,12 +157,13 @@ async fn over_tcp(options: SessionOptions) -> (ChannelEnd, ChannelEnd) {
 }
 
 fn pattern(len: usize) -> Bytes {
-    (0..len).map(|i| (i * 31 % 251) as u8).collect()
+    let period: Vec<u8> = (0..251_usize).map(|i| (i * 31 % 251) as u8).collect();
+    Bytes::from(period.repeat(len.div_ceil(period.len()))).slice(..len)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn calls_return_distinct_errors_in_both_directions() {
-    let (dialer, mut listener) = over_tcp(SessionOptions::default()).await;
+    let (dialer, mut listener) = piped(SessionOptions::default());
     for (near, far) in [(&dialer, &listener), (&listener, &dialer)] {
         for len in [0, 1, 70_000, 4 << 20] {
             let echo = near
@@ -245,7 +249,7 @@ async fn stream_is_bidirectional_with_half_close() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn session_parses_bytes_left_over_from_handshake() {
     let (near, _far) = tokio::io::duplex(1024);
     let near = end(
@@ -262,7 +266,7 @@ async fn session_parses_bytes_left_over_from_handshake() {
     ));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn session_sends_pending_handshake_bytes_first() {
     let (near, mut far) = tokio::io::duplex(1024);
     let near = end(
@@ -278,7 +282,7 @@ async fn session_sends_pending_handshake_bytes_first() {
     assert!(received.starts_with(b"ready"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn dropped_request_cancels_handler() {
     let (dialer, mut listener) = piped(SessionOptions::default());
     let channel = dialer.channel.clone();
@@ -297,7 +301,7 @@ async fn dropped_request_cancels_handler() {
     assert_eq!(dialer.channel.usage().calls, 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn connection_close_fails_all_waiters() {
     let (dialer, mut listener) = piped(SessionOptions::default());
     let opening = dialer.channel.open_stream("keep", TEST_TIMEOUT);
@@ -332,7 +336,7 @@ async fn connection_close_fails_all_waiters() {
     assert_eq!(late, Err(MessageError::Closed { code, delivery }));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn dropped_session_task_fails_pending_calls() {
     let (dialer, mut listener) = piped(SessionOptions::default());
     let request = dialer.channel.request("keep", Bytes::new(), TEST_TIMEOUT);
@@ -348,7 +352,7 @@ async fn dropped_session_task_fails_pending_calls() {
     assert!(listener.task.await.unwrap().is_loss());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn compressed_payloads_round_trip() {
     for compression in [Compression::Gzip, Compression::Snappy] {
         let options = SessionOptions {
@@ -438,7 +442,7 @@ async fn concurrent_calls_and_streams_lose_no_data() {
 }
 
 /// Commands are handled before anything is read, and timers fire after that.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn heartbeat_timeout_fires_despite_busy_callers() {
     let options = SessionOptions {
         calls_max: 1 << 20,
@@ -465,7 +469,8 @@ async fn heartbeat_timeout_fires_despite_busy_callers() {
         loop {
             let call = channel.request("echo", Bytes::new(), TEST_TIMEOUT);
             let _ = timeout(Duration::ZERO, call).await;
-            tokio::task::yield_now().await;
+            // The runtime is never idle, so its clock does not advance by itself.
+            advance(Duration::from_millis(1)).await;
         }
     };
     tokio::select! {
@@ -474,7 +479,7 @@ async fn heartbeat_timeout_fires_despite_busy_callers() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn bulk_stream_barely_delays_request_on_slow_link() {
     let (near, mut out) = tokio::io::duplex(8 * 1024);
     let (far, mut back) = tokio::io::duplex(8 * 1024);

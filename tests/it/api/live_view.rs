@@ -1,51 +1,44 @@
-use super::*;
-use crate::{NodeBuilder, StopReason, StreamItem};
-use phalanx_gossip::member::Metadata;
-use phalanx_gossip::swim::SwimConfig;
-use phalanx_protocol::membership::Event;
+//! The live view of a node, and the calls that wait until all members know a change.
+//!
+//! One test runs on the real clock, because it looks for races between threads.
+
+use std::time::Duration;
+
+use phalanx::members::Metadata;
+use phalanx::options::SwimConfig;
+use phalanx::{Event, LiveView, Node, NodeStopped, StopReason, StreamItem};
 use tokio::task::yield_now;
+
+use crate::support::{NodeFixture, node_tests};
+
+node_tests!(Simulated, [plaintext]:
+    live_view_reflects_each_event,
+    view_receiver_wakes_on_change_and_stop,
+    join_refusal_reason_reaches_every_waiting_caller,
+    view_wait_predicate_can_call_node_without_deadlock,
+    all_members_have_metadata_once_propagation_wait_returns,
+    restarted_member_never_shows_stale_metadata,
+    waiting_for_metadata_propagation_first_awaits_join,
+    waiting_for_metadata_propagation_fails_outside_cluster,
+);
+node_tests!(SimulatedOrThreads, [plaintext]:
+    draining_member_is_excluded_even_by_concurrent_joiners,
+);
+node_tests!(Threads, [plaintext]: live_view_never_goes_backwards);
 
 /// This is longer than any test takes.
 const TEST_TIMEOUT: Duration = Duration::from_secs(30);
-
-fn builder(id: usize) -> NodeBuilder {
-    let id = id.to_string();
-    // No test waits for a suspicion to end, so a slow machine must not end one.
-    let swim = SwimConfig {
-        failure_timeout: TEST_TIMEOUT,
-        probe_interval: Duration::from_millis(300),
-        suspicion_floor: TEST_TIMEOUT,
-        ..SwimConfig::lan()
-    };
-    let node = Node::builder().member_id(&id).membership(swim);
-    node.bind("127.0.0.1:0")
-}
-
-async fn cluster(count: usize) -> Vec<Node> {
-    let mut nodes: Vec<Node> = Vec::new();
-    for id in 1..=count {
-        let mut builder = builder(id);
-        if let Some(contact) = nodes.first() {
-            builder = builder.contact_point(contact.addr());
-        }
-        nodes.push(builder.start().await.unwrap());
-    }
-    for node in &nodes {
-        node.wait_until(|view| view.len() == count).await.unwrap();
-    }
-    nodes
-}
 
 fn sees_live(node: &Node, other: &Node) -> bool {
     node.live().get(other.local().id()).is_some()
 }
 
-#[tokio::test]
-async fn live_view_reflects_each_event() {
-    let nodes = cluster(2).await;
+async fn live_view_reflects_each_event(fixture: NodeFixture) {
+    let nodes = fixture.cluster(1..=2).await;
     let mut events = nodes[0].events();
     let contact = nodes[1].addr();
-    let three = builder(3)
+    let three = fixture
+        .builder("3")
         .metadata("role", "api")
         .contact_point(contact)
         .start()
@@ -72,9 +65,8 @@ async fn live_view_reflects_each_event() {
     assert!(names.contains(&"MetadataChanged"), "{names:?}");
 }
 
-#[tokio::test]
-async fn view_receiver_wakes_on_change_and_stop() {
-    let nodes = cluster(2).await;
+async fn view_receiver_wakes_on_change_and_stop(fixture: NodeFixture) {
+    let nodes = fixture.cluster(1..=2).await;
     let mut views = nodes[0].watch();
     views.changed().await.unwrap();
     assert_eq!(views.borrow_and_update().len(), 2);
@@ -105,10 +97,10 @@ async fn view_receiver_wakes_on_change_and_stop() {
 }
 
 /// The second process with the same id is refused.
-#[tokio::test]
-async fn join_refusal_reason_reaches_every_waiting_caller() {
-    let nodes = cluster(2).await;
-    let refused = builder(2)
+async fn join_refusal_reason_reaches_every_waiting_caller(fixture: NodeFixture) {
+    let nodes = fixture.cluster(1..=2).await;
+    let refused = fixture
+        .builder("2")
         .contact_point(nodes[0].addr())
         .start()
         .await
@@ -152,9 +144,8 @@ fn texts(error: impl std::error::Error) -> (String, String) {
 }
 
 /// A condition may ask the node for more data.
-#[tokio::test]
-async fn view_wait_predicate_can_call_node_without_deadlock() {
-    let nodes = cluster(3).await;
+async fn view_wait_predicate_can_call_node_without_deadlock(fixture: NodeFixture) {
+    let nodes = fixture.cluster(1..=3).await;
     let found = nodes[0].wait_until(|view| {
         let members = nodes[0].members();
         std::thread::sleep(Duration::from_millis(5));
@@ -163,16 +154,21 @@ async fn view_wait_predicate_can_call_node_without_deadlock() {
     assert_eq!(found.await.unwrap().len(), 3);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn draining_member_is_excluded_even_by_concurrent_joiners() {
-    let mut nodes = cluster(4).await;
+async fn draining_member_is_excluded_even_by_concurrent_joiners(fixture: NodeFixture) {
+    let mut nodes = fixture.cluster(1..=4).await;
     for round in 0..5 {
-        let contacts: Vec<_> = nodes.iter().map(Node::addr).collect();
+        let joiners: Vec<_> = (100 + 10 * round..)
+            .zip(&nodes)
+            .map(|(id, contact)| {
+                fixture
+                    .builder(&id.to_string())
+                    .contact_point(contact.addr())
+            })
+            .collect();
         let draining = nodes.remove(1);
         let joining = tokio::spawn(async move {
             let mut joined = Vec::new();
-            for (n, contact) in contacts.into_iter().enumerate() {
-                let joiner = builder(100 + 10 * round + n).contact_point(contact);
+            for joiner in joiners {
                 joined.push(joiner.start().await.unwrap());
                 yield_now().await;
             }
@@ -204,9 +200,8 @@ async fn draining_member_is_excluded_even_by_concurrent_joiners() {
     }
 }
 
-#[tokio::test]
-async fn all_members_have_metadata_once_propagation_wait_returns() {
-    let nodes = cluster(4).await;
+async fn all_members_have_metadata_once_propagation_wait_returns(fixture: NodeFixture) {
+    let nodes = fixture.cluster(1..=4).await;
     for value in 0..10 {
         let result = nodes[1].set_metadata("value", value.to_string()).await;
         let version = result.unwrap();
@@ -227,13 +222,13 @@ async fn all_members_have_metadata_once_propagation_wait_returns() {
 }
 
 /// The first process had other metadata with the same version.
-#[tokio::test]
-async fn restarted_member_never_shows_stale_metadata() {
-    let nodes = cluster(2).await;
+async fn restarted_member_never_shows_stale_metadata(fixture: NodeFixture) {
+    let nodes = fixture.cluster(1..=2).await;
     let contact = nodes[0].addr();
     let mut views = nodes[1].watch();
     for role in ["api", "store", "api", "store"] {
-        let three = builder(3)
+        let three = fixture
+            .builder("3")
             .metadata("role", role)
             .contact_point(contact)
             .start()
@@ -270,9 +265,15 @@ async fn restarted_member_never_shows_stale_metadata() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn live_view_never_goes_backwards() {
-    let nodes = cluster(2).await;
+async fn live_view_never_goes_backwards(mut fixture: NodeFixture) {
+    // The test waits for no suspicion to end, so a slow machine must not end one.
+    fixture.membership = SwimConfig {
+        failure_timeout: TEST_TIMEOUT,
+        probe_interval: Duration::from_millis(300),
+        suspicion_floor: TEST_TIMEOUT,
+        ..SwimConfig::lan()
+    };
+    let nodes = fixture.cluster(1..=2).await;
     let one = nodes[0].clone();
     let two = nodes[1].local().id().clone();
     let views = one.watch();
@@ -315,28 +316,44 @@ async fn live_view_never_goes_backwards() {
     changes.await.unwrap();
 }
 
-#[tokio::test]
-async fn waiting_for_metadata_propagation_first_awaits_join() {
-    let nodes = cluster(2).await;
+async fn waiting_for_metadata_propagation_first_awaits_join(fixture: NodeFixture) {
+    let nodes = fixture.cluster(1..=2).await;
     let contact = nodes[0].addr();
-    let three = builder(3).contact_point(contact).start().await.unwrap();
+    let three = fixture
+        .builder("3")
+        .contact_point(contact)
+        .start()
+        .await
+        .unwrap();
     three
         .wait_metadata_propagated(0, TEST_TIMEOUT)
         .await
         .unwrap();
     assert!(nodes.iter().all(|node| sees_live(node, &three)));
-    let four = builder(4).contact_point(contact).start().await.unwrap();
+    let four = fixture
+        .builder("4")
+        .contact_point(contact)
+        .start()
+        .await
+        .unwrap();
     let drained = four.drain(TEST_TIMEOUT).await;
     assert_eq!((drained.acknowledged, drained.unconfirmed.len()), (3, 0));
     assert!(!nodes.iter().any(|node| sees_live(node, &four)));
 }
 
-#[tokio::test]
-async fn waiting_for_metadata_propagation_fails_outside_cluster() {
+async fn waiting_for_metadata_propagation_fails_outside_cluster(fixture: NodeFixture) {
     // This contact point accepts connections, but never answers.
-    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let silent = fixture
+        .runtime("silent")
+        .listen(fixture.any_port("silent"))
+        .unwrap();
     let contact = silent.local_addr().unwrap();
-    let node = builder(1).contact_point(contact).start().await.unwrap();
+    let node = fixture
+        .builder("1")
+        .contact_point(contact)
+        .start()
+        .await
+        .unwrap();
     let own = [node.local().id().clone()];
     let short = Duration::from_millis(20);
     assert_eq!(

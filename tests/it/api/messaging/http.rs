@@ -1,6 +1,9 @@
-//! Servers and clients of HTTP and gRPC between real nodes.
+//! Servers and clients of HTTP and gRPC between whole nodes.
 
+use std::convert::Infallible;
 use std::error::Error;
+use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -9,6 +12,10 @@ use axum::extract::{ConnectInfo, DefaultBodyLimit};
 use axum::routing::{get, post};
 use bytes::Bytes;
 use http_body_util::BodyExt;
+use hyper_util::client::legacy;
+use hyper_util::rt::TokioExecutor;
+use phalanx::http::{HttpClient, HttpPeer, host};
+use phalanx::{MessageError, MessagingConfig, Node, StopReason};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
@@ -18,9 +25,20 @@ use tonic::transport::{Endpoint, Server};
 use tonic_health::pb::health_client::HealthClient;
 use tonic_health::pb::{HealthCheckRequest, health_check_response::ServingStatus};
 
-use super::*;
-use crate::messenger::tests::{TEST_TIMEOUT, cluster, id, node};
-use crate::{MessagingConfig, Node, StopReason};
+use super::fixture::{NodeFixture, id};
+use super::handlers::TEST_TIMEOUT;
+use crate::support::node_tests;
+
+node_tests!(Simulated, [plaintext]:
+    router_identifies_concurrent_clients,
+    large_http_bodies_stream_in_both_directions,
+    leaving_server_finishes_open_requests,
+    uri_port_does_not_misroute_request,
+    idle_http_client_does_not_block_leave,
+    http_client_reconnects_to_restarted_member,
+    http_request_times_out_if_server_never_accepts,
+    grpc_service_streams_to_identified_member,
+);
 
 /// Serves a router at a node. The path `/who` returns the id of the client.
 fn serve(node: &Node, router: Router) -> JoinHandle<io::Result<()>> {
@@ -56,9 +74,8 @@ fn cause<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a MessageError> {
     this.or_else(|| cause(error.source()?))
 }
 
-#[tokio::test]
-async fn router_identifies_concurrent_clients() {
-    let nodes = cluster(3).await;
+async fn router_identifies_concurrent_clients(fixture: NodeFixture) {
+    let nodes = fixture.cluster(0..3).await;
     let _server = serve(&nodes[0], Router::new());
     let mut requests = JoinSet::new();
     for (index, node) in nodes.iter().enumerate() {
@@ -76,14 +93,13 @@ async fn router_identifies_concurrent_clients() {
 }
 
 /// The server answers while the client still sends.
-#[tokio::test]
-async fn large_http_bodies_stream_in_both_directions() {
-    let nodes = cluster(2).await;
+async fn large_http_bodies_stream_in_both_directions(fixture: NodeFixture) {
+    let nodes = fixture.cluster(0..2).await;
     let echo = post(async |body: Body| body).layer(DefaultBodyLimit::disable());
     let _server = serve(&nodes[0], Router::new().route("/echo", echo));
     for client in clients(&nodes[1]) {
         let (chunks, body) = mpsc::channel::<Result<Bytes, Infallible>>(1);
-        let request = ::http::Request::post("http://0/echo")
+        let request = axum::http::Request::post("http://0/echo")
             .body(Body::from_stream(ReceiverStream::new(body)));
         let first = Bytes::from_static(b"first");
         chunks.send(Ok(first.clone())).await.unwrap();
@@ -110,9 +126,8 @@ async fn large_http_bodies_stream_in_both_directions() {
     }
 }
 
-#[tokio::test]
-async fn leaving_server_finishes_open_requests() {
-    let nodes = cluster(2).await;
+async fn leaving_server_finishes_open_requests(fixture: NodeFixture) {
+    let nodes = fixture.cluster(0..2).await;
     let begun = Arc::new(Notify::new());
     let notify = Arc::clone(&begun);
     let slow = get(async move || {
@@ -140,14 +155,9 @@ async fn leaving_server_finishes_open_requests() {
 }
 
 /// The third member's id looks like another id with a port.
-#[tokio::test]
-async fn uri_port_does_not_misroute_request() {
-    let nodes = cluster(2).await;
-    let third = node("1:8080")
-        .contact_point(nodes[0].addr())
-        .start()
-        .await
-        .unwrap();
+async fn uri_port_does_not_misroute_request(fixture: NodeFixture) {
+    let nodes = fixture.cluster(0..2).await;
+    let third = fixture.start("1:8080", Some(&nodes[0])).await;
     let known = nodes[0].wait_until(|live| live.len() == 3);
     timeout(TEST_TIMEOUT, known).await.unwrap().unwrap();
     let _servers = [&nodes[1], &third].map(|node| {
@@ -165,9 +175,8 @@ async fn uri_port_does_not_misroute_request() {
     }
 }
 
-#[tokio::test]
-async fn idle_http_client_does_not_block_leave() {
-    let nodes = cluster(2).await;
+async fn idle_http_client_does_not_block_leave(fixture: NodeFixture) {
+    let nodes = fixture.cluster(0..2).await;
     let _server = serve(&nodes[0], Router::new());
     let client = nodes[1].messenger().http_client("http");
     fetch(&client, "http://0/who").await.unwrap();
@@ -175,20 +184,15 @@ async fn idle_http_client_does_not_block_leave() {
     assert_eq!(left.unwrap(), StopReason::Left { acknowledged: 1 });
 }
 
-#[tokio::test]
-async fn http_client_reconnects_to_restarted_member() {
-    let nodes = cluster(2).await;
+async fn http_client_reconnects_to_restarted_member(fixture: NodeFixture) {
+    let nodes = fixture.cluster(0..2).await;
     let _server = serve(&nodes[1], Router::new());
     let clients = clients(&nodes[0]);
     for client in &clients {
         assert_eq!(fetch(client, "http://1:8080/who").await.unwrap(), "0");
     }
     nodes[1].abort().await;
-    let restarted = node("1")
-        .contact_point(nodes[0].addr())
-        .start()
-        .await
-        .unwrap();
+    let restarted = fixture.start("1", Some(&nodes[0])).await;
     let _server = serve(&restarted, Router::new());
     timeout(TEST_TIMEOUT, restarted.joined())
         .await
@@ -207,48 +211,12 @@ async fn http_client_reconnects_to_restarted_member() {
     }
 }
 
-#[test]
-fn member_id_round_trips_through_uri_host() {
-    let letters: String = ('!'..='`').collect();
-    let others: String = ('a'..='~').collect();
-    for text in [
-        "1",
-        "node-1.example",
-        "Broker-1",
-        "[::1]:26502",
-        "~41",
-        "%41",
-        "a@b/c?d#e",
-        &letters,
-        &others,
-    ] {
-        let uri = format!("http://{}/path?query", host(&id(text)))
-            .parse::<Uri>()
-            .unwrap();
-        assert_eq!(member(&uri), Some(id(text)), "{uri}");
-        assert_eq!(uri.path(), "/path");
-        // Some clients change the case of the host.
-        let lower = uri.to_string().to_lowercase().parse().unwrap();
-        assert_eq!(member(&lower), Some(id(text)), "{lower}");
-    }
-    // Usual ids do not need `host`.
-    for text in ["1", "node_1", "Broker-1", "10.0.0.1", "a~b"] {
-        for port in ["", ":", ":80", ":8080"] {
-            let uri = format!("http://{text}{port}/").parse().unwrap();
-            assert_eq!(member(&uri), Some(id(text)), "{uri}");
-        }
-    }
-    assert_eq!(host(&id("node-1.example")), "node-1.example");
-    assert_eq!(member(&Uri::from_static("/path")), None);
-}
-
-#[tokio::test]
-async fn http_request_times_out_if_server_never_accepts() {
+async fn http_request_times_out_if_server_never_accepts(fixture: NodeFixture) {
     let options = MessagingConfig {
         request_timeout: Duration::from_millis(200),
         ..MessagingConfig::default()
     };
-    let node = node("A").messaging(options).start().await.unwrap();
+    let node = fixture.start_with("A", None, options).await;
     let [client, _] = clients(&node);
     let error = async || {
         let error = fetch(&client, "http://A/").await.unwrap_err();
@@ -270,9 +238,8 @@ async fn http_request_times_out_if_server_never_accepts() {
     assert_eq!(refused.unwrap(), MessageError::NoHandler);
 }
 
-#[tokio::test]
-async fn grpc_service_streams_to_identified_member() {
-    let nodes = cluster(2).await;
+async fn grpc_service_streams_to_identified_member(fixture: NodeFixture) {
+    let nodes = fixture.cluster(0..2).await;
     let (reporter, service) = tonic_health::server::health_reporter();
     let (peer_sender, peer_receiver) = oneshot::channel();
     let peer_sender = Arc::new(std::sync::Mutex::new(Some(peer_sender)));

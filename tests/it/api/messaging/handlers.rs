@@ -7,46 +7,28 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use bytes::Bytes;
+use phalanx::{
+    HandlerError, LiveMember, MessageError, Messenger, Node, RefusalCode, Request, StopReason,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::*;
-use crate::{Node, NodeBuilder, StopReason};
-use phalanx_protocol::membership::LiveMember;
+use super::fixture::{NodeFixture, id};
+use crate::support::node_tests;
+
+node_tests!(Simulated, [plaintext]:
+    message_handlers_accept_various_argument_and_return_types,
+    stream_handler_error_reaches_stream_opener,
+    request_all_runs_concurrently_and_keeps_order,
+    leave_waits_for_requests_and_streams,
+    leave_cancels_requests_after_timeout,
+    graceful_handler_removal_waits_for_running_handlers,
+);
 
 /// The timeout of any step of a test.
 pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(20);
-
-pub(super) fn id(text: &str) -> MemberId {
-    MemberId::new(text).unwrap()
-}
-
-pub(super) fn node(id: &str) -> NodeBuilder {
-    Node::builder().member_id(id).bind("127.0.0.1:0")
-}
-
-/// Starts members with the ids "0", "1" and so on. The first one knows all others.
-pub(super) async fn cluster(count: usize) -> Vec<Node> {
-    let first = node("0").start().await.unwrap();
-    let mut nodes = vec![first];
-    for index in 1..count {
-        let contact = nodes[0].addr();
-        let joiner = node(&index.to_string())
-            .contact_point(contact)
-            .start()
-            .await
-            .unwrap();
-        timeout(TEST_TIMEOUT, joiner.joined())
-            .await
-            .unwrap()
-            .unwrap();
-        nodes.push(joiner);
-    }
-    let known = nodes[0].wait_until(|live| live.len() == count);
-    timeout(TEST_TIMEOUT, known).await.unwrap().unwrap();
-    nodes
-}
 
 /// Sends a request to the node's own handler. Returns the reply, or the text of the error.
 async fn request_self(node: &Node, subject: &str, payload: &str) -> String {
@@ -95,9 +77,8 @@ impl MultiplierService {
 }
 
 /// The program needs no additional types for any of these handlers.
-#[tokio::test]
-async fn message_handlers_accept_various_argument_and_return_types() {
-    let node = node("1").start().await.unwrap();
+async fn message_handlers_accept_various_argument_and_return_types(fixture: NodeFixture) {
+    let node = fixture.start("1", None).await;
     let messenger = node.messenger();
     let hits = Arc::new(AtomicUsize::new(0));
     let log = Arc::new(Mutex::new(Vec::new()));
@@ -204,9 +185,8 @@ fn handler_error_prints_each_cause_once() {
     assert_eq!(HandlerError::from("plain"), HandlerError::new("plain"));
 }
 
-#[tokio::test]
-async fn stream_handler_error_reaches_stream_opener() {
-    let node = node("1").start().await.unwrap();
+async fn stream_handler_error_reaches_stream_opener(fixture: NodeFixture) {
+    let node = fixture.start("1", None).await;
     let messenger = node.messenger();
     let allowed = Arc::new(AtomicUsize::new(1));
     let _echo = messenger.handle_streams_with("echo", allowed, async |allowed, stream| {
@@ -237,9 +217,8 @@ async fn stream_handler_error_reaches_stream_opener() {
     }
 }
 
-#[tokio::test]
-async fn request_all_runs_concurrently_and_keeps_order() {
-    let nodes = cluster(3).await;
+async fn request_all_runs_concurrently_and_keeps_order(fixture: NodeFixture) {
+    let nodes = fixture.cluster(0..3).await;
     // No handler replies before all have received the request.
     let barrier = Arc::new(tokio::sync::Barrier::new(4));
     let _names = [0, 1, 2].map(|index| {
@@ -314,9 +293,8 @@ impl GatedJob {
     }
 }
 
-#[tokio::test]
-async fn leave_waits_for_requests_and_streams() {
-    let nodes = cluster(2).await;
+async fn leave_waits_for_requests_and_streams(fixture: NodeFixture) {
+    let nodes = fixture.cluster(0..2).await;
     let [leaving, other] = &nodes[..] else {
         unreachable!("there are two");
     };
@@ -381,9 +359,8 @@ async fn leave_waits_for_requests_and_streams() {
     assert_eq!(stored.load(Ordering::SeqCst), 5);
 }
 
-#[tokio::test]
-async fn leave_cancels_requests_after_timeout() {
-    let nodes = cluster(2).await;
+async fn leave_cancels_requests_after_timeout(fixture: NodeFixture) {
+    let nodes = fixture.cluster(0..2).await;
     let work = GatedJob::new(&nodes[0]);
     let messenger = nodes[0].messenger();
     let _job = messenger.handle_with("job", work.clone(), async |work, _| work.run().await);
@@ -398,9 +375,8 @@ async fn leave_cancels_requests_after_timeout() {
     assert_eq!(error.delivery(), phalanx_messages::DeliveryStatus::Unknown);
 }
 
-#[tokio::test]
-async fn graceful_handler_removal_waits_for_running_handlers() {
-    let nodes = cluster(2).await;
+async fn graceful_handler_removal_waits_for_running_handlers(fixture: NodeFixture) {
+    let nodes = fixture.cluster(0..2).await;
     let _store = nodes[1].messenger().handle("store", async |_| "stored");
     let messenger = nodes[0].messenger();
     let caller = nodes[1].messenger();

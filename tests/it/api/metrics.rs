@@ -2,13 +2,19 @@
 
 use std::time::Duration;
 
+use phalanx::Node;
+use phalanx::metrics::MetricValue;
 use prometheus::{IntCounter, Registry, TextEncoder};
 
-use super::*;
+use crate::support::{NodeFixture, node_tests};
 
-async fn start(id: &str) -> Node {
-    let builder = Node::builder().member_id(id).bind("127.0.0.1:0");
-    let node = builder.start().await.unwrap();
+node_tests!(Simulated, [plaintext]:
+    prometheus_registry_collects_several_nodes,
+    metrics_text_matches_metric_values,
+);
+
+async fn start(fixture: &NodeFixture, id: &str) -> Node {
+    let node = fixture.start(id, None).await;
     node.joined().await.unwrap();
     node
 }
@@ -18,13 +24,12 @@ fn gather(registry: &Registry) -> String {
     encoder.encode_to_string(&registry.gather()).unwrap()
 }
 
-#[tokio::test]
-async fn prometheus_registry_collects_several_nodes() {
+async fn prometheus_registry_collects_several_nodes(fixture: NodeFixture) {
     let registry = Registry::new();
     let orders = IntCounter::new("shop_orders_total", "Orders.").unwrap();
     registry.register(Box::new(orders.clone())).unwrap();
-    let one = start("1").await;
-    let two = start("2").await;
+    let one = start(&fixture, "1").await;
+    let two = start(&fixture, "2").await;
     for node in [&one, &two] {
         registry.register(Box::new(node.collector())).unwrap();
     }
@@ -53,9 +58,8 @@ async fn prometheus_registry_collects_several_nodes() {
     assert!(gather(&registry).contains("member=\"1\""));
 }
 
-#[tokio::test]
-async fn metrics_text_matches_metric_values() {
-    let node = start("1").await;
+async fn metrics_text_matches_metric_values(fixture: NodeFixture) {
+    let node = start(&fixture, "1").await;
     let ready = node.metrics().find(|metric| metric.name == "phalanx_ready");
     assert_eq!(ready.unwrap().value, MetricValue::Gauge(1.0));
     let text = node.metrics_text();

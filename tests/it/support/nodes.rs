@@ -1,0 +1,284 @@
+//! [`NodeFixture`]: starts nodes in the process of a test, on the simulated network or on loopback
+//! sockets.
+//!
+//! A test is an `async fn` that takes a fixture, and is listed in [`node_tests!`]. A function that
+//! is not listed causes a warning about dead code.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::{env, fs};
+
+use phalanx::options::{SocketOptions, SwimConfig, Transport};
+use phalanx::simulation::{Testbed, for_each_seed};
+use phalanx::testing::wait_converged;
+use phalanx::{MessagingConfig, Node, NodeBuilder, TlsConfig};
+use phalanx_gossip::wire::hash::sha256;
+use phalanx_node::runtime::traits::NodeRuntime;
+use phalanx_test_support::{TestCa, seeds};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use tempfile::TempDir;
+use tokio::runtime::Builder;
+
+use super::with_timeout;
+
+/// Runs each function in a [`TestRuntime`], once with each of these constructors of
+/// [`NodeFixture`]. For example, `node_tests!(Simulated, [tls, quic]: NAME)` defines the tests
+/// `NAME::tls` and `NAME::quic`.
+macro_rules! node_tests {
+    ($runtime:ident, $fixtures:tt: $($name:ident),+ $(,)?) => {$(
+        mod $name {
+            crate::support::node_tests!(@each $runtime $name $fixtures);
+        }
+    )+};
+    (@each $runtime:ident $name:ident [$($fixture:ident),+]) => {$(
+        #[test]
+        fn $fixture() {
+            use crate::support::{NodeFixture, TestRuntime};
+            TestRuntime::$runtime.run(NodeFixture::$fixture, |it| Box::pin(super::$name(it)));
+        }
+    )+};
+}
+pub(crate) use node_tests;
+
+/// The network, the clock and the threads of a test.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TestRuntime {
+    /// The simulated network in virtual time. `PHALANX_REAL_SOCKETS=1` turns it into `Sockets`.
+    Simulated,
+    /// Like `Simulated`, but the variable turns it into `Threads`.
+    SimulatedOrThreads,
+    /// Loopback sockets and the real clock, on one thread.
+    Sockets,
+    /// Like `Sockets`, but with two worker threads.
+    Threads,
+}
+
+/// Tests are boxed, so that the generic code of the runtimes is compiled only once.
+type BoxedTest = fn(NodeFixture) -> Pin<Box<dyn Future<Output = ()>>>;
+
+impl TestRuntime {
+    pub(crate) fn run(self, new: fn() -> NodeFixture, test: BoxedTest) {
+        if matches!(self, Self::Sockets | Self::Threads) {
+            return self.run_on_sockets(new(), test);
+        }
+        let has_real_sockets = env::var("PHALANX_REAL_SOCKETS").is_ok_and(|value| value == "1");
+        if has_real_sockets {
+            for seed in seeds([1]) {
+                self.run_on_sockets(NodeFixture { seed, ..new() }, test);
+            }
+            return;
+        }
+        for_each_seed(seeds([1]), async |network| {
+            let seed = network.random(1 << 32);
+            let network = Some(network);
+            test(NodeFixture {
+                seed,
+                network,
+                ..new()
+            })
+            .await;
+            Ok(())
+        });
+    }
+
+    fn run_on_sockets(self, fixture: NodeFixture, test: BoxedTest) {
+        let mut builder = match self {
+            Self::Simulated | Self::Sockets => Builder::new_current_thread(),
+            Self::SimulatedOrThreads | Self::Threads => Builder::new_multi_thread(),
+        };
+        let runtime = builder.worker_threads(2).enable_all().build();
+        runtime.unwrap().block_on(test(fixture));
+    }
+}
+
+/// Starts nodes, in plaintext or with certificates from files. Outside of a [`TestRuntime`], they
+/// use loopback sockets.
+pub(crate) struct NodeFixture {
+    /// The simulated network, or `None` for the sockets of the operating system.
+    pub(crate) network: Option<Testbed>,
+    /// The seed for the test's own random choices. `PHALANX_SEEDS` decides it.
+    pub(crate) seed: u64,
+    /// The transport of messages.
+    pub(crate) transport: Transport,
+    pub(crate) membership: SwimConfig,
+    /// True if all nodes have one certificate. No memory budget limits their connections then.
+    pub(crate) shares_certificate: bool,
+    root: TempDir,
+    ca: Option<TestCa>,
+}
+
+impl NodeFixture {
+    pub(crate) fn plaintext() -> Self {
+        Self {
+            network: None,
+            seed: 1,
+            transport: Transport::Tcp,
+            membership: SwimConfig::lan(),
+            shares_certificate: false,
+            root: tempfile::tempdir().unwrap(),
+            ca: None,
+        }
+    }
+
+    pub(crate) fn tls() -> Self {
+        Self {
+            ca: Some(TestCa::new("ours")),
+            ..Self::plaintext()
+        }
+    }
+
+    pub(crate) fn quic() -> Self {
+        Self {
+            transport: Transport::Quic,
+            ..Self::tls()
+        }
+    }
+
+    /// Issues certificates with another CA of the same name from now on.
+    pub(crate) fn replace_ca(&mut self) {
+        self.ca = Some(TestCa::with_key("ours", b"next"));
+    }
+
+    /// Returns the sockets and the wall clock of a member's host.
+    pub(crate) fn runtime(&self, name: &str) -> Arc<dyn NodeRuntime> {
+        match &self.network {
+            Some(network) => network.node(name).config().unwrap().runtime.unwrap(),
+            None => Arc::new(SocketOptions::default()),
+        }
+    }
+
+    /// Returns the address of a member's host, with port 0.
+    pub(crate) fn any_port(&self, name: &str) -> SocketAddr {
+        let ip = match &self.network {
+            Some(network) => network
+                .node(name)
+                .config()
+                .unwrap()
+                .bind_host
+                .parse()
+                .unwrap(),
+            None => Ipv4Addr::LOCALHOST,
+        };
+        (ip, 0).into()
+    }
+
+    /// Returns a name that resolves to a member's host.
+    pub(crate) fn host_name<'a>(&self, name: &'a str) -> &'a str {
+        if self.network.is_some() {
+            name
+        } else {
+            "localhost"
+        }
+    }
+
+    /// Returns the CA's certificate, which is not secret.
+    pub(crate) fn ca_pem(&self) -> Option<String> {
+        Some(self.ca.as_ref()?.pem())
+    }
+
+    pub(crate) fn files(&self, name: &str) -> TlsConfig {
+        TlsConfig {
+            certificate_chain: self.chain(name),
+            private_key: self.chain(name).with_extension("key"),
+            ..TlsConfig::default()
+        }
+    }
+
+    fn chain(&self, name: &str) -> PathBuf {
+        let name = if self.shares_certificate { "all" } else { name };
+        self.root.path().join(format!("{name}.pem"))
+    }
+
+    /// Writes a new certificate for a node. Does nothing in plaintext.
+    pub(crate) fn issue(&self, name: &str) {
+        let Some(ca) = &self.ca else {
+            return;
+        };
+        if self.shares_certificate && self.chain(name).exists() {
+            return;
+        }
+        let certificate = ca.issue(&format!("node-{name}"));
+        let files = self.files(name);
+        fs::write(files.private_key, certificate.key).unwrap();
+        fs::write(files.certificate_chain, certificate.chain).unwrap();
+    }
+
+    /// Returns the hash of a node's certificate, or `None` in plaintext.
+    pub(crate) fn certificate(&self, name: &str) -> Option<[u8; 32]> {
+        self.ca.as_ref()?;
+        let leaf = CertificateDer::from_pem_file(self.chain(name)).unwrap();
+        Some(sha256(&leaf))
+    }
+
+    /// Returns the builder of a node on a free port. With TLS, `issue` must write its files.
+    pub(crate) fn builder(&self, name: &str) -> NodeBuilder {
+        let builder = Node::builder()
+            .member_id(name)
+            .bind(self.any_port(name))
+            .runtime(self.runtime(name))
+            .membership(self.membership.clone())
+            .transport(self.transport);
+        if self.ca.is_some() {
+            builder.tls(self.files(name))
+        } else {
+            builder
+        }
+    }
+
+    pub(crate) async fn start_with(
+        &self,
+        name: &str,
+        contact: Option<&Node>,
+        options: MessagingConfig,
+    ) -> Node {
+        self.issue(name);
+        let builder = self.builder(name).messaging(options);
+        let builder = match contact {
+            Some(contact) => builder.contact_point(contact.addr()),
+            None => builder,
+        };
+        builder.start().await.unwrap()
+    }
+
+    pub(crate) async fn start(&self, name: &str, contact: Option<&Node>) -> Node {
+        self.start_with(name, contact, MessagingConfig::default())
+            .await
+    }
+
+    pub(crate) async fn pair(&self) -> (Node, Node) {
+        self.pair_with(MessagingConfig::default()).await
+    }
+
+    /// Returns the members 1 and 2.
+    pub(crate) async fn pair_with(&self, options: MessagingConfig) -> (Node, Node) {
+        let one = self.start_with("1", None, options).await;
+        let two = self.start_with("2", Some(&one), options).await;
+        wait_converged(&[&one, &two]).await;
+        (one, two)
+    }
+
+    /// Returns the members 1 to 3.
+    pub(crate) async fn trio(&self) -> [Node; 3] {
+        let (one, two) = self.pair().await;
+        let three = self.start("3", Some(&one)).await;
+        wait_converged(&[&one, &two, &three]).await;
+        [one, two, three]
+    }
+
+    /// Starts members with these ids, and waits until each has all of them in its live view.
+    pub(crate) async fn cluster(&self, ids: impl IntoIterator<Item = usize>) -> Vec<Node> {
+        let mut nodes = Vec::new();
+        for id in ids {
+            nodes.push(self.start(&id.to_string(), nodes.first()).await);
+        }
+        for node in &nodes {
+            let complete = node.wait_until(|live| live.len() == nodes.len());
+            with_timeout(complete).await.unwrap();
+            with_timeout(node.joined()).await.unwrap();
+        }
+        nodes
+    }
+}
