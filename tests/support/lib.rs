@@ -13,7 +13,7 @@ use std::path::Path;
 
 pub use certificates::{TestCa, TestCertificate};
 pub use doc_tables::assert_doc_table;
-pub use seeds::seeds;
+pub use seeds::{quick_or_full, seeds};
 pub use skip::{is_installed, require, require_open_files, skip};
 
 /// Returns the top directory of the repository.

@@ -27,6 +27,13 @@ pub fn seeds(all: impl IntoIterator<Item = u64>) -> impl ExactSizeIterator<Item 
         .inspect(|seed| println!("PHALANX_SEEDS={seed}..{seed}"))
 }
 
+/// Returns `full` with `PHALANX_SEEDS=all`, and otherwise `quick`, which is the smallest count or
+/// length that shows the behaviour.
+pub fn quick_or_full<T>(quick: T, full: T) -> T {
+    let is_full = env::var("PHALANX_SEEDS").is_ok_and(|value| value == "all");
+    if is_full { full } else { quick }
+}
+
 fn choose(variable: Option<&str>, all: impl IntoIterator<Item = u64>) -> Option<Vec<u64>> {
     let seeds: Vec<u64> = match variable {
         None => all.into_iter().take(1).collect(),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use phalanx::members::Metadata;
 use phalanx::options::SwimConfig;
 use phalanx::{Event, LiveView, Node, NodeStopped, StopReason, StreamItem};
+use phalanx_test_support::quick_or_full;
 use tokio::task::yield_now;
 
 use crate::support::{NodeFixture, node_tests};
@@ -278,8 +279,9 @@ async fn live_view_never_goes_backwards(mut fixture: NodeFixture) {
     let two = nodes[1].local().id().clone();
     let views = one.watch();
     let mut events = one.events();
+    let versions = quick_or_full(10, 30);
     let changes = tokio::spawn(async move {
-        for value in 0..30 {
+        for value in 0..versions {
             let set = nodes[1].set_metadata("value", value.to_string()).await;
             let version = set.unwrap();
             let own = nodes[1].live();
@@ -297,7 +299,7 @@ async fn live_view_never_goes_backwards(mut fixture: NodeFixture) {
         value.map_or(0, |value| 1 + value.parse::<u64>().unwrap())
     };
     let mut event_version = 0;
-    while event_version < 30 {
+    while event_version < versions {
         let Some(StreamItem::Event(Event::MetadataChanged { version, .. })) = events.next().await
         else {
             continue;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use phalanx::{MessagingConfig, Node, Request};
+use phalanx_test_support::quick_or_full;
 use phalanx_trust::ALPN;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -90,7 +91,7 @@ async fn handshake_flood_disturbs_no_connection_or_probe(fixture: NodeFixture) {
     assert_eq!(failed, [0, 0]);
 }
 
-/// Twelve members share a key that the receiver does not have, as during a renewal. Their requests
+/// Many members share a key that the receiver does not have, as during a renewal. Their requests
 /// wait for busy handlers, and all succeed later.
 async fn members_sharing_certificate_key_share_one_memory_limit(fixture: NodeFixture) {
     const LEN: usize = 4 << 20;
@@ -103,7 +104,7 @@ async fn members_sharing_certificate_key_share_one_memory_limit(fixture: NodeFix
     let receiver = fixture.start_with("receiver", None, options).await;
     fixture.issue("shared");
     let mut senders = Vec::new();
-    for number in 0..12 {
+    for number in 0..quick_or_full(8, 12) {
         let builder = fixture
             .builder(&format!("sender-{number}"))
             .tls(fixture.files("shared"))
@@ -112,20 +113,24 @@ async fn members_sharing_certificate_key_share_one_memory_limit(fixture: NodeFix
         senders.push(builder.start().await.unwrap());
     }
     wait_converged(&senders.iter().chain([&receiver]).collect::<Vec<_>>()).await;
+    let payload = Bytes::from(vec![7; LEN]);
+    let reply_len = quick_or_full(1, LEN);
     let (resume, resumed) = tokio::sync::watch::channel(false);
     let _handlers = SUBJECTS.map(|subject| {
         let resumed = resumed.clone();
+        let payload = payload.clone();
         receiver
             .messenger()
             .handle(subject, move |request: Request| {
                 let mut resumed = resumed.clone();
+                let is_intact = *request.payload() == payload;
                 async move {
                     resumed.wait_for(|resumed| *resumed).await.unwrap();
-                    echo(request).await
+                    assert!(is_intact);
+                    request.payload().slice(..reply_len)
                 }
             })
     });
-    let payload = Bytes::from(vec![7; LEN]);
     let mut requests = JoinSet::new();
     for sender in &senders {
         for subject in SUBJECTS {
@@ -137,12 +142,12 @@ async fn members_sharing_certificate_key_share_one_memory_limit(fixture: NodeFix
     }
     let received = || AdminHandle::new(&receiver).stats().messaging.bytes_in;
     until(|| received() >= 20 << 20).await;
-    // A slow machine only weakens this check. Without a budget, all 96 MiB arrive.
+    // A slow machine only weakens this check. Without a budget, 64 MiB or more arrive.
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert!(received() < 56 << 20, "{} bytes", received());
     resume.send_replace(true);
     while let Some(reply) = requests.join_next().await {
-        assert!(reply.unwrap().unwrap() == payload);
+        assert!(reply.unwrap().unwrap() == payload[..reply_len]);
     }
 }
 

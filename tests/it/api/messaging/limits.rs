@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use phalanx::{DeliveryStatus, MessageError, MessagingConfig};
+use phalanx_test_support::quick_or_full;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -29,7 +30,11 @@ const NOT_SENT: MessageError = MessageError::TimedOut {
 };
 
 async fn last_stream_slot_is_usable(fixture: NodeFixture) {
-    let options = MessagingConfig::default();
+    let defaults = MessagingConfig::default();
+    let options = MessagingConfig {
+        streams_max: quick_or_full(NonZeroU32::new(64).unwrap(), defaults.streams_max),
+        ..defaults
+    };
     let mut pair = ConnectedNodes::start(&fixture, options).await;
     let mut kept = Vec::new();
     for _ in 1..options.streams_max.get() {

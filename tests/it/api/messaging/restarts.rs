@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use phalanx::{MessageError, MessagingConfig, Node};
+use phalanx_test_support::quick_or_full;
 
 use super::echo;
 use super::fixture::{
@@ -94,9 +95,9 @@ async fn credential_rotation_fails_no_request(mut fixture: NodeFixture) {
             })
         })
         .collect();
-    let until_300_more_replies = async || {
+    let until_more_replies = async || {
         let so_far = replies.load(Ordering::SeqCst);
-        until(|| replies.load(Ordering::SeqCst) > so_far + 300).await;
+        until(|| replies.load(Ordering::SeqCst) > so_far + quick_or_full(30, 300)).await;
     };
 
     for has_new_ca in [false, false, true] {
@@ -107,14 +108,14 @@ async fn credential_rotation_fails_no_request(mut fixture: NodeFixture) {
         for (node, name) in nodes.iter().zip(["1", "2", "3"]) {
             fixture.issue(name);
             with_timeout(node.reload_tls()).await.unwrap();
-            until_300_more_replies().await;
+            until_more_replies().await;
         }
         until(|| {
             let now = identity_digests(&nodes);
             now.iter().zip(&before).all(|(now, before)| now != before)
         })
         .await;
-        until_300_more_replies().await;
+        until_more_replies().await;
     }
     let rotated = with_timeout(AdminHandle::new(&nodes[1]).rotate_keys()).await;
     let newest = rotated.unwrap().newest_epoch;
@@ -125,7 +126,7 @@ async fn credential_rotation_fails_no_request(mut fixture: NodeFixture) {
         keys.all(|keys| keys.unwrap().active_epoch == newest)
     })
     .await;
-    until_300_more_replies().await;
+    until_more_replies().await;
 
     stop.store(true, Ordering::SeqCst);
     for caller in callers {

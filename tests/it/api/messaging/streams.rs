@@ -7,6 +7,7 @@ use bytes::Bytes;
 use phalanx::{HandlerError, HandlerGuard, IncomingStream, MessageError, MessagingConfig, Node};
 use phalanx_messages::StreamError;
 use phalanx_node::transport::messages::ByteStream;
+use phalanx_test_support::quick_or_full;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 
@@ -138,10 +139,11 @@ async fn dropped_stream_resets_remote_end(fixture: NodeFixture) {
     until(|| AdminHandle::new(&two).stats().messaging.streams == 0).await;
 }
 
-/// 64 MiB go over one stream. On the same connection, another stream is full because its reader
-/// does not read, and a request still succeeds.
+/// Many windows of bytes go over one stream. On the same connection, another stream is full because
+/// its reader does not read, and a request still succeeds.
 async fn stalled_stream_does_not_block_others(fixture: NodeFixture) {
-    const LEN: usize = 64 << 20;
+    const FILL_LEN: usize = 64 << 20;
+    let len: usize = quick_or_full(4 << 20, 64 << 20);
     let (one, two) = fixture.pair().await;
     let _echo = two.messenger().handle("echo", super::echo);
     let (_stalled, mut stalled) = accept_streams(&two, "stalled");
@@ -151,7 +153,7 @@ async fn stalled_stream_does_not_block_others(fixture: NodeFixture) {
     let chunk = Bytes::from(vec![3; 64 << 10]);
     let filler = tokio::spawn(async move {
         let mut written = 0_usize;
-        while written < LEN && full.write_bytes(chunk.clone()).await.is_ok() {
+        while written < FILL_LEN && full.write_bytes(chunk.clone()).await.is_ok() {
             written += chunk.len();
         }
         written
@@ -159,7 +161,7 @@ async fn stalled_stream_does_not_block_others(fixture: NodeFixture) {
     let mut sends = open(&one, "2", "bulk").await.unwrap();
     let mut reads = with_timeout(bulk.recv()).await.unwrap();
     let sender = tokio::spawn(async move {
-        for n in 0..LEN / (64 << 10) {
+        for n in 0..len / (64 << 10) {
             let chunk = vec![u8::try_from(n % 251).unwrap(); 64 << 10];
             sends.write_bytes(chunk.into()).await.unwrap();
         }
@@ -167,11 +169,11 @@ async fn stalled_stream_does_not_block_others(fixture: NodeFixture) {
         // Both directions must have an end. Otherwise the stream would be reset.
         assert_eq!(sends.read_bytes().await.unwrap(), None);
     });
-    let mut read = Vec::with_capacity(LEN);
+    let mut read = Vec::with_capacity(len);
     while let Some(bytes) = with_timeout(reads.read_bytes()).await.unwrap() {
         read.extend_from_slice(&bytes);
     }
-    assert_eq!(read.len(), LEN);
+    assert_eq!(read.len(), len);
     for (n, chunk) in read.chunks(64 << 10).enumerate() {
         assert!(chunk == [u8::try_from(n % 251).unwrap(); 64 << 10]);
     }
@@ -182,7 +184,7 @@ async fn stalled_stream_does_not_block_others(fixture: NodeFixture) {
     assert!(!filler.is_finished(), "it waits for credit");
     drop(unread);
     let written = with_timeout(filler).await.unwrap();
-    assert!(written < LEN / 8, "{written} bytes were buffered");
+    assert!(written < FILL_LEN / 8, "{written} bytes were buffered");
     assert_eq!(AdminHandle::new(&one).stats().messaging.connections, 1);
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use phalanx::{HandlerError, MessageError, MessagingConfig, Request};
+use phalanx_test_support::quick_or_full;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
@@ -33,13 +34,14 @@ async fn stuck_handler_does_not_block_other_subjects(fixture: NodeFixture) {
         }
     });
     let mut requests = JoinSet::new();
-    for _ in 0..2_000 {
+    let (count, len) = quick_or_full((1_100, 8_000), (2_000, 20_000));
+    for _ in 0..count {
         let messenger = one.messenger();
         requests.spawn(async move {
             let to = id("2");
-            let payload = vec![0; 20_000];
+            let payload = vec![0; len];
             let reply = messenger.request_with_timeout(Duration::MAX, &to, "stuck", payload);
-            assert_eq!(reply.await.unwrap().len(), 20_000);
+            assert_eq!(reply.await.unwrap().len(), len);
         });
     }
     // These are the requests that are handled at a time, and some that wait at that node.
