@@ -13,6 +13,7 @@ use std::{env, fs};
 use phalanx::options::{SocketOptions, SwimConfig, Transport};
 use phalanx::simulation::{Testbed, for_each_seed};
 use phalanx::testing::wait_converged;
+use phalanx::tls::SystemRoots;
 use phalanx::{MessagingConfig, Node, NodeBuilder, TlsConfig};
 use phalanx_gossip::wire::hash::sha256;
 use phalanx_node::runtime::traits::NodeRuntime;
@@ -183,6 +184,7 @@ impl NodeFixture {
         TlsConfig {
             certificate_chain: self.chain(name),
             private_key: self.chain(name).with_extension("key"),
+            system_roots: SystemRoots::Off,
             ..TlsConfig::default()
         }
     }
