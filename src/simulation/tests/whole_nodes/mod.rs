@@ -19,6 +19,7 @@ mod recovery;
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,6 +32,7 @@ use certificates::Certificates;
 use history::{History, Work};
 use phalanx_node::Node;
 use phalanx_node::transport::Transport;
+use phalanx_test_support::quick_or_full;
 
 type TestResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -112,9 +114,10 @@ async fn run(network: Testbed, transport: Transport) -> TestResult<BTreeMap<Work
     Ok(history.work.clone())
 }
 
-fn run_seeds(transport: Transport) {
+/// Runs two seeds by default, because the check of the work needs a pair.
+fn run_seeds(transport: Transport, all_seeds: RangeInclusive<u64>) {
     let runs = Mutex::new(Vec::new());
-    for_each_seed(1..=2, async |network| {
+    for_each_seed(quick_or_full(1..=2, all_seeds), async |network| {
         let work = run(network, transport).await?;
         runs.lock().push(work);
         Ok(())
@@ -136,10 +139,10 @@ fn run_seeds(transport: Transport) {
 
 #[test]
 fn tcp_cluster_survives_chaos() {
-    run_seeds(Transport::Tcp);
+    run_seeds(Transport::Tcp, 1..=50);
 }
 
 #[test]
 fn quic_cluster_survives_chaos() {
-    run_seeds(Transport::Quic);
+    run_seeds(Transport::Quic, 51..=100);
 }
