@@ -206,18 +206,23 @@ fn public_errors_have_readable_debug_output() {
 
 #[test]
 fn only_dev_dependencies_enable_fault_injection() {
-    let features = |edges: &str| {
+    let features = |edges: &str, packages: &[&str]| {
         let output = Command::new(env!("CARGO"))
             .current_dir(repository())
             .args(["tree", "--offline", "--format", "{p} {f}", "--edges", edges])
-            .arg("--all-features")
+            .args(packages)
             .output()
             .expect("Cargo runs");
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).expect("Cargo prints UTF-8")
     };
-    assert!(features("normal,dev").contains("fault-injection"));
-    let of_users = features("normal,build");
+    assert!(features("normal,dev", &[]).contains("fault-injection"));
+    let published = [
+        "--package=phalanx",
+        "--package=phalanx-cli",
+        "--all-features",
+    ];
+    let of_users = features("normal,build", &published);
     assert!(!of_users.contains("fault-injection"), "{of_users}");
 }
 
