@@ -97,7 +97,7 @@ invariants! {
     NewGenerationReplacesOld = "L6" new_generation_replaces_old,
     /// No update is still waiting to be sent.
     GossipQueueEmpties = "L7" gossip_queue_empties,
-    /// The score of local health is back at 0.
+    /// The score of local health is back at 0, or at most 2 if acks come after the probe timeout.
     LocalHealthRecovers = "L8" local_health_recovers,
     /// The latest metadata of each running node are known to all nodes that belong to its cluster.
     MetadataConverges = "L10" metadata_converges,

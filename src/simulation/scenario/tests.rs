@@ -257,6 +257,30 @@ fn failure_of(text: &str) -> Option<ScenarioFailure> {
     run(&case, &mut SimRunner::new(&case)).failure
 }
 
+/// Returns the failure of a run of 40 s with these keys, which checks only the invariants.
+fn violation_of(keys: &str) -> Option<ScenarioFailure> {
+    let (head, _) = HALVES.split_once("duration:").unwrap();
+    failure_of(&format!(
+        "{head}duration: 40s\n{keys}\nexpect: {{only_invariants: true}}"
+    ))
+}
+
+/// Neither end of the cut can validate the other, so each has only one member to probe.
+#[test]
+fn start_behind_cut_violates_no_invariant() {
+    let keys = "\
+nodes: {contacts: n2, groups: [{name: first, count: 2}, {name: late, count: 1, start: {at: 10s}}]}
+timeline: [{at: 9s, cut: {a: n1, b: n3}, for: 20s}]";
+    assert_eq!(violation_of(keys), None);
+}
+
+/// Each ack comes after the probe timeout.
+#[test]
+fn distant_members_violate_no_invariant() {
+    let keys = "nodes: {count: 9}\nnetwork: {default: {latency: 100ms}}";
+    assert_eq!(violation_of(keys), None);
+}
+
 /// A fault that affects no node is a mistake of the author, and so is an expectation that is never
 /// evaluated.
 #[test]

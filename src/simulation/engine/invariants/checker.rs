@@ -375,7 +375,8 @@ impl InvariantChecker {
         let checked = datagrams::datagrams_go_to_members_only(hosts, &self.views, node, recipients);
         self.record_result(context, node, checked);
         let now = hosts[node].time(context.now);
-        let live = self.views.live(node);
+        // A member is in the probe order only after its address is validated.
+        let live = process.membership.swim().view().validated_len() - 1;
         let live_max = self.views.live_max(node);
         let history = self.history_mut(node);
         let probed =

@@ -10,6 +10,9 @@ use crate::transcript::Transcript;
 use phalanx_gossip::member::{MemberState, MemberVersion};
 use phalanx_protocol::membership::{MemberMetadata, Membership};
 
+/// The highest score of local health that late acks alone cause.
+const LATE_ACKS_SCORE_MAX: u32 = 2;
+
 /// The time that a network has to recover, and the nodes that belong together.
 #[derive(Clone, Debug)]
 pub struct RecoveryOptions {
@@ -76,7 +79,11 @@ fn check_view(
         checked.map_err(|failure| failure.about(*subject))?;
     }
     let swim = membership.swim();
-    local_health_recovers(swim.prober().awareness())?;
+    let timeout = hosts[observer].options().params.probe_timeout;
+    let round_trip = |id: &str| swim.prober().peer_stats(id)?.round_trip;
+    let mut members = swim.members();
+    let has_late_acks = members.any(|member| round_trip(member.id().as_str()) > Some(timeout));
+    local_health_recovers(swim.prober().awareness(), has_late_acks)?;
     gossip_queue_empties(swim.queue().len())
 }
 
@@ -154,9 +161,17 @@ fn crashes_are_detected(state: Option<MemberState>) -> Result<(), InvariantFailu
     })
 }
 
-/// Checks that the score of local health is back at 0.
-fn local_health_recovers(score: u32) -> Result<(), InvariantFailure> {
-    Invariant::LocalHealthRecovers.require(score == 0, || ("0", score.to_string()))
+/// Checks that the score of local health is back at 0. If a round trip exceeds the probe timeout,
+/// late acks raise the score on purpose.
+fn local_health_recovers(score: u32, has_late_acks: bool) -> Result<(), InvariantFailure> {
+    let max = if has_late_acks {
+        LATE_ACKS_SCORE_MAX
+    } else {
+        0
+    };
+    Invariant::LocalHealthRecovers.require(score <= max, || {
+        (format!("at most {max}"), score.to_string())
+    })
 }
 
 /// Checks that no update is still waiting to be sent.
