@@ -315,7 +315,16 @@ impl LoadedScenario {
             });
         for overrides in restarts.map(Some).chain([None]) {
             for (_, member) in node_table.groups() {
-                member.settings(overrides, &file)?;
+                let voters = member.settings(overrides, &file)?.voters;
+                if let Some(message) = node_table.find_unknown_voter(&voters) {
+                    let config = overrides.or_else(|| member.config.last());
+                    let line = config.map_or(1, |config| config.0.referenced.line());
+                    return Err(ScenarioError::Invalid {
+                        file,
+                        line,
+                        message,
+                    });
+                }
             }
         }
         Ok(Self {

@@ -159,6 +159,16 @@ const ERRORS: &[(&str, &str, &str)] = &[
         "6: cluster.clusterName is no setting",
     ),
     (
+        "{count: 4}",
+        "{count: 4, config: {zeebe.broker.cluster.voters: [1, 2, 9]}}",
+        "6: no node has the id of the voter 9",
+    ),
+    (
+        "{count: 4}",
+        "{count: 4, config: {zeebe.broker.cluster.voters: [0, 2, 4]}}",
+        "6: no node has the id of the voter 0",
+    ),
+    (
         "at: 5s, partition:",
         "partition:",
         "8: write at, after or every",

@@ -10,7 +10,7 @@ use super::plan::PlanStep;
 use crate::model::rng::SimRng;
 use crate::scenario::spec::certificate::{CaRegistry, CertificateSpec};
 use crate::scenario::spec::selector::{NodeSelector, NodeSpec, NodeTable, node_number};
-use crate::scenario::spec::settings::ConfigOverrides;
+use crate::scenario::spec::settings::{ConfigOverrides, are_default_voters, member_id};
 use crate::scenario::{ScenarioCase, ScenarioFailure};
 use crate::{
     InvariantViolation, LinkConfig, Network, NetworkOptions, NodeId, RecoveryOptions, RuleId,
@@ -180,18 +180,15 @@ fn name(node: NodeId) -> MemberId {
 /// Returns the options of a node. `n3` is the broker with node id 3 at 10.0.0.3, or the gateway
 /// `n3` at that address.
 fn options(config: NodeConfig, node: NodeId, trust: Option<&TlsContext>) -> MembershipOptions {
-    let broker = |number: usize| MemberId::new(&number.to_string()).expect("digits");
-    let id = match config.role {
-        Role::Broker => broker(node.index() + 1),
-        Role::Gateway => name(node),
-    };
+    let id = member_id(node, config.role);
     let token = config.token.as_ref().map(|source| {
         let loaded = source.load("the join token");
         loaded.expect("the configuration has checked it, and takes no file")
     });
     // `clusterSize` numbers the voters from 0, but the brokers of a scenario are numbered from 1.
-    let voters = if config.voters.contains(&broker(0)) {
-        (1..=config.voters.len()).map(broker).collect()
+    let voters = if are_default_voters(&config.voters) {
+        let brokers = (0..).map(|number| member_id(NodeId(number), Role::Broker));
+        brokers.take(config.voters.len()).collect()
     } else {
         config.voters.clone()
     };

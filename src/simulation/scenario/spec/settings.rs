@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use serde_saphyr::Spanned;
 
-use super::selector::NodeSpec;
+use super::selector::{NodeSpec, NodeTable, node_number};
 use super::validate::ScenarioLineError;
 use crate::NodeId;
 use crate::model::rng::SimRng;
 use crate::scenario::ScenarioCase;
 use phalanx_config::source::yaml::{YamlContent, YamlKey, YamlNode};
 use phalanx_config::{ConfigError, FilePosition};
-use phalanx_gossip::member::Role;
+use phalanx_gossip::member::{MemberId, Role};
 use phalanx_node::NodeConfig;
 
 /// Settings, as in a configuration file.
@@ -67,6 +67,39 @@ fn node(value: &Json, at: FilePosition) -> YamlNode {
         other => YamlContent::Scalar(other.to_string()),
     };
     YamlNode { at, content }
+}
+
+/// Returns the member id of a node. `n3` is the broker with node id 3, or the gateway `n3`.
+pub(crate) fn member_id(node: NodeId, role: Role) -> MemberId {
+    let id = match role {
+        Role::Broker => node_number(node).to_string(),
+        Role::Gateway => format!("n{}", node_number(node)),
+    };
+    MemberId::new(&id).expect("letters and digits")
+}
+
+/// Returns whether these are the voters 0, 1 and so on, which `clusterSize` gives.
+pub(crate) fn are_default_voters(voters: &[MemberId]) -> bool {
+    let mut numbered = voters.iter().zip(0_usize..);
+    numbered.all(|(voter, number)| voter.as_str() == number.to_string())
+}
+
+impl NodeTable {
+    /// Returns an explanation if a node's settings name a voter that does not exist.
+    pub(crate) fn find_unknown_voter(&self, voters: &[MemberId]) -> Option<String> {
+        if are_default_voters(voters) {
+            return None;
+        }
+        let ids = || {
+            self.members()
+                .map(|(node, spec)| member_id(node, spec.role))
+        };
+        let unknown = voters.iter().find(|voter| ids().all(|id| id != **voter))?;
+        Some(format!(
+            "no node has the id of the voter {unknown}; the broker n1 has the id 1, and the gateway \
+             n2 has the id n2"
+        ))
+    }
 }
 
 impl NodeSpec {
