@@ -60,7 +60,9 @@ pub enum FaultEffect {
     Reject,
     /// This share of packets takes a second latency.
     Reorder(Probability),
-    /// Any two nodes have only this bandwidth, in each direction.
+    /// Any two nodes have only this bandwidth, in each direction. Simulated TCP has no window, so
+    /// one large write fills the queue. Datagrams are then lost, and healthy members can be
+    /// declared dead, which would not happen on a real network.
     Throttle(Bandwidth),
 }
 
