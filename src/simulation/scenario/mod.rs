@@ -60,7 +60,9 @@ pub use spec::timeline::{FaultSchedule, TimeRef, TimelineEntry};
 pub use spec::units::{BitRate, ByteSize, DurationSpec, Percentage, Ppm};
 
 pub(crate) use execution::shrink::drop_ranges;
-pub(crate) use spec::chaos::FaultKinds;
+#[cfg(test)]
+pub(crate) use spec::chaos::FaultKind;
+pub(crate) use spec::chaos::FaultMix;
 
 use crate::NodeId;
 use phalanx_config::ConfigError;

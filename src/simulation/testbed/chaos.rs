@@ -5,10 +5,12 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::future::pending;
+use std::future::{pending, ready};
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::JoinHandle;
+use futures_util::future::BoxFuture;
+use tokio::task::{JoinError, JoinHandle};
 use tokio::time::sleep;
 
 use super::Testbed;
@@ -17,7 +19,7 @@ use super::run::TestError;
 use crate::model::nodes::NodeId;
 use crate::model::rng::SimRng;
 use crate::scenario::{
-    ChaosSpec, DurationSpec, FaultAction, FaultKinds, FaultSpec, LoadedScenario, RestartSpec,
+    ChaosSpec, DurationSpec, FaultAction, FaultMix, FaultSpec, LoadedScenario, RestartSpec,
     RunPlan, TimelineEntry,
 };
 use phalanx_node::NodeBuilder;
@@ -26,6 +28,9 @@ use phalanx_node::NodeBuilder;
 const TIMER_SLACK: Duration = Duration::from_millis(10);
 /// The most attempts to draw at least one fault.
 const DRAWS_MAX: usize = 1_000;
+
+/// The handle that the program of each member's current process has returned, or will return.
+type ProgramHandles<T> = BTreeMap<NodeId, BoxFuture<'static, Result<T, JoinError>>>;
 
 /// A chaos test: a program runs on several members, and the seed draws their faults.
 /// [`Testbed::chaos`] creates it.
@@ -55,6 +60,7 @@ pub struct Chaos {
     duration: Duration,
     mean_gap: Duration,
     max_at_once: u32,
+    mix: FaultMix,
     replay: Option<String>,
 }
 
@@ -75,6 +81,7 @@ impl Testbed {
             duration: Duration::from_secs(30),
             mean_gap: Duration::from_secs(3),
             max_at_once: 2,
+            mix: FaultMix::of_testbeds(),
             replay: None,
         }
     }
@@ -87,6 +94,13 @@ impl Testbed {
             .iter()
             .flat_map(fault_lines)
             .collect()
+    }
+
+    /// Returns the steps of the faults of the chaos test.
+    #[cfg(test)]
+    pub(crate) fn chaos_steps(&self) -> Vec<crate::scenario::PlanStep> {
+        let plan = self.chaos_plan.lock();
+        plan.iter().flat_map(|plan| plan.steps.clone()).collect()
     }
 
     /// Returns the time at which the last fault of the chaos test ends.
@@ -115,6 +129,13 @@ impl Chaos {
     /// Sets the most faults at the same time. The default is 2.
     pub const fn max_at_once(mut self, faults: u32) -> Self {
         self.max_at_once = faults;
+        self
+    }
+
+    /// Sets the faults to draw from.
+    #[cfg(test)]
+    pub(crate) fn mix(mut self, mix: FaultMix) -> Self {
+        self.mix = mix;
         self
     }
 
@@ -161,6 +182,22 @@ impl Chaos {
         T: Send + 'static,
         F: Future<Output = Result<T, Box<dyn Error + Send + Sync>>> + Send + 'static,
     {
+        self.run_with_shutdown(program, |_| ready(())).await
+    }
+
+    /// Like [`Chaos::run`], but a graceful restart first calls `shutdown` in the member's process,
+    /// with the handle that the program has returned. The process ends when that future returns.
+    /// It is killed if the member's next start is due earlier.
+    pub(crate) async fn run_with_shutdown<T, F, G>(
+        self,
+        program: impl Fn(String, NodeBuilder) -> F,
+        shutdown: fn(T) -> G,
+    ) -> Result<Vec<T>, Box<dyn Error + Send + Sync>>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, Box<dyn Error + Send + Sync>>> + Send + 'static,
+        G: Future<Output = ()> + Send + 'static,
+    {
         let testbed = &self.testbed;
         // All hosts exist before the first start, so that each node has all others as contacts.
         for node in NodeId::first(self.members) {
@@ -171,8 +208,12 @@ impl Chaos {
         let start = |node| {
             let id = name(node);
             let started = program(id.clone(), testbed.node(&id));
-            testbed.spawn(id, async {
-                let error = match started.await {
+            let starting = Arc::clone(&testbed.starting);
+            starting.lock().insert(node);
+            testbed.spawn(id, async move {
+                let returned = started.await;
+                starting.lock().remove(&node);
+                let error = match returned {
                     Ok(handle) => return handle,
                     Err(error) => format!("the program has returned an error: {error}"),
                 };
@@ -182,19 +223,21 @@ impl Chaos {
                 pending().await
             })
         };
-        let mut handles = Vec::new();
-        for started in NodeId::first(self.members).map(start).collect::<Vec<_>>() {
-            handles.push(started.await?);
+        let mut handles = ProgramHandles::new();
+        let starts: Vec<_> = NodeId::first(self.members).map(start).collect();
+        for (node, started) in NodeId::first(self.members).zip(starts) {
+            handles.insert(node, Box::pin(ready(Ok(started.await?))));
         }
         let begin = Duration::from_secs(testbed.elapsed().as_secs() + 1);
         let plan = self.plan(begin)?;
         *testbed.chaos_plan.lock() = Some(plan.clone());
-        let restarts = self.execute(plan, start).await?;
+        self.execute(plan, &mut handles, start, shutdown).await?;
         sleep((begin + self.duration).saturating_sub(testbed.elapsed())).await;
-        for (node, started) in restarts {
-            handles[node.index()] = started.await?;
+        let mut returned = Vec::new();
+        for handle in handles.into_values() {
+            returned.push(handle.await?);
         }
-        Ok(handles)
+        Ok(returned)
     }
 
     /// Returns the steps of the faults, which are drawn or replayed.
@@ -248,7 +291,7 @@ impl Chaos {
         };
         let nodes: Vec<_> = NodeId::first(self.members).collect();
         let mut faults: Vec<TimelineEntry> = Vec::new();
-        for mut fault in spec.entries(begin, &nodes, FaultKinds::All, rng) {
+        for mut fault in spec.entries(begin, &nodes, &self.mix, rng) {
             // The clocks of the testbed count whole milliseconds.
             for DurationSpec(time) in fault.when.at.iter_mut().chain(&mut fault.when.lasts) {
                 *time = Duration::new(time.as_secs(), time.subsec_millis() * 1_000_000);
@@ -266,15 +309,17 @@ impl Chaos {
         faults.iter().map(TimelineEntry::to_line).collect()
     }
 
-    /// Executes each step at its time. Returns the last start of each member that was restarted.
-    async fn execute<T>(
+    /// Executes each step at its time, and replaces the handles of members that restart.
+    async fn execute<T: Send + 'static, G: Future<Output = ()> + Send + 'static>(
         &self,
         plan: RunPlan,
+        handles: &mut ProgramHandles<T>,
         start: impl Fn(NodeId) -> JoinHandle<T>,
-    ) -> Result<BTreeMap<NodeId, JoinHandle<T>>, TestError> {
+        shutdown: fn(T) -> G,
+    ) -> Result<(), TestError> {
         let testbed = &self.testbed;
         let mut rules = BTreeMap::new();
-        let mut restarts = BTreeMap::new();
+        let mut exits = BTreeMap::new();
         for step in plan.steps.into_iter().filter(|step| step.entry.is_some()) {
             sleep(step.at.saturating_sub(testbed.elapsed())).await;
             let names = |nodes: Vec<NodeId>| nodes.into_iter().map(name);
@@ -290,18 +335,50 @@ impl Chaos {
                     }
                 }
                 FaultAction::Crash(nodes) => names(nodes).for_each(|id| testbed.crash(id)),
+                FaultAction::Leave(nodes) => {
+                    for node in nodes {
+                        let handle = handles.remove(&node).ok_or("a member leaves twice")?;
+                        exits.insert(node, self.exit_after(node, handle, shutdown));
+                    }
+                }
                 FaultAction::Pause(nodes) => names(nodes).for_each(|id| testbed.pause(id)),
                 FaultAction::Resume(nodes) => names(nodes).for_each(|id| testbed.resume(id)),
                 FaultAction::Start(nodes) => {
-                    restarts.extend(nodes.into_iter().map(|node| (node, start(node))));
+                    for node in nodes {
+                        if let Some(exit) = exits.remove(&node).filter(|exit| !exit.is_finished()) {
+                            exit.abort();
+                            testbed.kill(node);
+                        }
+                        handles.insert(node, Box::pin(start(node)));
+                    }
                 }
                 action => {
-                    let remedy = "use faults of links, blackhole, crash, pause or restart";
+                    let remedy = "use faults of links, blackhole, crash, leave, pause or restart";
                     return Err(format!("a testbed cannot do {action:?}; {remedy}").into());
                 }
             }
         }
-        Ok(restarts)
+        Ok(())
+    }
+
+    /// Runs `shutdown` in the process of a member. The returned task then ends the process.
+    fn exit_after<T: Send + 'static, G: Future<Output = ()> + Send + 'static>(
+        &self,
+        node: NodeId,
+        handle: BoxFuture<'static, Result<T, JoinError>>,
+        shutdown: fn(T) -> G,
+    ) -> JoinHandle<()> {
+        let testbed = self.testbed.clone();
+        let stopping = testbed.spawn(name(node), async move {
+            if let Ok(handle) = handle.await {
+                shutdown(handle).await;
+            }
+        });
+        tokio::spawn(async move {
+            if stopping.await.is_ok() {
+                testbed.exit(node);
+            }
+        })
     }
 }
 
@@ -315,6 +392,7 @@ fn process_of(fault: &TimelineEntry) -> Option<String> {
     match &fault.what {
         FaultSpec::Blackhole(nodes)
         | FaultSpec::Crash(nodes)
+        | FaultSpec::Leave(nodes)
         | FaultSpec::Pause(nodes)
         | FaultSpec::Restart(RestartSpec { nodes, .. }) => Some(nodes.to_string()),
         _ => None,

@@ -26,6 +26,7 @@ mod run;
 mod sockets;
 mod summary;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -83,6 +84,8 @@ pub struct Testbed {
     replay: Option<String>,
     /// The plan of the chaos test, once its faults have begun.
     chaos_plan: Arc<Mutex<Option<RunPlan>>>,
+    /// The members whose program the chaos test has started, and which has not returned its handle.
+    starting: Arc<Mutex<BTreeSet<NodeId>>>,
 }
 
 // Members.
@@ -95,6 +98,7 @@ impl Testbed {
             time_limit: watch::Sender::new(TIME_LIMIT),
             replay,
             chaos_plan: Arc::default(),
+            starting: Arc::default(),
         }
     }
 
@@ -186,9 +190,22 @@ impl Testbed {
     /// If the member's process runs nothing, or if its node was started outside that process.
     #[track_caller]
     pub fn crash(&self, id: impl ToString) {
-        let node = self.process_of(&id.to_string());
-        self.network.lock().kill(node);
+        self.kill(self.process_of(&id.to_string()));
+    }
+
+    fn kill(&self, node: NodeId) {
+        self.network.lock().close_ports(node, "crashes");
+        self.network.lock().defer_closes(node);
         self.processes.crash(node);
+        self.network.lock().close_sockets(node);
+    }
+
+    /// Ends a process as if its `main` had returned. A node that still runs can send its last
+    /// datagrams, which say that it leaves.
+    fn exit(&self, node: NodeId) {
+        self.network.lock().defer_closes(node);
+        self.processes.crash(node);
+        self.network.lock().close_ports(node, "exits");
         self.network.lock().close_sockets(node);
     }
 
@@ -392,6 +409,14 @@ impl Testbed {
             had_connections,
             "member {id} has no connection; wait until it has joined"
         );
+    }
+
+    /// Sets the link from one member to another, which applies unless a rule overrides it. Creates
+    /// their hosts if they are new.
+    #[cfg(test)]
+    pub(crate) fn set_link(&self, from: &str, to: &str, link: crate::LinkConfig) {
+        let (from, to) = (self.host(from), self.host(to));
+        self.network.lock().set_link(from, to, link);
     }
 
     /// Returns false if an active rule drops all packets from one member to another. This ignores

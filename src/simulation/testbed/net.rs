@@ -166,17 +166,22 @@ impl SimNet {
         self.running.apply(now, node, change, &mut self.transcript);
     }
 
-    /// Closes the ports of a process that is killed. The process sends nothing more.
-    pub(super) fn kill(&mut self, node: NodeId) {
-        self.record_activity(node, ProcessState::Down, "crashes");
+    /// Closes the ports of a process that ends. The process sends nothing more.
+    pub(super) fn close_ports(&mut self, node: NodeId, text: &str) {
+        self.record_activity(node, ProcessState::Down, text);
         self.running.remove(node);
         let host = &mut self.hosts[node.index()];
         host.listeners.clear();
         host.udp_sockets.clear();
-        host.pending_closes = Some(BTreeMap::new());
     }
 
-    /// Closes the connections of a process that was killed, in an order that is always the same.
+    /// Defers the closing of a process's connections until [`Self::close_sockets`], because tokio
+    /// drops the tasks of a runtime in an order that cannot be repeated.
+    pub(super) fn defer_closes(&mut self, node: NodeId) {
+        self.hosts[node.index()].pending_closes = Some(BTreeMap::new());
+    }
+
+    /// Closes the connections of a process that has ended, in an order that is always the same.
     pub(super) fn close_sockets(&mut self, node: NodeId) {
         for (end, is_unread) in self.hosts[node.index()]
             .pending_closes
@@ -237,6 +242,11 @@ impl SimNet {
     pub(super) fn add_rule(&mut self, rule: FaultRule) -> RuleId {
         let now = self.now();
         self.fabric.add_rule(now, rule, &mut self.transcript)
+    }
+
+    #[cfg(test)]
+    pub(super) fn set_link(&mut self, from: NodeId, to: NodeId, link: LinkConfig) {
+        self.fabric.set_link(from, to, link);
     }
 
     /// Returns the active rules.

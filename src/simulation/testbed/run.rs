@@ -255,6 +255,10 @@ async fn enforce_time_limit(
                 None => format!("  the test waits in {call}"),
             }),
     );
+    for node in testbed.starting.lock().iter() {
+        let name = net.transcript.name_of(*node);
+        lines.push(format!("  the program of member {name} has not returned"));
+    }
     if lines.len() == 1 {
         lines.push("  it waits for something other than a view, a join or a quorum".to_owned());
     }

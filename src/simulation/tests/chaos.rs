@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::secs;
 use super::testbed_failures::{TestResult, assert_contains, failure_of};
 use crate::{ProcessState, Testbed, for_each_seed};
-use phalanx_gossip::member::MemberId;
+use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_node::transport::Transport;
 use phalanx_node::{Node, NodeBuilder, Request};
 use phalanx_test_support::seeds;
@@ -214,6 +214,38 @@ fn chaos_crash_restarts_program() {
 }
 
 #[test]
+fn chaos_leave_restarts_program_gracefully() {
+    let starts = during_fault("leave: n2, for: 3s", async |network, nodes| {
+        sleep(Duration::from_millis(100)).await;
+        assert_eq!(network.process_state("n2"), ProcessState::Down);
+        let seen = nodes[0].member(nodes[1].local().id()).unwrap();
+        assert_eq!(seen.state(), MemberState::Left);
+    });
+    assert_eq!(starts, ["n1", "n2", "n3", "n2"]);
+}
+
+#[test]
+fn chaos_kills_program_whose_shutdown_hangs() {
+    for_each_seed([1], async |network| {
+        let chaos = network.chaos(2).duration(secs(4));
+        let chaos = chaos.replay("- {at: 2s, for: 2s, leave: n2}");
+        let hang = |node: Node| async move {
+            node.drain(secs(1)).await;
+            std::future::pending().await
+        };
+        let run = chaos.run_with_shutdown(|_, builder| echo_server(builder), hang);
+        let observe = async {
+            sleep(secs(3)).await;
+            assert_eq!(network.process_state("n2"), ProcessState::Up);
+        };
+        let nodes = tokio::join!(biased; run, observe).0?;
+        nodes[0].wait_until(|live| live.len() == 2).await?;
+        assert_contains(&network.transcript().to_string(), &["n2: crashes"]);
+        Ok(())
+    });
+}
+
+#[test]
 fn chaos_pause_stops_program_without_restart() {
     let starts = during_fault("pause: n2, for: 3s", async |network, nodes| {
         assert_eq!(network.process_state("n2"), ProcessState::Paused);
@@ -341,6 +373,23 @@ fn error_of_program_fails_seed() {
         Ok(())
     });
     assert_contains(&text, &["returned an error: no disk", "in member n1"]);
+}
+
+#[test]
+fn hang_names_programs_that_have_not_returned() {
+    let text = failure_of(async |network| {
+        network.set_time_limit(secs(5));
+        let program = |id, _| async move {
+            if id == "n2" {
+                std::future::pending::<()>().await;
+            }
+            idle().await
+        };
+        network.chaos(2).run(program).await?;
+        Ok(())
+    });
+    assert_contains(&text, &["the program of member n2 has not returned"]);
+    assert!(!text.contains("member n1 has not returned"), "{text}");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::action::FaultAction;
 use super::expand::{expand_fault, start_each, undo_action};
 use crate::model::rng::SimRng;
-use crate::scenario::spec::chaos::FaultKinds;
+use crate::scenario::spec::chaos::FaultMix;
 use crate::scenario::spec::fault::{FaultSpec, RestartSpec, RollingRestartSpec};
 use crate::scenario::spec::scenario::Scenario;
 use crate::scenario::spec::selector::{NodeSelector, NodeTable, node_number};
@@ -197,7 +197,9 @@ fn split_entry(
     rng: &mut SimRng,
 ) -> Vec<TimelineEntry> {
     match &entry.what {
-        FaultSpec::Chaos(chaos) => chaos.entries(at, &node_table.all(), FaultKinds::Scenario, rng),
+        FaultSpec::Chaos(chaos) => {
+            chaos.entries(at, &node_table.all(), &FaultMix::of_scenarios(), rng)
+        }
         FaultSpec::RollingRestart(RollingRestartSpec { nodes, down, gap }) => {
             let nodes = node_table.select(nodes, rng);
             let restart = |(node, number): (&NodeId, u32)| {

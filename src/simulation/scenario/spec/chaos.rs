@@ -1,11 +1,12 @@
 //! [`ChaosSpec`]: random faults. The seed draws them as entries of the timeline, so a person could
 //! have written the same faults.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::fault::{FaultSpec, LinkDirection, RestartSpec};
+use super::fault::{CutSpec, FaultSpec, LinkDirection, RestartSpec};
 use super::link::{LatencyRange, LatencySpec, LinkSpec, LossSpec};
 use super::selector::NodeSelector;
 use super::timeline::TimelineEntry;
@@ -37,14 +38,88 @@ const FAULT_DURATION_MAX: Duration = Duration::from_secs(15);
 const FAULT_DURATION_MIN: Duration = Duration::from_millis(100);
 /// The longest latency of a slow network, in milliseconds.
 const LATENCY_MAX_MS: u64 = 500;
+/// The shortest turn of one node in a rolling restart. It is down for half of its turn.
+const ROLLING_TURN_MIN: Duration = Duration::from_secs(2);
 
-/// The kinds of faults to draw from. The value is their number.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum FaultKinds {
-    /// The kinds of scenarios. A further kind would change what each of their seeds draws.
-    Scenario = 7,
-    /// Also one-way cuts and latency.
-    All = 9,
+/// A kind of random fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FaultKind {
+    /// A firewall forgets the connections of a node.
+    Blackhole,
+    Crash,
+    /// The link between two nodes is cut.
+    Cut,
+    /// The nodes are in three sites, and the link between two sites is cut.
+    CutSites,
+    /// A node can send, but receives nothing.
+    Deaf,
+    Isolate,
+    Latency,
+    /// A graceful restart.
+    Leave,
+    Loss,
+    /// A node receives, but can send nothing.
+    Mute,
+    /// One direction of the link between two nodes is cut.
+    Oneway,
+    Partition,
+    Pause,
+    /// A firewall rejects everything between two nodes.
+    Reject,
+    Restart,
+    /// One node after the other restarts gracefully.
+    RollingRestart,
+    /// A node restarts while its link with another node is cut or rejected.
+    StartBehindCut,
+}
+
+impl FaultKind {
+    /// All kinds. Their order decides what each seed draws.
+    pub(crate) const ALL: &[Self] = &[
+        Self::Crash,
+        Self::Isolate,
+        Self::Loss,
+        Self::Partition,
+        Self::Pause,
+        Self::Blackhole,
+        Self::Restart,
+        Self::Oneway,
+        Self::Latency,
+        Self::Cut,
+        Self::Reject,
+        Self::Leave,
+        Self::CutSites,
+        Self::Deaf,
+        Self::Mute,
+        Self::RollingRestart,
+        Self::StartBehindCut,
+    ];
+}
+
+/// The faults to draw from.
+#[derive(Clone, Debug)]
+pub(crate) struct FaultMix {
+    pub(crate) kinds: Vec<FaultKind>,
+    /// The shortest and the longest fault.
+    pub(crate) durations: RangeInclusive<Duration>,
+}
+
+impl FaultMix {
+    /// Returns the faults of scenarios.
+    pub(crate) fn of_scenarios() -> Self {
+        Self {
+            kinds: FaultKind::ALL[..7].to_vec(),
+            durations: FAULT_DURATION_MIN..=FAULT_DURATION_MAX,
+        }
+    }
+
+    /// Returns the faults of chaos tests.
+    pub(crate) fn of_testbeds() -> Self {
+        Self {
+            kinds: FaultKind::ALL[..9].to_vec(),
+            durations: FAULT_DURATION_MIN..=FAULT_DURATION_MAX,
+        }
+    }
 }
 
 impl ChaosSpec {
@@ -53,25 +128,23 @@ impl ChaosSpec {
         &self,
         start: Duration,
         nodes: &[NodeId],
-        kinds: FaultKinds,
+        mix: &FaultMix,
         rng: &mut SimRng,
     ) -> Vec<TimelineEntry> {
         let until = self.until.0;
         let gap_max = self.mean_gap.0 * 2;
         let mut entries: Vec<TimelineEntry> = Vec::new();
         let mut at = start + rng.up_to(gap_max);
-        while at + FAULT_DURATION_MIN < until {
-            let left = (until - at).min(FAULT_DURATION_MAX);
-            let lasts = FAULT_DURATION_MIN + rng.up_to(left - FAULT_DURATION_MIN);
-            let fault = random_fault(nodes, kinds, rng);
-            let active = entries.iter().filter(|entry| entry.end() > at).count();
-            if active < self.max_at_once as usize {
-                let is_one_shot = fault.is_one_shot();
-                entries.push(TimelineEntry::once(
-                    at,
-                    (!is_one_shot).then_some(lasts),
-                    fault,
-                ));
+        let (shortest, longest) = (*mix.durations.start(), *mix.durations.end());
+        while at + shortest < until {
+            let lasts = shortest + rng.up_to((until - at).min(longest) - shortest);
+            let kind = mix.kinds[rng.below(mix.kinds.len())];
+            let drawn = random_entries(kind, at, lasts, nodes, rng);
+            let is_active = |entry: &&TimelineEntry| {
+                (entry.when.at.unwrap_or_default().0..entry.end()).contains(&at)
+            };
+            if entries.iter().filter(is_active).count() < self.max_at_once as usize {
+                entries.extend(drawn);
             }
             at += rng.up_to(gap_max);
         }
@@ -79,43 +152,101 @@ impl ChaosSpec {
     }
 }
 
-fn random_fault(nodes: &[NodeId], kinds: FaultKinds, rng: &mut SimRng) -> FaultSpec {
-    let one = |rng: &mut SimRng| NodeSelector::from_nodes(&nodes[rng.below(nodes.len())..][..1]);
-    match rng.below(kinds as usize) {
-        0 => FaultSpec::Crash(one(rng)),
-        1 => FaultSpec::Isolate(one(rng)),
-        2 => FaultSpec::Link(loss(1 + rng.below(50))),
-        3 => {
-            let side = |rng: &mut SimRng| rng.below(2) == 0;
-            let (left, right): (Vec<_>, Vec<_>) = nodes.iter().partition(|_| side(rng));
-            let sides = [left, right].into_iter().filter(|side| !side.is_empty());
-            FaultSpec::Partition(sides.map(|side| NodeSelector::from_nodes(&side)).collect())
-        }
-        4 => FaultSpec::Pause(one(rng)),
-        5 => FaultSpec::Blackhole(one(rng)),
-        6 => FaultSpec::Restart(RestartSpec {
-            nodes: one(rng),
+/// Draws the nodes of a fault. Most kinds are one entry of the timeline.
+fn random_entries(
+    kind: FaultKind,
+    at: Duration,
+    lasts: Duration,
+    nodes: &[NodeId],
+    rng: &mut SimRng,
+) -> Vec<TimelineEntry> {
+    let only = |node| NodeSelector::from_nodes(&[node]);
+    let one = |rng: &mut SimRng| only(nodes[rng.below(nodes.len())]);
+    let two = |rng: &mut SimRng| {
+        let mut others = nodes.to_vec();
+        let first = others.remove(rng.below(nodes.len()));
+        // In a scenario with one node, its link with itself is cut, which has no effect.
+        let second = others.get(rng.below(others.len().max(1)));
+        [first, second.copied().unwrap_or(first)]
+    };
+    let between = |[a, b]: [NodeSelector; 2]| CutSpec {
+        a,
+        b,
+        protocol: None,
+    };
+    let oneway = |from, to| {
+        let protocol = None;
+        FaultSpec::Oneway(LinkDirection { from, to, protocol })
+    };
+    let restart = |nodes| {
+        FaultSpec::Restart(RestartSpec {
+            nodes,
             down: DurationSpec::default(),
             config: None,
-        }),
-        7 => {
-            let mut others = nodes.to_vec();
-            let from = others.remove(rng.below(nodes.len()));
-            let to = others[rng.below(others.len())];
-            FaultSpec::Oneway(LinkDirection {
-                from: Some(NodeSelector::from_nodes(&[from])),
-                to: Some(NodeSelector::from_nodes(&[to])),
-                protocol: None,
-            })
+        })
+    };
+    let entry = |fault: FaultSpec| {
+        let lasts = (!fault.is_one_shot()).then_some(lasts);
+        TimelineEntry::once(at, lasts, fault)
+    };
+    vec![entry(match kind {
+        FaultKind::Blackhole => FaultSpec::Blackhole(one(rng)),
+        FaultKind::Crash => FaultSpec::Crash(one(rng)),
+        FaultKind::Cut => FaultSpec::Cut(between(two(rng).map(only))),
+        FaultKind::CutSites => {
+            let firsts = two(rng);
+            let mut sites = firsts.map(|first| vec![first]);
+            for node in nodes.iter().filter(|node| !firsts.contains(node)) {
+                if let Some(site) = sites.get_mut(rng.below(3)) {
+                    site.push(*node);
+                }
+            }
+            FaultSpec::Cut(between(sites.map(|site| NodeSelector::from_nodes(&site))))
         }
-        _ => {
+        FaultKind::Deaf => oneway(None, Some(one(rng))),
+        FaultKind::Isolate => FaultSpec::Isolate(one(rng)),
+        FaultKind::Latency => {
             let max = Duration::from_millis(rng.between(10, LATENCY_MAX_MS));
             FaultSpec::Link(LinkSpec {
                 latency: Some(LatencySpec::Range(LatencyRange(max / 2, max))),
                 ..LinkSpec::default()
             })
         }
-    }
+        FaultKind::Leave => FaultSpec::Leave(one(rng)),
+        FaultKind::Loss => FaultSpec::Link(loss(1 + rng.below(50))),
+        FaultKind::Mute => oneway(Some(one(rng)), None),
+        FaultKind::Oneway => {
+            let [from, to] = two(rng).map(only);
+            oneway(Some(from), Some(to))
+        }
+        FaultKind::Partition => {
+            let side = |rng: &mut SimRng| rng.below(2) == 0;
+            let (left, right): (Vec<_>, Vec<_>) = nodes.iter().partition(|_| side(rng));
+            let sides = [left, right].into_iter().filter(|side| !side.is_empty());
+            FaultSpec::Partition(sides.map(|side| NodeSelector::from_nodes(&side)).collect())
+        }
+        FaultKind::Pause => FaultSpec::Pause(one(rng)),
+        FaultKind::Reject => FaultSpec::Reject(between(two(rng).map(only))),
+        FaultKind::Restart => restart(one(rng)),
+        FaultKind::RollingRestart => return rolling_restart(at, lasts, nodes),
+        FaultKind::StartBehindCut => {
+            let ends = two(rng);
+            let cut = [FaultSpec::Cut, FaultSpec::Reject][rng.below(2)](between(ends.map(only)));
+            return vec![entry(cut), entry(restart(only(ends[0])))];
+        }
+    })]
+}
+
+/// Restarts as many nodes gracefully as fit into `lasts`, and at least one.
+fn rolling_restart(at: Duration, lasts: Duration, nodes: &[NodeId]) -> Vec<TimelineEntry> {
+    let count = u32::try_from(nodes.len()).unwrap_or(u32::MAX);
+    let turn = (lasts / count).max(ROLLING_TURN_MIN).min(lasts);
+    let turns = (0..).take_while(|number| turn * (number + 1) <= lasts);
+    let leave = |(node, number): (&NodeId, u32)| {
+        let fault = FaultSpec::Leave(NodeSelector::from_nodes(&[*node]));
+        TimelineEntry::once(at + turn * number, Some(turn / 2), fault)
+    };
+    nodes.iter().zip(turns).map(leave).collect()
 }
 
 fn loss(percent: usize) -> LinkSpec {
