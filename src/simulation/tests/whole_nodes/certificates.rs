@@ -3,33 +3,38 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::MEMBERS;
+use super::name;
+use super::setup::{Security, Setup};
 use crate::{CertValidity, CertificateAuthority, NodeCertificate, Transcript};
 use phalanx_trust::{InlinePem, SystemRoots, TlsConfig};
 
-/// Each renewal has a new key. With odd seeds, each member has its own certificate. With even seeds,
-/// they share one, as pods share a Secret of Kubernetes, and get each renewal at different times.
+/// Each renewal has a new key. Members that share a certificate, as pods share a Secret of
+/// Kubernetes, get each renewal at different times.
 pub(super) struct Certificates {
     authority: CertificateAuthority,
     validity: CertValidity,
+    ids: Vec<String>,
     /// The newest certificate, if the members share it.
     shared: Option<NodeCertificate>,
     files: BTreeMap<String, NodeCertificate>,
 }
 
 impl Certificates {
-    pub(super) fn new(run: &Transcript) -> Self {
+    pub(super) fn new(run: &Transcript, setup: &Setup) -> Self {
         let hour = Duration::from_secs(3_600);
         let validity = CertValidity::lasting(run.start() - hour, hour * 24 * 365);
         let mut authority = CertificateAuthority::new(run.seed(), "chaos", validity);
-        let is_shared = run.seed().is_multiple_of(2);
+        let ids: Vec<_> = setup.nodes().map(name).collect();
+        let names: Vec<_> = ids.iter().map(String::as_str).collect();
+        let is_shared = setup.security == Security::SharedCertificate;
         let mut certificates = Self {
-            shared: is_shared.then(|| authority.issue("all", validity, &MEMBERS)),
+            shared: is_shared.then(|| authority.issue("all", validity, &names)),
             authority,
             validity,
+            ids: ids.clone(),
             files: BTreeMap::new(),
         };
-        for id in MEMBERS {
+        for id in &ids {
             certificates.renew(id);
         }
         certificates
@@ -41,7 +46,8 @@ impl Certificates {
             None => self.authority.issue(id, self.validity, &[id]),
             Some(shared) => {
                 if self.files.get(id) == Some(shared) {
-                    *shared = self.authority.issue("all", self.validity, &MEMBERS);
+                    let names: Vec<_> = self.ids.iter().map(String::as_str).collect();
+                    *shared = self.authority.issue("all", self.validity, &names);
                 }
                 shared.clone()
             }

@@ -1,13 +1,21 @@
-//! [`History`]: what the members have done in a run, and the checks that need all of it.
+//! [`History`]: what the members have done and seen in a run, through the public API of their nodes.
+//!
+//! All times count from the start of the run.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::time::Duration;
 
-use super::{MEMBERS, TestResult};
-use crate::{PacketOutcome, Transcript, TranscriptEntry};
+use super::faults::{Window, covers, overlaps};
+use super::name;
+use super::setup::Activity;
+use crate::NodeId;
+use phalanx_gossip::member::Generation;
+use phalanx_messages::MessageError;
+use phalanx_protocol::membership::QuorumStatus;
 
-/// The longest time for which a node may say `Majority` after it was cut off.
-const STALE_MAJORITY_MAX: Duration = Duration::from_millis(4_500);
+/// The time of something that has not happened.
+pub(super) const NEVER: Duration = Duration::MAX;
 
 /// A kind of work that has succeeded, or a failure that a run must provoke.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -15,94 +23,153 @@ pub(super) enum Work {
     /// A reply has come over the transport under test.
     Reply,
     OneWayMessage,
+    Broadcast,
     FailedMessage,
+    SlowReply,
     /// A stream has ended cleanly in both directions, over the transport under test.
     CompleteStream,
     /// A reader has got some bytes, and then an error.
     BrokenStream,
     MetadataChange,
     Renewal,
+    ContactPoints,
     Drain,
+    Leave,
     Majority,
     Minority,
 }
 
 impl Work {
-    pub(super) const ALL: [Self; 10] = [
-        Self::Reply,
-        Self::OneWayMessage,
-        Self::FailedMessage,
-        Self::CompleteStream,
-        Self::BrokenStream,
-        Self::MetadataChange,
-        Self::Renewal,
-        Self::Drain,
-        Self::Majority,
-        Self::Minority,
+    /// Each kind, with the activity that it needs.
+    pub(super) const ALL: [(Self, Option<Activity>); 14] = [
+        (Self::Reply, Some(Activity::Request)),
+        (Self::OneWayMessage, Some(Activity::OneWayMessage)),
+        (Self::Broadcast, Some(Activity::Broadcast)),
+        (Self::FailedMessage, Some(Activity::Request)),
+        (Self::SlowReply, Some(Activity::SlowRequests)),
+        (Self::CompleteStream, Some(Activity::Stream)),
+        (Self::BrokenStream, Some(Activity::Stream)),
+        (Self::MetadataChange, Some(Activity::Metadata)),
+        (Self::Renewal, Some(Activity::Renewal)),
+        (Self::ContactPoints, Some(Activity::ContactPoints)),
+        (Self::Drain, Some(Activity::DrainAndLeave)),
+        (Self::Leave, Some(Activity::Leave)),
+        (Self::Majority, None),
+        (Self::Minority, None),
     ];
 }
 
-/// The records of all members. Messages are named by the ids of their payloads.
+/// The records of all members.
 #[derive(Default)]
 pub(super) struct History {
     pub(super) work: BTreeMap<Work, usize>,
+    /// Each node that has run, in the order of the starts.
+    pub(super) lives: Vec<Life>,
+    pub(super) messages: BTreeMap<MessageId, Message>,
     /// The messages that a handler has seen.
-    pub(super) handled: BTreeSet<u64>,
-    /// The messages whose sender was told that they have arrived.
-    pub(super) acknowledged: BTreeSet<u64>,
-    /// The messages whose sender was told that no handler has seen them.
-    pub(super) not_sent: BTreeSet<u64>,
-    /// Each time at which a member has said `Majority`.
-    pub(super) majorities: Vec<(String, Duration)>,
+    pub(super) handled: BTreeSet<MessageId>,
 }
 
-impl History {
-    /// Checks that senders were told the truth.
-    pub(super) fn check_deliveries(&self) -> TestResult<()> {
-        if let Some(id) = self.acknowledged.difference(&self.handled).next() {
-            return Err(format!("message {id} was acknowledged, but never handled").into());
+/// The id of a message's payload, and its recipient. A broadcast has one payload for all.
+pub(super) type MessageId = (u64, NodeId);
+
+/// One node of a member. Each restart gives the member a new one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct LifeId {
+    pub(super) member: NodeId,
+    pub(super) generation: Generation,
+}
+
+/// The records of one node.
+pub(super) struct Life {
+    pub(super) id: LifeId,
+    pub(super) started_at: Duration,
+    /// The time at which its program has begun to drain or to leave.
+    pub(super) retired_at: Duration,
+    pub(super) leave: Option<Leave>,
+    /// The time at which it has stopped or was killed.
+    pub(super) ended_at: Duration,
+    /// Each change of the members in its live view.
+    pub(super) views: Vec<(Duration, BTreeSet<LifeId>)>,
+    /// Each time at which a member has left its live view because it was dead.
+    pub(super) deaths: Vec<(Duration, LifeId)>,
+    /// Its quorum status at each poll.
+    pub(super) quorum: Vec<(Duration, QuorumStatus)>,
+    /// The newest version of its own metadata.
+    pub(super) metadata_version: u64,
+    /// The newest version of each other node's metadata that its events have reported.
+    pub(super) metadata_seen: BTreeMap<LifeId, u64>,
+    /// The time for which each burst of slow requests can be open, and its recipient.
+    pub(super) bursts: Vec<(Window, NodeId)>,
+}
+
+/// A call of `Node::leave`.
+#[derive(Clone, Copy)]
+pub(super) struct Leave {
+    pub(super) at: Duration,
+    pub(super) timeout: Duration,
+    /// The version of the node's metadata before the call.
+    pub(super) metadata_version: u64,
+    /// True unless the process was killed first.
+    pub(super) has_returned: bool,
+}
+
+/// A request, a one-way message, or the part of a broadcast for one member.
+pub(super) struct Message {
+    pub(super) activity: Activity,
+    /// The index of the sender in [`History::lives`].
+    pub(super) sender: usize,
+    pub(super) sent_at: Duration,
+    /// True if the sender had not called `Node::leave` yet.
+    pub(super) precedes_leave: bool,
+    /// What the sender was told, and when.
+    pub(super) outcome: Option<(Duration, Result<(), MessageError>)>,
+}
+
+impl Life {
+    pub(super) const fn new(id: LifeId, started_at: Duration) -> Self {
+        Self {
+            id,
+            started_at,
+            retired_at: NEVER,
+            leave: None,
+            ended_at: NEVER,
+            views: Vec::new(),
+            deaths: Vec::new(),
+            quorum: Vec::new(),
+            metadata_version: 0,
+            metadata_seen: BTreeMap::new(),
+            bursts: Vec::new(),
         }
-        if let Some(id) = self.not_sent.intersection(&self.handled).next() {
-            return Err(format!("message {id} was reported as not sent, but was handled").into());
-        }
-        Ok(())
     }
 
-    /// Checks that a member says `Majority` only if packets have passed in both directions between
-    /// it and a majority of the voters within [`STALE_MAJORITY_MAX`].
-    ///
-    /// Two majorities share a voter. So two members that have reached disjoint sets of voters for
-    /// that time cannot both say `Majority`.
-    pub(super) fn check_majorities(&self, transcript: &Transcript) -> TestResult<()> {
-        let mut passed = BTreeMap::<_, BTreeSet<_>>::new();
-        for entry in transcript.entries() {
-            if let TranscriptEntry::Sent(sent) = entry
-                && let PacketOutcome::Arrives(_) | PacketOutcome::ArrivesTwice(..) = sent.outcome
-            {
-                let link = (transcript.name_of(sent.from), transcript.name_of(sent.to));
-                let at = transcript.elapsed(sent.at);
-                passed.entry(link).or_default().insert(at);
-            }
-        }
-        for (member, at) in &self.majorities {
-            let member = member.as_str();
-            let window = at.saturating_sub(STALE_MAJORITY_MAX)..=*at;
-            let has_passed = |link| {
-                let times = passed.get(&link);
-                times.is_some_and(|times| times.range(window.clone()).next().is_some())
-            };
-            let reached: Vec<_> = MEMBERS
-                .into_iter()
-                .filter(|&voter| {
-                    voter == member || has_passed((member, voter)) && has_passed((voter, member))
-                })
-                .collect();
-            if reached.len() <= MEMBERS.len() / 2 {
-                let text =
-                    format!("{member} says Majority, but reached only {reached:?} in {window:?}");
-                return Err(text.into());
-            }
-        }
-        Ok(())
+    /// Returns whether the node has run throughout the window, and has not begun to drain or leave.
+    pub(super) fn runs(&self, window: &Window) -> bool {
+        let end = self.retired_at.min(self.ended_at);
+        covers(&(self.started_at..=end), window) && *window.end() != end
+    }
+
+    /// Returns whether it may have had slow requests open at another node in the window.
+    pub(super) fn has_burst(&self, other: &Self, window: &Window) -> bool {
+        let mut bursts = self.bursts.iter();
+        bursts.any(|(open, to)| *to == other.id.member && overlaps(open, window))
+    }
+
+    /// Returns whether its live view had another node at this time.
+    pub(super) fn sees(&self, other: &Self, at: Duration) -> bool {
+        let view = self.views.iter().rfind(|(since, _)| *since <= at);
+        view.is_some_and(|(_, view)| view.contains(&other.id))
+    }
+
+    /// Returns whether its live view had another node at any time until this one.
+    pub(super) fn has_seen(&self, other: &Self, until: Duration) -> bool {
+        let mut views = self.views.iter();
+        views.any(|(since, view)| *since <= until && view.contains(&other.id))
+    }
+}
+
+impl fmt::Display for Life {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} (since {:?})", name(self.id.member), self.started_at)
     }
 }

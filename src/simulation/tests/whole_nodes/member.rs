@@ -1,295 +1,363 @@
-//! [`Member`]: the program of each member. It asserts that all bytes that it reads are correct.
+//! [`Member`]: the program of each member. It starts a node, records what the node reports, and
+//! does the chores that change the node itself, up to a leave.
 
+use std::collections::BTreeSet;
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::task::{JoinHandle, yield_now};
 use tokio::time::sleep;
 
-use super::history::Work;
-use super::{Cluster, MEMBERS, POLL_INTERVAL, Phase, TestResult, payload, recovery, secs};
+use super::history::{Leave, Life, LifeId, Work};
+use super::setup::{Activity, Security, pick};
+use super::{CHAOS_DURATION, Cluster, POLL_INTERVAL, Phase, TestResult};
+use super::{member_id, name, number, recovery, secs};
+use crate::NodeId;
 use crate::model::rng::SimRng;
-use phalanx_gossip::member::MemberId;
-use phalanx_messages::{DeliveryStatus, MessageError};
-use phalanx_node::transport::messages::ByteStream;
-use phalanx_node::{ConnectionInfo, IncomingStream, Node, NodeBuilder, ReloadError, Request};
-use phalanx_protocol::membership::QuorumStatus;
+use phalanx_gossip::event::Event;
+use phalanx_gossip::member::MemberState;
+use phalanx_node::{Node, NodeBuilder, ReloadError, StreamItem};
+use phalanx_protocol::membership::{LiveMember, QuorumStatus};
 
-const MESSAGE: &str = "message";
-const STREAM: &str = "stream";
-/// The longest time between the starts of two messages, streams or metadata changes.
-const OPERATION_GAP_MAX: Duration = Duration::from_millis(600);
-/// The longest time between two renewals or drains.
-const MAINTENANCE_GAP_MAX: Duration = secs(30);
-/// The longest time between two writes. Streams stay open for seconds, so that faults hit them.
-const WRITE_GAP_MAX: Duration = secs(1);
-/// The number of writes of a stream in each direction.
-const WRITES: usize = 3;
-/// The longest timeout of `drain` and `leave`. It is often too short for the open streams.
-const LEAVE_TIMEOUT_MAX: Duration = secs(2);
+/// The chores, each as often as its weight.
+const CHORES: [Activity; 8] = [
+    Activity::ContactPoints,
+    Activity::DrainAndLeave,
+    Activity::Leave,
+    Activity::Renewal,
+    Activity::Renewal,
+    Activity::Renewal,
+    Activity::SlowRequests,
+    Activity::SlowRequests,
+];
+/// The longest time between two chores.
+const CHORE_GAP_MAX: Duration = secs(14);
+/// The longest time between two changes of [`Activity::FastMetadata`].
+const FAST_METADATA_GAP_MAX: Duration = Duration::from_millis(200);
+/// The longest timeout of `drain`, and of a hasty `leave`. It is often too short for the open
+/// streams.
+const SHORT_TIMEOUT_MAX: Duration = secs(2);
+/// The timeout of a patient `leave`.
+const LONG_TIMEOUT: Duration = secs(8);
+/// The most operations that a program starts directly before it leaves.
+const LAST_OPERATIONS_MAX: usize = 8;
+/// The number of messages that a subject handles at a time. It is low, so that slow ones queue.
+const HANDLERS_MAX: NonZeroUsize = NonZeroUsize::new(4).expect("4 is not 0");
+
+/// The process of a member.
+pub(super) struct Program {
+    terminate: Arc<Notify>,
+    main: JoinHandle<()>,
+}
+
+impl Program {
+    /// Starts the program. After each leave of its own, it starts a new node.
+    pub(super) async fn start(
+        cluster: Arc<Cluster>,
+        id: String,
+        builder: NodeBuilder,
+    ) -> TestResult<Self> {
+        let mut member = Member::start(cluster, number(&id.parse()?), builder).await?;
+        let terminate = Arc::new(Notify::new());
+        let signal = Arc::clone(&terminate);
+        let main = tokio::spawn(async move {
+            while member.run(&signal).await == AfterLeave::Restart {
+                let Member { cluster, id, .. } = member;
+                let builder = cluster.network.node(name(id));
+                member = Member::start(cluster, id, builder)
+                    .await
+                    .expect("the ports are free");
+            }
+        });
+        Ok(Self { terminate, main })
+    }
+
+    /// Lets the node leave, as on SIGTERM.
+    pub(super) async fn shut_down(self) {
+        self.terminate.notify_one();
+        // A panic has failed the run already.
+        let _ = self.main.await;
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum AfterLeave {
+    Exit,
+    Restart,
+}
 
 /// One node of a member, and the work that it does.
 #[derive(Clone)]
-struct Member {
-    cluster: Arc<Cluster>,
-    id: String,
-    node: Node,
+pub(super) struct Member {
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) id: NodeId,
+    pub(super) node: Node,
+    /// The index of the node's records in the history.
+    pub(super) life: usize,
     random: Arc<Mutex<SimRng>>,
 }
 
-/// Starts the program of a member. After each drain, it starts a new node.
-pub(super) async fn start(
-    cluster: Arc<Cluster>,
-    id: String,
-    builder: NodeBuilder,
-) -> TestResult<()> {
-    let mut member = Member::start(cluster, id, builder).await?;
-    tokio::spawn(async move {
-        loop {
-            member.run().await;
-            let Member { cluster, id, .. } = member;
-            let builder = cluster.network.node(&id);
-            member = Member::start(cluster, id, builder)
-                .await
-                .expect("the ports are free");
-        }
-    });
-    Ok(())
+/// Records the end of a node when it is dropped, which a crash does too.
+struct EndGuard<'a>(&'a Member);
+
+impl Drop for EndGuard<'_> {
+    fn drop(&mut self) {
+        let now = self.0.cluster.network.elapsed();
+        self.0.record(|life| life.ended_at = now);
+    }
 }
 
 // The life of a node.
 impl Member {
-    async fn start(cluster: Arc<Cluster>, id: String, builder: NodeBuilder) -> TestResult<Self> {
-        let builder = builder.voters(MEMBERS).transport(cluster.transport);
-        let tls = cluster.certificates.lock().tls_config(&id);
-        let node = builder.tls(tls).start().await?;
-        cluster.nodes.lock().insert(id.clone(), node.clone());
+    async fn start(cluster: Arc<Cluster>, id: NodeId, builder: NodeBuilder) -> TestResult<Self> {
+        let setup = &cluster.setup;
         // Each node has its own generator, so that shrinking changes little of the others' work.
-        let random = SimRng::new(cluster.network.random(u64::MAX), &id);
+        let mut random = SimRng::new(cluster.network.random(u64::MAX), &name(id));
+        let mut config = builder
+            .voters(setup.voters().map(name))
+            .transport(setup.transport)
+            .udp(setup.has_udp)
+            .tls(cluster.certificates.lock().tls_config(&name(id)))
+            .config()?;
+        config
+            .security
+            .take_if(|_| setup.security == Security::Plaintext);
+        config.advertised_host = setup.has_names.then(|| name(id));
+        let contacts = setup.draw_contacts(&mut random);
+        config.contact_points = contacts
+            .iter()
+            .map(|it| it.parse())
+            .collect::<Result<_, _>>()?;
+        config.messaging.handlers_max = HANDLERS_MAX;
+        let node = Node::start(config).await?;
+        cluster.nodes.lock().insert(name(id), node.clone());
+        let life_id = LifeId {
+            member: id,
+            generation: node.local().record().generation,
+        };
+        let life = Life::new(life_id, cluster.network.elapsed());
+        cluster.history.lock().lives.push(life);
+        let life = cluster.history.lock().lives.len() - 1;
         let member = Self {
             cluster,
             id,
             node,
+            life,
             random: Arc::new(random.into()),
         };
-        let messenger = member.node.messenger();
-        recovery::serve(&messenger);
-        messenger
-            .handle_with(MESSAGE, member.clone(), Self::handle_message)
-            .forever();
-        messenger
-            .handle_streams_with(STREAM, member.clone(), Self::handle_stream)
-            .forever();
+        recovery::serve(&member.node.messenger());
+        member.register_handlers();
         Ok(member)
     }
 
-    /// Works until the node has drained and left.
-    async fn run(&self) {
+    /// Works until the node has left.
+    async fn run(&self, terminate: &Notify) -> AfterLeave {
+        let _end = EndGuard(self);
+        let work = async {
+            tokio::join!(
+                biased;
+                self.record_views(),
+                self.record_metadata(),
+                self.record_quorum(),
+                self.start_operations(),
+                self.change_metadata_fast(),
+            )
+        };
         tokio::select! {
             biased;
-            () = self.maintain() => {}
-            () = self.start_operations() => {}
-            () = self.record_quorum() => {}
+            next = self.do_chores(terminate) => next,
+            _ = work => unreachable!("the quorum is polled for ever"),
         }
     }
 
-    /// Renews the certificate from time to time, and finally drains and leaves.
-    async fn maintain(&self) {
+    /// Does a chore from time to time. The last one is a leave.
+    async fn do_chores(&self, terminate: &Notify) -> AfterLeave {
         loop {
             tokio::select! {
                 biased;
-                reason = self.node.stopped() => panic!("{} has stopped: {reason}", self.id),
-                () = sleep(self.up_to(MAINTENANCE_GAP_MAX)) => {}
+                reason = self.node.stopped() => panic!("{} has stopped: {reason}", name(self.id)),
+                () = terminate.notified() => {
+                    self.leave(self.below(2) == 0).await;
+                    return AfterLeave::Exit;
+                }
+                () = sleep(self.up_to(CHORE_GAP_MAX)) => {}
             }
-            if self.cluster.phase() != Phase::Chaos {
-                continue;
+            let chore = self.pick(&CHORES);
+            match chore {
+                _ if self.cluster.phase() != Phase::Chaos || !self.cluster.setup.has(chore) => {}
+                Activity::ContactPoints => self.replace_contact_points().await,
+                Activity::Renewal => drop(tokio::spawn(self.clone().renew_certificate())),
+                Activity::SlowRequests => self.start_slow_requests(),
+                _ => {
+                    self.leave(chore == Activity::DrainAndLeave).await;
+                    return AfterLeave::Restart;
+                }
             }
-            if self.below(3) == 0 {
-                return self.drain_and_leave().await;
-            }
-            tokio::spawn(self.clone().renew_certificate());
         }
+    }
+
+    async fn start_operations(&self) {
+        loop {
+            sleep(self.up_to(self.cluster.setup.operation_gap_max)).await;
+            if self.cluster.phase() != Phase::Completion {
+                self.start_operation();
+            }
+        }
+    }
+
+    async fn change_metadata_fast(&self) {
+        let setup = &self.cluster.setup;
+        while setup.has(Activity::FastMetadata) && self.id.index() == 1 {
+            sleep(self.up_to(FAST_METADATA_GAP_MAX)).await;
+            self.change_metadata().await;
+        }
+    }
+
+    async fn replace_contact_points(&self) {
+        let contacts = self.cluster.setup.draw_contacts(&mut self.random.lock());
+        let replaced = self.node.set_contact_points(contacts).await;
+        replaced.expect("each has a host and a port");
+        self.cluster.count(Work::ContactPoints);
     }
 
     async fn renew_certificate(self) {
         tracing::info!("renews its certificate");
-        self.cluster.certificates.lock().renew(&self.id);
-        let renewed = self.cluster.certificates.lock().tls_config(&self.id);
+        let id = name(self.id);
+        self.cluster.certificates.lock().renew(&id);
+        let renewed = self.cluster.certificates.lock().tls_config(&id);
         match self.node.reload_tls_with(renewed).await {
             Ok(outcome) if outcome.is_renewed => self.cluster.count(Work::Renewal),
             // The node presents the certificate later, when members have verified it.
             Ok(_) | Err(ReloadError::NotRunning) => {}
-            Err(error) => panic!("{} refuses a valid certificate: {error}", self.id),
+            Err(error) => panic!("{id} refuses a valid certificate: {error}"),
         }
     }
 
-    async fn drain_and_leave(&self) {
-        tracing::info!("drains");
-        self.cluster.nodes.lock().remove(&self.id);
-        let drained = self.node.drain(self.up_to(LEAVE_TIMEOUT_MAX)).await;
-        if drained.acknowledged > 0 {
-            self.cluster.count(Work::Drain);
+    async fn leave(&self, drains_first: bool) {
+        let now = || self.cluster.network.elapsed();
+        self.cluster.nodes.lock().remove(&name(self.id));
+        self.record(|life| life.retired_at = now());
+        if drains_first {
+            tracing::info!("drains");
+            let drained = self.node.drain(self.up_to(SHORT_TIMEOUT_MAX)).await;
+            if drained.acknowledged > 0 {
+                self.cluster.count(Work::Drain);
+            }
         }
-        self.node.leave(self.up_to(LEAVE_TIMEOUT_MAX)).await;
+        // A program works until it leaves, and its last tasks may or may not have had their turn.
+        for _ in 0..self.below(LAST_OPERATIONS_MAX + 1) {
+            self.start_operation();
+        }
+        match self.below(3) {
+            0 => {}
+            1 => yield_now().await,
+            _ => sleep(self.up_to(POLL_INTERVAL)).await,
+        }
+        // A long leave must not use up the time that the cluster has for its recovery.
+        let is_patient = self.below(3) > 0 && now() + LONG_TIMEOUT <= CHAOS_DURATION;
+        let timeout = if is_patient {
+            LONG_TIMEOUT
+        } else {
+            self.up_to(SHORT_TIMEOUT_MAX)
+        };
+        tracing::info!("leaves within {timeout:?}");
+        let mut leave = Leave {
+            at: now(),
+            timeout,
+            metadata_version: self.record(|life| life.metadata_version),
+            has_returned: false,
+        };
+        self.record(|life| life.leave = Some(leave));
+        self.node.leave(timeout).await;
+        leave.has_returned = true;
+        self.record(|life| life.leave = Some(leave));
+        self.cluster.count(Work::Leave);
+    }
+}
+
+// What the node reports.
+impl Member {
+    /// Reads or changes the records of this node.
+    pub(super) fn record<T>(&self, change: impl FnOnce(&mut Life) -> T) -> T {
+        change(&mut self.cluster.history.lock().lives[self.life])
+    }
+
+    /// Takes deaths from the view, because the events leave out those of flapping members.
+    async fn record_views(&self) {
+        let mut views = self.node.watch();
+        let mut previous = BTreeSet::new();
+        while views.changed().await.is_ok() {
+            let life_id = |member: &LiveMember| LifeId {
+                member: number(member.id()),
+                generation: member.generation(),
+            };
+            let view: BTreeSet<_> = views.borrow_and_update().iter().map(life_id).collect();
+            if view == previous {
+                continue;
+            }
+            let now = self.cluster.network.elapsed();
+            for gone in previous.difference(&view) {
+                let member = self.node.member(&member_id(gone.member));
+                if member.is_some_and(|member| member.state() == MemberState::Dead) {
+                    self.record(|life| life.deaths.push((now, *gone)));
+                }
+            }
+            self.record(|life| life.views.push((now, view.clone())));
+            previous = view;
+        }
+    }
+
+    async fn record_metadata(&self) {
+        let mut events = self.node.events();
+        while let Some(item) = events.next().await {
+            if let StreamItem::Event(Event::MetadataChanged { id, version, .. }) = item
+                && let Some(member) = self.node.member(&id)
+            {
+                let owner = LifeId {
+                    member: number(&id),
+                    generation: member.record().generation,
+                };
+                self.record(|life| life.metadata_seen.insert(owner, version));
+            }
+        }
     }
 
     async fn record_quorum(&self) {
         loop {
-            match self.node.quorum() {
-                QuorumStatus::Majority => {
-                    let said = (self.id.clone(), self.cluster.network.elapsed());
-                    self.cluster.history.lock().majorities.push(said);
-                    self.cluster.count(Work::Majority);
-                }
+            let (now, status) = (self.cluster.network.elapsed(), self.node.quorum());
+            self.record(|life| life.quorum.push((now, status)));
+            match status {
+                QuorumStatus::Majority => self.cluster.count(Work::Majority),
                 QuorumStatus::Minority => self.cluster.count(Work::Minority),
                 _ => {}
             }
             sleep(POLL_INTERVAL).await;
         }
     }
+}
 
-    fn below(&self, bound: usize) -> usize {
+// Random choices.
+impl Member {
+    pub(super) fn any_member(&self) -> NodeId {
+        NodeId(self.below(self.cluster.setup.members as usize) as u32)
+    }
+
+    pub(super) fn any_id(&self) -> u64 {
+        self.random.lock().between(0, u64::MAX - 1)
+    }
+
+    pub(super) fn below(&self, bound: usize) -> usize {
         self.random.lock().below(bound)
     }
 
-    fn up_to(&self, max: Duration) -> Duration {
+    pub(super) fn pick<T: Copy>(&self, choices: &[T]) -> T {
+        pick(&mut self.random.lock(), choices)
+    }
+
+    pub(super) fn up_to(&self, max: Duration) -> Duration {
         self.random.lock().up_to(max)
-    }
-}
-
-// Messages, streams and metadata.
-impl Member {
-    async fn start_operations(&self) {
-        loop {
-            sleep(self.up_to(OPERATION_GAP_MAX)).await;
-            if self.cluster.phase() != Phase::Completion {
-                tokio::spawn(self.clone().operate());
-            }
-        }
-    }
-
-    async fn operate(self) {
-        let _open = Arc::clone(&self.cluster.open);
-        let to = MEMBERS[self.below(MEMBERS.len())].parse().expect("an id");
-        let id = self.random.lock().between(0, u64::MAX - 1);
-        match self.below(8) {
-            0..3 => self.request(&to, id).await,
-            3 => self.send(&to, id).await,
-            4..7 => self.open_stream(&to, id).await,
-            _ => self.change_metadata(id).await,
-        }
-    }
-
-    async fn request(&self, to: &MemberId, id: u64) {
-        let messenger = self.node.messenger();
-        match messenger.request(to, MESSAGE, payload::new(id)).await {
-            Ok(reply) => {
-                assert_eq!(
-                    payload::verify(&reply),
-                    payload::reply_id(id),
-                    "wrong reply"
-                );
-                self.count_if_over_transport(to, Work::Reply);
-            }
-            Err(error) => self.record_failure(id, &error),
-        }
-    }
-
-    async fn send(&self, to: &MemberId, id: u64) {
-        let messenger = self.node.messenger();
-        match messenger.send(to, MESSAGE, payload::new(id)).await {
-            Ok(()) => {
-                self.cluster.history.lock().acknowledged.insert(id);
-                self.cluster.count(Work::OneWayMessage);
-            }
-            Err(error) => self.record_failure(id, &error),
-        }
-    }
-
-    fn record_failure(&self, id: u64, error: &MessageError) {
-        if error.delivery() == DeliveryStatus::NotSent {
-            self.cluster.history.lock().not_sent.insert(id);
-        }
-        self.cluster.count(Work::FailedMessage);
-    }
-
-    async fn handle_message(self, request: Request) -> Bytes {
-        let id = payload::verify(request.payload());
-        let is_new = self.cluster.history.lock().handled.insert(id);
-        assert!(is_new, "message {id} is handled twice");
-        payload::new(payload::reply_id(id))
-    }
-
-    async fn open_stream(&self, to: &MemberId, id: u64) {
-        if let Ok(mut stream) = self.node.messenger().open_stream(to, STREAM).await
-            && self.write(&mut stream, id).await.is_some()
-            && let Some(reply) = self.read(&mut stream).await
-        {
-            assert_eq!(reply, payload::reply_id(id), "wrong reply on a stream");
-            self.count_if_over_transport(to, Work::CompleteStream);
-        }
-    }
-
-    async fn handle_stream(self, incoming: IncomingStream) {
-        let _open = Arc::clone(&self.cluster.open);
-        let mut stream = incoming.accept();
-        if let Some(id) = self.read(&mut stream).await {
-            self.write(&mut stream, payload::reply_id(id)).await;
-        }
-    }
-
-    /// Writes a payload in pieces, and finishes the stream. Returns `None` after an error, or if it
-    /// gives up on purpose. The caller then drops the stream.
-    async fn write(&self, stream: &mut ByteStream, id: u64) -> Option<()> {
-        let mut rest = payload::new(id);
-        for _ in 1..WRITES {
-            let piece = rest.split_to(self.below(rest.len()));
-            stream.write_bytes(piece).await.ok()?;
-            sleep(self.up_to(WRITE_GAP_MAX)).await;
-            if self.below(20) == 0 {
-                return None;
-            }
-        }
-        stream.write_bytes(rest).await.ok()?;
-        stream.finish().ok()
-    }
-
-    /// Reads a payload, and returns its id. Returns `None` after an error.
-    async fn read(&self, stream: &mut ByteStream) -> Option<u64> {
-        let mut read = Vec::new();
-        loop {
-            match stream.read_bytes().await {
-                Ok(Some(bytes)) => read.extend_from_slice(&bytes),
-                Ok(None) => return Some(payload::verify(&read)),
-                Err(_) => {
-                    payload::verify_prefix(&read)?;
-                    self.cluster.count(Work::BrokenStream);
-                    return None;
-                }
-            }
-        }
-    }
-
-    /// Sets or removes one of a few keys.
-    async fn change_metadata(&self, value: u64) {
-        let key = format!("key-{}", self.below(3));
-        let value = (self.below(4) > 0).then_some(value.to_be_bytes());
-        if self.cluster.phase() == Phase::Chaos
-            && self.node.update_metadata([(key, value)]).await.is_ok()
-        {
-            self.cluster.count(Work::MetadataChange);
-        }
-    }
-
-    /// Counts work unless it may have used another transport, because QUIC falls back to TCP.
-    fn count_if_over_transport(&self, to: &MemberId, work: Work) {
-        let mut connections = self.node.connections();
-        connections.retain(|connection| connection.has_messages && connection.member == *to);
-        let is_tested =
-            |connection: &ConnectionInfo| connection.transport == self.cluster.transport;
-        if !connections.is_empty() && connections.iter().all(is_tested) {
-            self.cluster.count(work);
-        }
     }
 }

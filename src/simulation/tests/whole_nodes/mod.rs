@@ -1,21 +1,30 @@
-//! The chaos test of Phalanx itself. Five whole nodes with TLS run under random faults. They send
-//! requests and streams, change their metadata, renew their certificates, and drain and restart.
+//! The swarm test of Phalanx itself. Each seed draws a cluster of whole nodes, their work and their
+//! faults. The test then checks the promises of `docs/reference/guarantees.md`.
 //!
 //! | module | owns |
 //! |---|---|
-//! | `member` | the program of each member |
+//! | `setup` | the cluster, the workload and the kinds of fault of a seed |
+//! | `member` | the program of each member: its node, its chores and its leave |
+//! | `workload` | the messages, streams and metadata of that program |
 //! | `certificates` | the certificates of the members, and their renewals |
 //! | `payload` | bytes that their reader can verify |
-//! | `history` | what the members have done, and the checks of deliveries and of the quorum |
+//! | `history` | what the members have done and seen |
+//! | `faults` | the true state of the network |
+//! | `promises` | the checks of the history, and the promises that are known to be broken |
 //! | `recovery` | the check that the cluster is whole after the faults |
 //!
-//! `PHALANX_SEEDS=100 cargo test --lib whole_nodes` runs more seeds.
+//! `PHALANX_SEEDS=1000 cargo test --lib whole_nodes` runs more seeds. With `-- --ignored`, it lists
+//! all promises that each seed breaks, including the known ones, and does not stop to shrink.
 
 mod certificates;
+mod faults;
 mod history;
 mod member;
 mod payload;
+mod promises;
 mod recovery;
+mod setup;
+mod workload;
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -27,30 +36,38 @@ use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
 use super::secs;
-use crate::{Testbed, for_each_seed};
+use crate::{Latency, LinkConfig, NodeId, Testbed, for_each_seed};
 use certificates::Certificates;
+use faults::Faults;
 use history::{History, Work};
+use member::Program;
+use phalanx_gossip::member::MemberId;
 use phalanx_node::Node;
 use phalanx_node::transport::Transport;
-use phalanx_test_support::quick_or_full;
+use phalanx_test_support::{repository, seeds};
+use promises::{KNOWN_BROKEN, Promise, Run, Verdicts};
+use setup::Setup;
 
 type TestResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
-/// The members, which are all voters.
-const MEMBERS: [&str; 5] = ["n1", "n2", "n3", "n4", "n5"];
 /// The time with faults.
 const CHAOS_DURATION: Duration = secs(30);
 /// The time after which each request and stream must have ended. It is several times their timeouts.
 const COMPLETION_TIMEOUT: Duration = secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A link between data centres. Its round trip is still within the default probe timeout.
+const WAN: LinkConfig = LinkConfig {
+    latency: Latency::between(Duration::from_millis(20), Duration::from_millis(35)),
+    ..LinkConfig::LAN
+};
 
 /// The state that the test shares with all members. It survives their crashes.
 struct Cluster {
     network: Testbed,
-    transport: Transport,
+    setup: Setup,
     certificates: Mutex<Certificates>,
     phase: Mutex<Phase>,
-    /// The current node of each member, unless the member drains or restarts by itself.
+    /// The current node of each member, unless the member leaves.
     nodes: Mutex<BTreeMap<String, Node>>,
     history: Mutex<History>,
     /// Each open request and stream has a clone. A crash drops it.
@@ -76,9 +93,15 @@ impl Cluster {
         *self.history.lock().work.entry(work).or_default() += 1;
     }
 
-    /// Waits until no request or stream is open. One that hangs has lost its bytes silently.
+    /// Waits until no request or stream is open, for the programs and for their nodes. One that
+    /// hangs has lost its bytes silently.
     async fn complete(&self) -> TestResult<()> {
-        let open = || Arc::strong_count(&self.open) - 1;
+        let open = || {
+            let nodes = self.nodes.lock();
+            let stats = nodes.values().map(|node| node.messenger().stats());
+            let in_nodes: usize = stats.map(|it| it.calls + it.streams + it.waiting).sum();
+            in_nodes.max(Arc::strong_count(&self.open) - 1)
+        };
         let completed = timeout(COMPLETION_TIMEOUT, async {
             while open() > 0 {
                 sleep(POLL_INTERVAL).await;
@@ -89,43 +112,112 @@ impl Cluster {
     }
 }
 
-/// Runs one seed, and returns how much work of each kind has succeeded.
-async fn run(network: Testbed, transport: Transport) -> TestResult<BTreeMap<Work, usize>> {
+/// Returns the id that a chaos test gives to a member.
+fn name(node: NodeId) -> String {
+    format!("n{}", node.index() + 1)
+}
+
+fn member_id(node: NodeId) -> MemberId {
+    name(node).parse().expect("it is printable")
+}
+
+/// The inverse of [`member_id`].
+fn number(id: &MemberId) -> NodeId {
+    NodeId(id.as_str()[1..].parse::<u32>().expect("a member's number") - 1)
+}
+
+/// Returns the first hundred seeds, and later ones that have broken a promise that those keep.
+fn all_seeds() -> impl Iterator<Item = u64> {
+    (1..=100).chain([168, 334, 376])
+}
+
+/// The result of one seed.
+struct Report {
+    seed: u64,
+    work: BTreeMap<Work, usize>,
+    verdicts: Verdicts,
+}
+
+async fn run(network: Testbed, seed: u64) -> TestResult<Report> {
+    let setup = Setup::draw(seed);
+    println!("seed {seed}: {setup:?}");
+    if setup.is_wan {
+        for from in setup.nodes() {
+            for to in setup.nodes().filter(|to| *to != from) {
+                network.set_link(&name(from), &name(to), WAN);
+            }
+        }
+    }
+    let chaos = network.chaos(setup.members).duration(CHAOS_DURATION);
+    let chaos = chaos.mix(setup.faults.clone());
+    let chaos = chaos.max_at_once(setup.faults_at_once);
     let cluster = Arc::new(Cluster {
         network: network.clone(),
-        transport,
-        certificates: Certificates::new(&network.transcript()).into(),
+        certificates: Certificates::new(&network.transcript(), &setup).into(),
+        setup,
         phase: Mutex::new(Phase::Chaos),
         nodes: Mutex::default(),
         history: Mutex::default(),
         open: Arc::default(),
     });
-    let chaos = network.chaos(MEMBERS.len() as u32).duration(CHAOS_DURATION);
-    chaos
-        .run(|id, builder| member::start(Arc::clone(&cluster), id, builder))
-        .await?;
+    let start = |id, builder| Program::start(Arc::clone(&cluster), id, builder);
+    chaos.run_with_shutdown(start, Program::shut_down).await?;
+
+    let mut verdicts = Verdicts::default();
+    let violation = |checked: TestResult<()>| checked.err().map(|error| error.to_string());
     *cluster.phase.lock() = Phase::Recovery;
-    recovery::check(&cluster).await?;
+    let recovered = recovery::check(&cluster).await;
+    verdicts.record(Promise::ClusterRecovers, violation(recovered));
     *cluster.phase.lock() = Phase::Completion;
-    cluster.complete().await?;
+    let completed = cluster.complete().await;
+    verdicts.record(Promise::NothingIsLeftOver, violation(completed));
     let history = cluster.history.lock();
-    history.check_deliveries()?;
-    history.check_majorities(&network.transcript())?;
-    Ok(history.work.clone())
+    let run = Run {
+        setup: &cluster.setup,
+        history: &history,
+        faults: Faults::new(network.chaos_steps()),
+        transcript: network.transcript(),
+        ended_at: network.elapsed(),
+    };
+    run.check(&mut verdicts);
+    Ok(Report {
+        seed,
+        work: history.work.clone(),
+        verdicts,
+    })
 }
 
-/// Runs two seeds by default, because the check of the work needs a pair.
-fn run_seeds(transport: Transport, all_seeds: RangeInclusive<u64>) {
-    let runs = Mutex::new(Vec::new());
-    for_each_seed(quick_or_full(1..=2, all_seeds), async |network| {
-        let work = run(network, transport).await?;
-        runs.lock().push(work);
+/// Runs the seeds that draw this transport. Two tests share the seeds, so that they run in
+/// parallel, and so that a run with one seed for each test covers both transports.
+fn run_seeds(transport: Transport) {
+    let is_ours = |seed: &u64| Setup::draw(*seed).transport == transport;
+    let reports = Mutex::new(Vec::new());
+    for_each_seed(seeds(all_seeds().filter(is_ours)), async |network| {
+        // `PHALANX_SEEDS` can name seeds of the other test.
+        let Some(seed) = Some(network.transcript().seed()).filter(is_ours) else {
+            return Ok(());
+        };
+        let report = run(network, seed).await?;
+        let mut broken = report.verdicts.broken.iter();
+        if let Some((promise, text)) = broken.find(|(it, _)| !KNOWN_BROKEN.contains(it)) {
+            // Shrinking keeps the first line the same.
+            return Err(format!("the promise {promise:?} is broken\n{text}").into());
+        }
+        reports.lock().push(report);
         Ok(())
     });
-    let runs = runs.into_inner();
-    for kind in Work::ALL {
-        let total: usize = runs.iter().filter_map(|work| work.get(&kind)).sum();
-        println!("{transport}, {} seeds: {total} {kind:?}", runs.len());
+    assert_enough_work(&reports.into_inner());
+}
+
+/// Checks that the seeds have not passed only because nothing happened.
+fn assert_enough_work(reports: &[Report]) {
+    for (kind, activity) in Work::ALL {
+        let has_activity = |report: &&Report| {
+            activity.is_none_or(|activity| Setup::draw(report.seed).has(activity))
+        };
+        let runs: Vec<_> = reports.iter().filter(has_activity).collect();
+        let total: usize = runs.iter().filter_map(|run| run.work.get(&kind)).sum();
+        println!("{} seeds: {total} {kind:?}", runs.len());
         // A typical seed has at least 50 replies and streams. But its faults can prevent any kind
         // of work, so only pairs of seeds have a minimum.
         let is_frequent = matches!(kind, Work::Reply | Work::CompleteStream);
@@ -135,14 +227,46 @@ fn run_seeds(transport: Transport, all_seeds: RangeInclusive<u64>) {
             "too little work: {kind:?}"
         );
     }
+    for promise in Promise::ALL {
+        let is_checked = |run: &&Report| run.verdicts.checked.contains_key(&promise);
+        let runs = reports.iter().filter(is_checked).count();
+        println!("{runs} of {} seeds check {promise:?}", reports.len());
+    }
 }
 
 #[test]
-fn tcp_cluster_survives_chaos() {
-    run_seeds(Transport::Tcp, 1..=50);
+fn tcp_clusters_keep_their_promises() {
+    run_seeds(Transport::Tcp);
 }
 
 #[test]
-fn quic_cluster_survives_chaos() {
-    run_seeds(Transport::Quic, 51..=100);
+fn quic_clusters_keep_their_promises() {
+    run_seeds(Transport::Quic);
+}
+
+#[test]
+#[ignore = "fails until no promise is known to be broken"]
+fn clusters_keep_known_broken_promises() {
+    let broken = Mutex::new(BTreeMap::<_, Vec<_>>::new());
+    for_each_seed(all_seeds(), async |network| {
+        let seed = network.transcript().seed();
+        for (promise, text) in run(network, seed).await?.verdicts.broken {
+            println!("seed {seed} breaks {promise:?}: {text}");
+            broken.lock().entry(promise).or_default().push(seed);
+        }
+        Ok(())
+    });
+    let broken = broken.into_inner();
+    assert!(broken.is_empty(), "seeds that break promises: {broken:?}");
+}
+
+#[test]
+fn docs_list_each_promise() {
+    let page = repository().join("docs/reference/guarantees.md");
+    let page = std::fs::read_to_string(page).unwrap();
+    for promise in Promise::ALL {
+        let name = format!("| `{promise:?}` |");
+        let is_listed = page.lines().any(|line| line.starts_with(&name));
+        assert!(is_listed, "{promise:?} has no row");
+    }
 }

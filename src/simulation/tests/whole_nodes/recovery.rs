@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use super::{Cluster, MEMBERS, POLL_INTERVAL, TestResult};
+use super::{Cluster, POLL_INTERVAL, TestResult};
 use crate::Testbed;
 use phalanx_gossip::member::MemberId;
 use phalanx_node::{IncomingStream, Messenger, Node};
@@ -39,13 +39,14 @@ pub(super) async fn check(cluster: &Cluster) -> TestResult<()> {
     let healed_at = network.chaos_healed_at();
     let deadline = (healed_at + RECOVERY_TIMEOUT).max(network.elapsed() + RESTART_TIMEOUT);
     let has_all = || {
-        (cluster.nodes.lock().len() < MEMBERS.len()).then(|| "a member still restarts".to_owned())
+        let is_missing = cluster.nodes.lock().len() < cluster.setup.nodes().count();
+        is_missing.then(|| "a member still restarts".to_owned())
     };
     wait_until_none(network, deadline, has_all).await?;
     let nodes = cluster.nodes.lock().clone();
     let mut pings = Vec::new();
     for (from, node) in &nodes {
-        for to in MEMBERS {
+        for to in nodes.keys() {
             let ping = network.spawn(from, ping(node.clone(), to.parse()?));
             pings.push((from, to, ping));
         }

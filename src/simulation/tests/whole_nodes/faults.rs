@@ -1,0 +1,82 @@
+//! [`Faults`]: the true state of the network and of paused processes, at any time of a run.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use crate::scenario::{FaultAction, PlanStep};
+use crate::{FaultRule, NodeId};
+
+/// A time span, counted from the start of the run.
+pub(super) type Window = RangeInclusive<Duration>;
+
+/// Returns the window of this length that ends at `end`. It begins no earlier than the run.
+pub(super) const fn before(end: Duration, len: Duration) -> Window {
+    end.saturating_sub(len)..=end
+}
+
+pub(super) fn overlaps(one: &Window, other: &Window) -> bool {
+    one.start() <= other.end() && other.start() <= one.end()
+}
+
+pub(super) fn covers(outer: &Window, inner: &Window) -> bool {
+    outer.start() <= inner.start() && inner.end() <= outer.end()
+}
+
+/// The faults of a run with their times. Crashes and leaves are in the history of each node.
+#[derive(Default)]
+pub(super) struct Faults {
+    rules: Vec<(Window, FaultRule)>,
+    pauses: Vec<(Window, NodeId)>,
+    blackholes: Vec<(Window, NodeId)>,
+}
+
+impl Faults {
+    pub(super) fn new(steps: Vec<PlanStep>) -> Self {
+        let mut faults = Self::default();
+        let (mut rules, mut pauses) = (BTreeMap::new(), BTreeMap::new());
+        for PlanStep { at, action, .. } in steps {
+            match action {
+                FaultAction::AddRule(number, rule) => drop(rules.insert(number, (at, rule))),
+                FaultAction::RemoveRule(number) => {
+                    let (since, rule) = rules.remove(&number).expect("the rule is active");
+                    faults.rules.push((since..=at, rule));
+                }
+                FaultAction::Pause(nodes) => pauses.extend(nodes.iter().map(|node| (*node, at))),
+                FaultAction::Resume(nodes) => {
+                    let ended = nodes.iter().map(|node| (pauses[node]..=at, *node));
+                    faults.pauses.extend(ended);
+                }
+                FaultAction::Blackhole(nodes) => {
+                    let hit = nodes.iter().map(|node| (at..=at, *node));
+                    faults.blackholes.extend(hit);
+                }
+                _ => {}
+            }
+        }
+        faults
+    }
+
+    /// Returns whether no fault has touched two members or the link between them in the window.
+    pub(super) fn is_clean(&self, one: NodeId, other: NodeId, window: &Window) -> bool {
+        let on_link = self.rules.iter().filter(|(_, rule)| {
+            one != other && (rule.links.contains(one, other) || rule.links.contains(other, one))
+        });
+        let of_members = self.pauses.iter().chain(&self.blackholes);
+        let of_members = of_members.filter(|(_, node)| [one, other].contains(node));
+        let mut spans = on_link.map(|it| &it.0).chain(of_members.map(|it| &it.0));
+        !spans.any(|span| overlaps(span, window))
+    }
+
+    /// Returns whether one rule has dropped all packets in this direction throughout the window.
+    pub(super) fn is_cut(&self, from: NodeId, to: NodeId, window: &Window) -> bool {
+        let mut rules = self.rules.iter();
+        rules.any(|(span, rule)| covers(span, window) && rule.blocks_all(from, to))
+    }
+
+    /// Returns whether a process was paused throughout the window.
+    pub(super) fn is_paused(&self, node: NodeId, window: &Window) -> bool {
+        let mut pauses = self.pauses.iter();
+        pauses.any(|(span, paused)| *paused == node && covers(span, window))
+    }
+}

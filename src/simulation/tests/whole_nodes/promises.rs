@@ -1,0 +1,400 @@
+//! [`Promise`]: what users can rely on, and the checks of a [`History`] against the [`Faults`].
+//!
+//! `docs/reference/guarantees.md` states each promise with its bound and its precondition. The
+//! checks run after the last event, so a change of a bound changes no run.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::faults::{Faults, Window, before};
+use super::history::{History, Leave, Life};
+use super::setup::{Activity, Setup};
+use super::{name, secs};
+use crate::{NodeId, PacketOutcome, Transcript, TranscriptEntry};
+use phalanx_messages::DeliveryStatus;
+use phalanx_protocol::membership::QuorumStatus;
+
+/// The promises that the product is known to break. Only an ignored test fails for them. Remove a
+/// line when its cause is fixed.
+pub(super) const KNOWN_BROKEN: &[Promise] = &[
+    // A change of its metadata raises the incarnation, which ends each suspicion.
+    Promise::DeafMemberIsRemoved,
+    // The final check can draw only relays that are behind the same cut.
+    Promise::RelayedMemberStaysAlive,
+    // Messages need 10 s or more to give up a stalled connection.
+    Promise::RequestSucceedsSoonAfterFault,
+    // The queue of one subject can take all credit of a connection.
+    Promise::SlowHandlerDelaysNoOtherSubject,
+    // Work that waits for a task, a dial or credit does not count as open.
+    Promise::LeaveDeliversMessages,
+    // A node that leaves publishes no record.
+    Promise::LeaveDeliversMetadata,
+    // An idle node does not drain, and then waits for its connections with silent members.
+    Promise::LeavingMemberIsRemoved,
+];
+
+/// The time after which a member that nobody can reach is in no live view.
+const DETECTION_TIME: Duration = secs(15);
+/// The time in which a refutation reaches each healthy member.
+const GOSSIP_TIME: Duration = secs(3);
+/// The time after a fault from which it no longer excuses anything.
+const SETTLE_TIME: Duration = secs(15);
+/// The time for which a path must have worked before requests and quorum probes must pass.
+const PATH_TIME: Duration = secs(5);
+/// The longest time for a request over a working path, including a dial.
+const REQUEST_TIME: Duration = secs(2);
+/// The longest time for which a node may say `Majority` after it was cut off.
+const STALE_MAJORITY_MAX: Duration = Duration::from_millis(4_500);
+/// The time in which the messages of a leaving node, and the news of its leave, reach a member.
+const LEAVE_TIME: Duration = secs(2);
+/// The time between two checks of each view.
+const VIEW_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Promise {
+    SilentMemberIsRemoved,
+    DeafMemberIsRemoved,
+    ReachableMemberStaysAlive,
+    RelayedMemberStaysAlive,
+    OutcomeIsTrue,
+    RequestSucceeds,
+    RequestSucceedsSoonAfterFault,
+    SlowHandlerDelaysNoOtherSubject,
+    MajorityIsRecent,
+    MinorityIsTrue,
+    LeaveDeliversMessages,
+    LeaveDeliversMetadata,
+    LeavingMemberIsRemoved,
+    ClusterRecovers,
+    NothingIsLeftOver,
+}
+
+impl Promise {
+    pub(super) const ALL: [Self; 15] = [
+        Self::SilentMemberIsRemoved,
+        Self::DeafMemberIsRemoved,
+        Self::ReachableMemberStaysAlive,
+        Self::RelayedMemberStaysAlive,
+        Self::OutcomeIsTrue,
+        Self::RequestSucceeds,
+        Self::RequestSucceedsSoonAfterFault,
+        Self::SlowHandlerDelaysNoOtherSubject,
+        Self::MajorityIsRecent,
+        Self::MinorityIsTrue,
+        Self::LeaveDeliversMessages,
+        Self::LeaveDeliversMetadata,
+        Self::LeavingMemberIsRemoved,
+        Self::ClusterRecovers,
+        Self::NothingIsLeftOver,
+    ];
+}
+
+/// The results of the checks of one run.
+#[derive(Default)]
+pub(super) struct Verdicts {
+    /// The number of observations against which each promise was checked.
+    pub(super) checked: BTreeMap<Promise, usize>,
+    /// The first violation of each promise that was broken.
+    pub(super) broken: BTreeMap<Promise, String>,
+}
+
+impl Verdicts {
+    /// Records the check of one observation, and its violation if there is one.
+    pub(super) fn record(&mut self, promise: Promise, violation: Option<String>) {
+        *self.checked.entry(promise).or_default() += 1;
+        if let Some(violation) = violation {
+            self.broken.entry(promise).or_insert(violation);
+        }
+    }
+}
+
+/// A run that has ended.
+pub(super) struct Run<'a> {
+    pub(super) setup: &'a Setup,
+    pub(super) history: &'a History,
+    pub(super) faults: Faults,
+    pub(super) transcript: Transcript,
+    pub(super) ended_at: Duration,
+}
+
+impl Run<'_> {
+    pub(super) fn check(&self, verdicts: &mut Verdicts) {
+        self.check_outcomes(verdicts);
+        self.check_requests(verdicts);
+        self.check_majorities(verdicts);
+        for life in &self.history.lives {
+            self.check_removal(life, verdicts);
+            self.check_returns(life, verdicts);
+            self.check_deaths(life, verdicts);
+            self.check_minorities(life, verdicts);
+        }
+        for (index, life) in self.history.lives.iter().enumerate() {
+            if let Some(leave) = life.leave.filter(|leave| leave.has_returned) {
+                self.check_leave(index, leave, verdicts);
+            }
+        }
+    }
+
+    /// Returns the nodes that have run throughout the window.
+    fn running(&self, window: Window) -> impl Iterator<Item = &Life> {
+        let lives = self.history.lives.iter();
+        lives.filter(move |life| life.runs(&window))
+    }
+
+    fn others(&self, member: NodeId) -> impl Iterator<Item = NodeId> {
+        self.setup.nodes().filter(move |other| *other != member)
+    }
+
+    fn is_deaf(&self, member: NodeId, window: &Window) -> bool {
+        let mut others = self.others(member);
+        others.all(|other| self.faults.is_cut(other, member, window))
+    }
+
+    /// Returns whether a node has run with clean links to more than half of the members.
+    fn is_healthy(&self, life: &Life, window: &Window) -> bool {
+        let peers = self.running(window.clone());
+        let reached = peers.filter(|peer| self.is_clean(life, peer, window));
+        life.runs(window) && reached.count() > self.setup.members as usize / 2
+    }
+
+    fn is_clean(&self, one: &Life, other: &Life, window: &Window) -> bool {
+        self.faults.is_clean(one.id.member, other.id.member, window)
+    }
+}
+
+// Failure detection.
+impl Run<'_> {
+    /// Checks that a node is in no healthy member's view after nobody could reach it for
+    /// [`DETECTION_TIME`]. A member that is cut off itself waits longer on purpose.
+    fn check_removal(&self, subject: &Life, verdicts: &mut Verdicts) {
+        let member = subject.id.member;
+        let times =
+            (0..).map(|step| subject.started_at + DETECTION_TIME + VIEW_CHECK_INTERVAL * step);
+        for at in times.take_while(|at| *at <= self.ended_at) {
+            let window = before(at, DETECTION_TIME);
+            let promise = if subject.ended_at <= *window.start()
+                || self.faults.is_paused(member, &window)
+                || self
+                    .others(member)
+                    .all(|other| self.faults.is_cut(member, other, &window))
+            {
+                Promise::SilentMemberIsRemoved
+            } else if self.is_deaf(member, &window) {
+                Promise::DeafMemberIsRemoved
+            } else {
+                continue;
+            };
+            let observers = self.history.lives.iter();
+            for observer in observers.filter(|observer| self.is_healthy(observer, &window)) {
+                let violation = observer.sees(subject, at).then(|| {
+                    format!("{observer} still sees {subject}, which nobody reached in {window:?}")
+                });
+                verdicts.record(promise, violation);
+            }
+        }
+    }
+
+    /// Checks that a member that a healthy node has declared dead does not return to its view while
+    /// it receives nothing.
+    fn check_returns(&self, observer: &Life, verdicts: &mut Verdicts) {
+        for (died_at, dead) in &observer.deaths {
+            let mut later = observer.views.iter().filter(|(at, _)| at > died_at);
+            let Some((at, _)) = later.find(|(_, view)| view.contains(dead)) else {
+                continue;
+            };
+            let window = died_at.saturating_sub(GOSSIP_TIME)..=*at;
+            if self.is_deaf(dead.member, &window) && self.is_healthy(observer, &window) {
+                let dead = name(dead.member);
+                let violation = format!("{observer} revives {dead}, which was deaf in {window:?}");
+                verdicts.record(Promise::DeafMemberIsRemoved, Some(violation));
+            }
+        }
+    }
+
+    /// Checks that a node declares no member dead with which it has had a working path for
+    /// [`SETTLE_TIME`].
+    fn check_deaths(&self, observer: &Life, verdicts: &mut Verdicts) {
+        for (at, dead) in &observer.deaths {
+            let window = before(*at, SETTLE_TIME);
+            let subject = self
+                .running(before(*at, PATH_TIME))
+                .find(|it| it.id == *dead);
+            let has_path = |subject: &Life, to: NodeId| {
+                let is_clean = |one, other| self.faults.is_clean(one, other, &window);
+                let mut relays = self.running(window.clone()).map(|relay| relay.id.member);
+                is_clean(subject.id.member, to)
+                    || relays.any(|relay| is_clean(subject.id.member, relay) && is_clean(relay, to))
+            };
+            let violation =
+                |subject: &Life| format!("{observer} declares {subject} dead at {at:?}");
+            let direct = subject.filter(|subject| self.is_clean(observer, subject, &window));
+            verdicts.record(Promise::ReachableMemberStaysAlive, direct.map(violation));
+            let relayed = subject.filter(|subject| {
+                direct.is_none() && self.setup.nodes().all(|to| has_path(subject, to))
+            });
+            verdicts.record(Promise::RelayedMemberStaysAlive, relayed.map(violation));
+        }
+    }
+}
+
+// Messages.
+impl Run<'_> {
+    /// Checks that senders were told the truth.
+    fn check_outcomes(&self, verdicts: &mut Verdicts) {
+        for (id, message) in &self.history.messages {
+            let is_handled = self.history.handled.contains(id);
+            let violation = match &message.outcome {
+                Some((_, Ok(()))) if !is_handled => Some("was acknowledged, but never handled"),
+                Some((_, Err(error))) if error.delivery() == DeliveryStatus::NotSent => {
+                    is_handled.then_some("was reported as not sent, but was handled")
+                }
+                _ => None,
+            };
+            let violation = violation.map(|text| format!("message {} {text}", id.0));
+            verdicts.record(Promise::OutcomeIsTrue, violation);
+        }
+    }
+
+    /// Checks that a request over a working path has its reply within [`REQUEST_TIME`].
+    fn check_requests(&self, verdicts: &mut Verdicts) {
+        for ((_, to), request) in &self.history.messages {
+            let (sender, at) = (&self.history.lives[request.sender], request.sent_at);
+            let since = |len| at.saturating_sub(len)..=at + REQUEST_TIME;
+            let recipient = self
+                .running(since(PATH_TIME))
+                .find(|it| it.id.member == *to);
+            let Some(recipient) = recipient.filter(|recipient| {
+                request.activity == Activity::Request
+                    && sender.runs(&since(PATH_TIME))
+                    && sender.sees(recipient, at)
+                    && self.is_clean(sender, recipient, &since(PATH_TIME))
+            }) else {
+                continue;
+            };
+            let promise = if !self.is_clean(sender, recipient, &since(SETTLE_TIME)) {
+                Promise::RequestSucceedsSoonAfterFault
+            } else if sender.has_burst(recipient, &since(Duration::ZERO)) {
+                Promise::SlowHandlerDelaysNoOtherSubject
+            } else {
+                Promise::RequestSucceeds
+            };
+            let outcome = &request.outcome;
+            let is_kept = matches!(outcome, Some((end, Ok(()))) if *end <= at + REQUEST_TIME);
+            let violation = (!is_kept).then(|| {
+                format!("a request from {sender} to {recipient} at {at:?} ends with {outcome:?}")
+            });
+            verdicts.record(promise, violation);
+        }
+    }
+}
+
+// The quorum.
+impl Run<'_> {
+    /// Checks that a member says `Majority` only if packets have passed in both directions between
+    /// it and a majority of the voters within [`STALE_MAJORITY_MAX`].
+    ///
+    /// Two majorities share a voter. So two members that have reached disjoint sets of voters for
+    /// that time cannot both say `Majority`.
+    fn check_majorities(&self, verdicts: &mut Verdicts) {
+        let mut passed = BTreeMap::<_, Vec<_>>::new();
+        for entry in self.transcript.entries() {
+            if let TranscriptEntry::Sent(sent) = entry
+                && let PacketOutcome::Arrives(_) | PacketOutcome::ArrivesTwice(..) = sent.outcome
+            {
+                let at = self.transcript.elapsed(sent.at);
+                passed.entry((sent.from, sent.to)).or_default().push(at);
+            }
+        }
+        passed.values_mut().for_each(|times| times.sort_unstable());
+        for life in &self.history.lives {
+            let member = life.id.member;
+            for at in times_of(life, QuorumStatus::Majority) {
+                let window = before(at, STALE_MAJORITY_MAX);
+                let has_passed = |link| {
+                    let times = passed.get(&link).map_or(&[][..], Vec::as_slice);
+                    let first = times.partition_point(|time| time < window.start());
+                    times.get(first).is_some_and(|time| *time <= at)
+                };
+                let is_reached = |&voter: &NodeId| {
+                    voter == member || has_passed((member, voter)) && has_passed((voter, member))
+                };
+                let reached: Vec<_> = self.setup.voters().filter(is_reached).collect();
+                let violation = (!self.setup.is_majority(reached.len())).then(|| {
+                    let reached: Vec<_> = reached.into_iter().map(name).collect();
+                    format!("{life} says Majority, but reached only {reached:?} in {window:?}")
+                });
+                verdicts.record(Promise::MajorityIsRecent, violation);
+            }
+        }
+    }
+
+    /// Checks that a node does not say `Minority` after it has had a working link for
+    /// [`PATH_TIME`] with a majority of the voters. It must have known them, because it may have
+    /// reached no contact point.
+    fn check_minorities(&self, life: &Life, verdicts: &mut Verdicts) {
+        for at in times_of(life, QuorumStatus::Minority) {
+            let window = before(at, PATH_TIME);
+            let reached = self.running(window.clone()).filter(|other| {
+                self.setup.voters().any(|voter| voter == other.id.member)
+                    && life.has_seen(other, *window.start())
+                    && self.is_clean(life, other, &window)
+            });
+            let is_false = life.runs(&window) && self.setup.is_majority(reached.count());
+            let violation = is_false
+                .then(|| format!("{life} says Minority, but reached a majority in {window:?}"));
+            verdicts.record(Promise::MinorityIsTrue, violation);
+        }
+    }
+}
+
+/// Returns each time at which a node has had this status.
+fn times_of(life: &Life, status: QuorumStatus) -> impl Iterator<Item = Duration> {
+    let polls = life.quorum.iter();
+    polls.filter(move |it| it.1 == status).map(|it| it.0)
+}
+
+// Leaves.
+impl Run<'_> {
+    /// Checks what each member with a working link gets from the node with this index.
+    fn check_leave(&self, index: usize, leave: Leave, verdicts: &mut Verdicts) {
+        let leaver = &self.history.lives[index];
+        let deadline = leave.at + LEAVE_TIME;
+        let window = leave.at.saturating_sub(SETTLE_TIME)..=deadline;
+        let peers = self.running(leaver.retired_at..=deadline).filter(|peer| {
+            self.is_clean(leaver, peer, &window)
+                && leaver.sees(peer, leaver.retired_at)
+                && peer.has_seen(leaver, leaver.retired_at)
+        });
+        let who = format!("{leaver}, which leaves at {:?}", leave.at);
+        for peer in peers {
+            let violation = peer
+                .sees(leaver, deadline)
+                .then(|| format!("at {deadline:?}, {peer} still sees {who}"));
+            verdicts.record(Promise::LeavingMemberIsRemoved, violation);
+            if leave.timeout < LEAVE_TIME
+                || leaver.has_burst(peer, &before(deadline, LEAVE_TIME * 2))
+            {
+                continue;
+            }
+            let (last, seen) = (leave.metadata_version, peer.metadata_seen.get(&leaver.id));
+            if last > 0 {
+                let violation = (seen < Some(&last))
+                    .then(|| format!("{peer} has the metadata {seen:?}, not {last}, of {who}"));
+                verdicts.record(Promise::LeaveDeliversMetadata, violation);
+            }
+            let sent = self.history.messages.iter().filter(|((_, to), message)| {
+                (message.sender, *to) == (index, peer.id.member)
+                    && message.precedes_leave
+                    && message.sent_at + LEAVE_TIME >= leave.at
+                    && leaver.sees(peer, message.sent_at)
+            });
+            for (id, message) in sent {
+                let violation = (!self.history.handled.contains(id)).then(|| {
+                    let (activity, outcome) = (message.activity, &message.outcome);
+                    format!("{peer} misses a {activity:?} of {who}; it ends with {outcome:?}")
+                });
+                verdicts.record(Promise::LeaveDeliversMessages, violation);
+            }
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! [`Setup`]: the cluster, the workload and the kinds of fault that a seed draws.
+//!
+//! Each seed leaves some kinds of work and of faults out, because one kind can hide the bugs that
+//! another one finds. For example, a node that always has open streams never leaves while it is
+//! idle. This is swarm testing (Groce et al., ISSTA 2012).
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use super::{name, secs};
+use crate::model::rng::SimRng;
+use crate::scenario::{FaultKind, FaultMix};
+use crate::{NodeId, Probability};
+use phalanx_node::DEFAULT_PORT;
+use phalanx_node::transport::Transport;
+use phalanx_protocol::membership::VOTERS_MAX;
+
+/// The number of members that are contact points, unless all are.
+const CONTACTS_MIN: u32 = 3;
+/// The most contact points at which no host responds.
+const STALE_CONTACTS_MAX: usize = 2;
+/// The lengths of faults. A member survives most of the first kind, and none of the last.
+const FAULT_DURATIONS: [RangeInclusive<Duration>; 3] = [
+    Duration::from_millis(100)..=secs(5),
+    Duration::from_millis(100)..=secs(15),
+    secs(15)..=secs(25),
+];
+
+/// Everything that is fixed before a run begins.
+#[derive(Debug)]
+pub(super) struct Setup {
+    pub(super) transport: Transport,
+    pub(super) members: u32,
+    /// The number of voters. They are the last members, and the contact points are the first.
+    voters: u32,
+    pub(super) security: Security,
+    pub(super) has_udp: bool,
+    /// True if members advertise and contact each other by name.
+    pub(super) has_names: bool,
+    pub(super) is_wan: bool,
+    /// The longest time between the starts of two operations of a member.
+    pub(super) operation_gap_max: Duration,
+    pub(super) workload: Vec<Activity>,
+    pub(super) faults: FaultMix,
+    pub(super) faults_at_once: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Security {
+    OwnCertificates,
+    Plaintext,
+    SharedCertificate,
+}
+
+/// A kind of work that members do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Activity {
+    Broadcast,
+    /// Replaces the contact points.
+    ContactPoints,
+    /// Drains, leaves, and starts a new node.
+    DrainAndLeave,
+    /// One member changes its metadata faster than it can publish them.
+    FastMetadata,
+    /// Leaves without a drain, and starts a new node.
+    Leave,
+    Metadata,
+    OneWayMessage,
+    Renewal,
+    Request,
+    /// Sends a burst of requests to a handler that takes seconds.
+    SlowRequests,
+    Stream,
+}
+
+impl Setup {
+    pub(super) fn draw(seed: u64) -> Self {
+        let rng = &mut SimRng::new(seed, "setup");
+        let transport = pick(rng, &[Transport::Tcp, Transport::Quic]);
+        let securities = [
+            Security::OwnCertificates,
+            Security::SharedCertificate,
+            Security::Plaintext,
+        ];
+        let security = match transport {
+            Transport::Quic => pick(rng, &securities[..2]),
+            _ => pick(rng, &securities),
+        };
+        // Most clusters are small, because the cost of a run grows with the square of the members.
+        let members = pick(rng, &[3, 3, 3, 4, 4, 5, 5, 5, 5, 6, 7, 9, 12]);
+        let voters_max = members.min(VOTERS_MAX as u32);
+        let some_voters = 1 + rng.below(voters_max as usize) as u32;
+        let mut workload = subset(
+            rng,
+            &[
+                (Activity::Broadcast, 60),
+                (Activity::ContactPoints, 50),
+                (Activity::DrainAndLeave, 60),
+                (Activity::FastMetadata, 25),
+                (Activity::Leave, 60),
+                (Activity::Metadata, 75),
+                (Activity::OneWayMessage, 60),
+                (Activity::Renewal, 75),
+                (Activity::Request, 85),
+                (Activity::SlowRequests, 35),
+                (Activity::Stream, 60),
+            ],
+        );
+        workload.retain(|kind| *kind != Activity::Renewal || security != Security::Plaintext);
+        let percent = pick(rng, &[15, 30, 60]);
+        let kinds: Vec<_> = FaultKind::ALL.iter().map(|kind| (*kind, percent)).collect();
+        Self {
+            transport,
+            members,
+            voters: pick(rng, &[voters_max, some_voters]),
+            security,
+            has_udp: rng.below(4) > 0,
+            has_names: rng.below(2) == 0,
+            is_wan: rng.below(4) == 0,
+            operation_gap_max: Duration::from_millis(pick(rng, &[600, 600, 3_000])),
+            workload,
+            faults: FaultMix {
+                kinds: subset(rng, &kinds),
+                durations: FAULT_DURATIONS[rng.below(FAULT_DURATIONS.len())].clone(),
+            },
+            faults_at_once: pick(rng, &[1, 2, 2, 3]),
+        }
+    }
+
+    /// Draws the contact points of a node. All lists have the first members, because members find
+    /// each other only through a common contact point.
+    pub(super) fn draw_contacts(&self, rng: &mut SimRng) -> Vec<String> {
+        let live = NodeId::first(pick(rng, &[CONTACTS_MIN, self.members])).map(|node| {
+            let address = format!("10.0.0.{}", node.index() + 1);
+            if self.has_names { name(node) } else { address }
+        });
+        let stale = (1..=rng.below(STALE_CONTACTS_MAX + 1)).map(|host| format!("10.0.1.{host}"));
+        let hosts = live.chain(stale);
+        hosts.map(|host| format!("{host}:{DEFAULT_PORT}")).collect()
+    }
+
+    pub(super) fn nodes(&self) -> impl Iterator<Item = NodeId> + use<> {
+        NodeId::first(self.members)
+    }
+
+    pub(super) fn voters(&self) -> impl Iterator<Item = NodeId> + use<> {
+        (self.members - self.voters..self.members).map(NodeId)
+    }
+
+    /// Returns whether this many voters are more than half.
+    pub(super) const fn is_majority(&self, voters: usize) -> bool {
+        voters > self.voters as usize / 2
+    }
+
+    pub(super) fn has(&self, activity: Activity) -> bool {
+        self.workload.contains(&activity)
+    }
+}
+
+/// Draws one of the choices.
+pub(super) fn pick<T: Copy>(rng: &mut SimRng, choices: &[T]) -> T {
+    choices[rng.below(choices.len())]
+}
+
+/// Draws at least one of the choices, each with its probability in percent.
+fn subset<T: Copy>(rng: &mut SimRng, choices: &[(T, u32)]) -> Vec<T> {
+    loop {
+        let is_drawn = |(_, percent): &&(T, u32)| rng.random_bool(Probability::percent(*percent));
+        let drawn: Vec<_> = choices.iter().filter(is_drawn).map(|it| it.0).collect();
+        if !drawn.is_empty() {
+            return drawn;
+        }
+    }
+}
