@@ -108,7 +108,7 @@ impl FaultMix {
     /// Returns the faults of scenarios.
     pub(crate) fn of_scenarios() -> Self {
         Self {
-            kinds: FaultKind::ALL[..7].to_vec(),
+            kinds: FaultKind::ALL[..12].to_vec(),
             durations: FAULT_DURATION_MIN..=FAULT_DURATION_MAX,
         }
     }
