@@ -310,7 +310,14 @@ pub enum StopReason {
         /// The new address.
         ip: IpAddr,
     },
-    /// The node has left the cluster.
+    /// The node has left the cluster, but the timeout of the leave has cut work off. Handlers,
+    /// messages or streams were still open, or a live member had not confirmed the last metadata.
+    /// The log says which.
+    LeaveTimedOut {
+        /// The number of members that acknowledged that it leaves.
+        acknowledged: usize,
+    },
+    /// The node has finished its work, and has left the cluster.
     Left {
         /// The number of members that acknowledged that it leaves.
         acknowledged: usize,
@@ -347,6 +354,9 @@ impl fmt::Display for StopReason {
                 Self::BindAddrChanged { ip } => write!(
                     f,
                     "the host name on which the node listens has the new address {ip}. Restart the node, or set host to 0.0.0.0 and advertisedHost to the name"
+                ),
+                Self::LeaveTimedOut { .. } => f.write_str(
+                    "it has left the cluster, but the leave timed out and cut unfinished work off",
                 ),
                 Self::Left { .. } => f.write_str("it has left the cluster"),
                 _ => f.write_str("it stopped without leaving the cluster"),

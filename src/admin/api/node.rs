@@ -16,7 +16,7 @@ use phalanx_node::AdminHandle;
 
 /// The time within which the event loop of a healthy node responds.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
-/// The timeout for other members to acknowledge the leave.
+/// The time that a leave may wait for open work and for the other members.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn alive(State(context): State<Arc<AdminState>>) -> StatusCode {

@@ -29,7 +29,7 @@ use phalanx_config::{ConfigReloadError, LoadedConfig, ReloadableConfig};
 use phalanx_gossip::member::Role;
 use phalanx_node::{EventStream, Node, ReloadError, StopReason};
 
-/// The timeout for other members to acknowledge the leave.
+/// The time that a leave may wait for open work and for the other members.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maximum number of tokio workers. One task runs the protocol, so more cores do not help.
@@ -304,7 +304,8 @@ async fn reload(node: &Node, configuration: &ReloadableConfig) {
 
 fn exit_status(reason: &StopReason) -> Result<ExitStatus, CommandError> {
     match reason {
-        StopReason::Left { .. } => Ok(ExitStatus::Success),
+        // The node has logged a timeout. A supervisor must not take it for a crash.
+        StopReason::Left { .. } | StopReason::LeaveTimedOut { .. } => Ok(ExitStatus::Success),
         StopReason::BindAddrChanged { .. } => Err(CommandError::new(
             ExitStatus::CannotStart,
             reason.to_string(),

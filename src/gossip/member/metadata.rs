@@ -34,7 +34,7 @@ pub enum MetadataError {
         /// The number of bytes that there would be.
         len: usize,
     },
-    /// The node has ended.
+    /// The node is leaving, or has ended.
     #[error("the node is not running; `Node::stopped` says why")]
     NotRunning,
 }

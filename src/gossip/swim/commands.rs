@@ -41,8 +41,10 @@ impl Swim {
     /// the incarnation and ignores the one in `record`. If the generation is higher, it takes the
     /// record as it is. If the generation is lower, it ignores the record.
     pub fn set_local(&mut self, now: Timestamp, record: MemberRecord) {
+        // Each leave waits until all members know that this node is draining.
+        let is_urgent = record.lifecycle != self.local().record().lifecycle;
         if self.view.local.update(now, &mut self.context, record) {
-            self.publish(self.context.config.broadcast_updates);
+            self.publish(is_urgent || self.context.config.broadcast_updates);
         }
         self.finish(now);
     }

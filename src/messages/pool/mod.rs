@@ -231,6 +231,13 @@ impl ConnectionPool {
         }
     }
 
+    /// Returns the error for callers of a node that leaves or has stopped.
+    #[must_use]
+    pub fn stopped_error(&self, delivery: DeliveryStatus) -> MessageError {
+        let reason = self.stop_reason.clone();
+        MessageError::NodeStopped { delivery, reason }
+    }
+
     /// Returns how many callers wait for a connection.
     #[must_use]
     pub fn waiter_count(&self) -> usize {
@@ -581,11 +588,6 @@ impl ConnectionPool {
         {
             self.members.remove(to);
         }
-    }
-
-    fn stopped_error(&self, delivery: DeliveryStatus) -> MessageError {
-        let reason = self.stop_reason.clone();
-        MessageError::NodeStopped { delivery, reason }
     }
 }
 

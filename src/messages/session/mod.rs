@@ -514,6 +514,12 @@ impl MessageSession {
         self.outbound.len() + self.inbound.len()
     }
 
+    /// Returns the number of open calls that the peer has started.
+    #[must_use]
+    pub fn inbound_calls(&self) -> usize {
+        self.inbound.len()
+    }
+
     /// Returns the number of open streams, in both directions.
     #[must_use]
     pub fn streams(&self) -> usize {

@@ -372,7 +372,13 @@ impl Node {
                 (key.as_ref().to_owned(), value)
             })
             .collect();
-        let change = move |core: &mut Membership, now| core.update_metadata(now, changes);
+        // A leave waits for every change that it has admitted.
+        let work = self.shared.messaging.begin_work();
+        let work = work.map_err(|_| MetadataError::NotRunning)?;
+        let change = move |core: &mut Membership, now| {
+            let _work = work;
+            core.update_metadata(now, changes)
+        };
         let changed = self.run_on_driver(change).await;
         changed.unwrap_or(Err(MetadataError::NotRunning))
     }
@@ -492,17 +498,25 @@ impl Node {
         self.run_on_driver(|_, _| ()).await.is_some()
     }
 
-    /// Finishes open work, leaves the cluster and stops. Returns the stop reason, which is not
-    /// [`StopReason::Left`] if the node was already stopping for another reason.
+    /// Finishes open work, leaves the cluster and stops. It always takes these steps:
     ///
-    /// Handlers, requests and streams in both directions can continue for up to `timeout`. After
-    /// that, they are cancelled. In the meantime, other members give this node no new work, but its
-    /// handlers can still send requests to others. Then the node tells the other members that it
-    /// leaves. This takes a round trip, or up to half a second if no member acknowledges it.
+    /// 1. The node gets out of the live views, as with [`Node::drain`]. It accepts work until all
+    ///    members that respond have confirmed that, for half of `timeout` at most.
+    /// 2. It refuses new work, and finishes its handlers and its own requests and broadcasts.
+    ///    While a handler runs, the program can still send messages, open streams and change
+    ///    metadata. After that, they fail with
+    ///    [`MessageError::NodeStopped`](crate::MessageError::NodeStopped) or
+    ///    [`MetadataError::NotRunning`].
+    /// 3. If it has metadata, it waits until all live members have the last version.
+    /// 4. It waits until its streams have ended, and its replies have arrived.
+    /// 5. It tells the members that it leaves. This takes a round trip, or five probe timeouts if
+    ///    too few acknowledge it, which is half a second by default.
     ///
-    /// A message that is in flight when the last handler ends is still handled, but the requests of
-    /// its handler fail with [`MessageError::NodeStopped`](crate::MessageError::NodeStopped). An earlier
-    /// [`Node::drain`] makes that rare, if senders choose members from the live view.
+    /// `timeout` limits the first four steps together. Steps 2 to 4 wait for a silent member until
+    /// it is declared dead, if there are messages or metadata for it, or a connection for messages.
+    ///
+    /// Returns [`StopReason::Left`], or [`StopReason::LeaveTimedOut`] if the timeout has cut work
+    /// off, which is also logged. A node that was already stopping returns the reason for that.
     ///
     /// Do not wait for `leave` in a handler, because `leave` waits for the handler. Spawn a task
     /// instead.

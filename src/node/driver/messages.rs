@@ -2,7 +2,6 @@
 //! machine, and tells the state machine how they end.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::Driver;
 use crate::driver::tasks::TaskResult;
@@ -30,7 +29,7 @@ impl Driver {
                 let messaging = Arc::clone(&self.shared.messaging);
                 self.feed(|core, now| messaging.pool.feed(|pool, _| pool.dial(now, &to, core)));
             }
-            PoolNodeTask::Leave(deadline) => self.feed(|core, now| core.leave(now, deadline)),
+            PoolNodeTask::Leave(deadline) => self.announce_leave(deadline),
         }
     }
 
@@ -173,14 +172,5 @@ impl Driver {
                 self.feed(|core, now| core.handle_link(now, link, LinkChange::Closed(code)));
             }
         }
-    }
-
-    /// Leaves when all messages and streams with other members have ended, or after `timeout`.
-    pub(super) fn leave(&mut self, timeout: Duration) {
-        if self.shared.messaging.is_busy() {
-            // Otherwise, other members would give this node work that it refuses.
-            self.feed(Membership::drain);
-        }
-        self.shared.messaging.leave(timeout);
     }
 }

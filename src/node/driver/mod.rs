@@ -21,6 +21,7 @@ pub(crate) mod address;
 pub(crate) mod cert_reload;
 mod cert_renewal;
 pub(crate) mod dry_run;
+mod leave;
 mod links;
 mod log_spans;
 mod messages;
@@ -29,6 +30,7 @@ pub(crate) mod tasks;
 
 use cert_renewal::RenewalLogState;
 use dry_run::DryRunTracker;
+use leave::LeaveProgress;
 use links::{OpenLink, PendingDial};
 use log_spans::ConnectionSpans;
 use std::collections::BTreeMap;
@@ -74,7 +76,7 @@ use tasks::{DialConfig, TaskResult};
 const CATCH_UP_DATAGRAMS_MAX: usize = 4_096;
 /// The time that the tasks of the links get to read after a late wakeup.
 const CATCH_UP_DELAY: Duration = Duration::from_millis(10);
-/// The maximum wait for acknowledgements that the node leaves, if its last handle was dropped.
+/// The timeout of the leave of a node whose last handle was dropped.
 const DROP_LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The capacity of the queue of link events. A link stops reading while the queue is full.
 const LINK_EVENTS_MAX: usize = 256;
@@ -161,6 +163,8 @@ pub(super) struct Driver {
     wakeup: Option<Timestamp>,
     /// The source from which the last input came.
     last_source: usize,
+    /// `Some` once the node has begun to leave.
+    leave: Option<LeaveProgress>,
     stop_reason: Option<StopReason>,
     buffer: Vec<u8>,
 }
@@ -239,6 +243,7 @@ impl Driver {
             overflowed: Vec::new(),
             wakeup: None,
             last_source: 0,
+            leave: None,
             stop_reason: None,
             buffer: vec![0; DATAGRAM_LEN_MAX],
         }

@@ -129,7 +129,7 @@ impl Driver {
             Event::Alone => self.isolation.expect_peer(),
             Event::Ready => self.shared.set_ready(),
             Event::LeaveFinished { acknowledged } => {
-                self.stop_reason = Some(StopReason::Left { acknowledged })
+                self.stop_reason = Some(self.leave_result(acknowledged));
             }
             Event::Stopped {
                 code,

@@ -10,6 +10,7 @@ use super::pool::ChannelPool;
 use crate::transport::messages::MessageChannel;
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::MessageError;
+use phalanx_messages::wire::RESERVED_SUBJECTS;
 use phalanx_time::Timestamp;
 
 impl MessagingState {
@@ -23,6 +24,24 @@ impl MessagingState {
             dials: None,
             retries: 0,
         }
+    }
+
+    /// Calls one member, unless this node is closed.
+    pub(super) async fn call_one(
+        &self,
+        to: &MemberId,
+        timeout: Duration,
+        subject: &str,
+        payload: Bytes,
+        wants_reply: bool,
+    ) -> Result<Bytes, MessageError> {
+        // The node's own calls are not work of the application, and a leave needs them to the end.
+        let work = (!subject.starts_with(RESERVED_SUBJECTS)).then(|| self.begin_work());
+        let _work = work
+            .transpose()
+            .inspect_err(|error| self.recorder.record_failure(error))?;
+        self.call(self.attempts(to, timeout), subject, payload, wants_reply)
+            .await
     }
 
     /// Calls a member's handler. If the connection closes before the request is sent, another one

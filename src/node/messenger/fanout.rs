@@ -35,7 +35,8 @@ type MemberResult<T> = (usize, MemberId, Result<T, MessageError>);
 #[derive(Debug)]
 pub struct MemberResults<T: 'static> {
     calls: JoinSet<MemberResult<T>>,
-    /// The calls that have failed without a task, because their member's backlog was full.
+    /// The calls that have failed without a task, because their member's backlog was full or this
+    /// node is closed.
     rejected: Vec<MemberResult<T>>,
     /// True if the calls continue after a drop.
     is_detached: bool,
@@ -188,9 +189,13 @@ impl MessagingState {
             is_detached: !wants_reply,
         };
         for (index, member) in to.into_iter().enumerate() {
-            let reserved = (!wants_reply).then(|| self.backlog.reserve(&member, payload.len()));
-            let guard = match reserved.transpose() {
-                Ok(guard) => guard,
+            // The task may start only after the caller has begun to leave.
+            let admitted = self.begin_work().and_then(|work| {
+                let reserved = (!wants_reply).then(|| self.backlog.reserve(&member, payload.len()));
+                Ok((work, reserved.transpose()?))
+            });
+            let guards = match admitted {
+                Ok(guards) => guards,
                 Err(error) => {
                     outcomes.rejected.push((index, member, Err(error)));
                     continue;
@@ -201,7 +206,7 @@ impl MessagingState {
             let subject = Arc::clone(&subject);
             let payload = payload.clone();
             outcomes.calls.spawn(async move {
-                let _guard = guard;
+                let _guards = guards;
                 let mut attempts = messaging.attempts(&member, timeout);
                 attempts.dials = Some(&dials);
                 let reply = messaging.call(attempts, &subject, payload, wants_reply);

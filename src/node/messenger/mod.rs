@@ -59,15 +59,14 @@ use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 pub use phalanx_messages::MessageError;
 use phalanx_messages::wire::RESERVED_SUBJECTS;
-use phalanx_messages::{CertFingerprint, ConnectionPool, PoolConnectionId, PoolNodeTask};
+use phalanx_messages::{
+    CertFingerprint, ConnectionPool, DeliveryStatus, PoolConnectionId, PoolNodeTask,
+};
 use pool::ChannelPool;
 use registry::{HandlerRegistry, is_application_subject};
 pub(crate) use request::VerifiedSender;
 use stats::RequestRecorder;
 
-/// The time for which a leaving node still accepts new work, because the other members need some
-/// time to learn that it leaves.
-const LEAVE_GRACE_PERIOD: Duration = Duration::from_millis(250);
 /// The text of the panic if a handler is registered for a subject that cannot have one.
 const NOT_A_SUBJECT: &str = "a subject has 1 to 255 bytes, and does not begin with phalanx/";
 
@@ -281,7 +280,7 @@ impl Messenger {
         payload: impl Into<Bytes>,
     ) -> Result<Bytes, MessageError> {
         self.0
-            .call(self.0.attempts(to, timeout), subject, payload.into(), true)
+            .call_one(to, timeout, subject, payload.into(), true)
             .await
     }
 
@@ -350,7 +349,8 @@ impl Messenger {
     ///
     /// Each member gets the message as with [`Messenger::send`], on the connection that other
     /// messages use too. A slow member delays no other. The result yields the outcome for each
-    /// member. If you drop it, the messages are still sent, unless this node stops first.
+    /// member. If you drop it, the messages are still sent, and
+    /// [`Node::leave`](crate::Node::leave) waits for them.
     ///
     /// ```no_run
     /// # use phalanx_node as phalanx;
@@ -429,8 +429,7 @@ impl Messenger {
         subject: &str,
         payload: impl Into<Bytes>,
     ) -> Result<(), MessageError> {
-        let attempts = self.0.attempts(to, timeout);
-        let accepted = self.0.call(attempts, subject, payload.into(), false);
+        let accepted = self.0.call_one(to, timeout, subject, payload.into(), false);
         accepted.await.map(drop)
     }
 
@@ -476,6 +475,7 @@ impl Messenger {
         to: &MemberId,
         subject: &str,
     ) -> Result<ByteStream, MessageError> {
+        let _work = self.0.begin_work()?;
         let mut attempts = self.0.attempts(to, timeout);
         loop {
             let (channel, remaining) = attempts.next().await?;
@@ -507,10 +507,10 @@ pub(super) struct MessagingState {
     recorder: RequestRecorder,
     backlog: Arc<fanout::BroadcastBacklog>,
     local: MemberId,
-    /// True after the node has begun to leave, or has stopped.
-    leaving: watch::Sender<bool>,
-    /// True after the node refuses new work from other members, because it leaves.
+    /// True once the node refuses new work, because it leaves or has stopped.
     is_closed: watch::Sender<bool>,
+    /// Each [`WorkGuard`] has a receiver.
+    own_work: watch::Sender<()>,
     /// If this is set, a test receives each authenticated connection, and no session runs on it.
     #[cfg(test)]
     pub(super) raw_connections: std::sync::OnceLock<mpsc::UnboundedSender<messages::MessageIo>>,
@@ -533,8 +533,8 @@ impl MessagingState {
             registry: Arc::new(HandlerRegistry::new(options)),
             recorder: RequestRecorder::default(),
             backlog: Arc::default(),
-            leaving: watch::Sender::default(),
             is_closed: watch::Sender::default(),
+            own_work: watch::Sender::default(),
             #[cfg(test)]
             raw_connections: std::sync::OnceLock::new(),
         };
@@ -557,6 +557,22 @@ impl MessagingState {
             Box::pin(std::future::ready(Ok(reply.into()))) as handler_queue::HandlerFuture
         });
         self.registry.handle(subject, handler).forever();
+    }
+
+    /// Admits work that the application starts. A leave waits until the guard is dropped.
+    ///
+    /// A closed node admits work only while a handler runs, because the handler may need it.
+    /// Otherwise, a program that never pauses would keep its node from leaving.
+    pub(super) fn begin_work(&self) -> Result<WorkGuard, MessageError> {
+        let is_admitted = || !*self.is_closed.borrow() || self.registry.running() > 0;
+        let guard = is_admitted().then(|| WorkGuard {
+            _receiver: self.own_work.subscribe(),
+        });
+        // A leave on another thread may have looked for work just before the guard existed.
+        guard.filter(|_| is_admitted()).ok_or_else(|| {
+            self.pool
+                .feed(|pool, _| pool.stopped_error(DeliveryStatus::NotSent))
+        })
     }
 
     pub(super) fn stats(&self) -> MessagingStats {
@@ -621,39 +637,37 @@ impl MessagingState {
 
     /// Runs the timers of connections until it is dropped.
     pub(super) async fn run_timers(self: Arc<Self>) {
-        let shutdown = async {
-            let mut leaving = self.leaving.subscribe();
-            let _ = leaving.wait_for(|leaving| *leaving).await;
-            // Running handlers may have to send requests to other members, so the connections shut
-            // down only after them.
-            if tokio::time::timeout(LEAVE_GRACE_PERIOD, self.registry.finished())
-                .await
-                .is_err()
-            {
-                self.is_closed.send_replace(true);
-                self.registry.finished().await;
-            }
-            self.pool.shutdown().await;
-            // Messages and streams that were in flight have started handlers in the meantime. Such
-            // a handler can outlive its connection.
+        self.pool.run_timers().await;
+    }
+
+    /// Refuses new work from now on. See [`MessagingState::begin_work`] for the exception.
+    pub(super) fn close(&self) {
+        self.is_closed.send_replace(true);
+    }
+
+    /// Waits until no handler runs, and all admitted work has ended.
+    pub(super) async fn finish_work(&self) {
+        // Handlers start calls, and calls to this node start handlers.
+        while self.registry.running() + self.own_work.receiver_count() > 0 {
             self.registry.finished().await;
-            self.pool.feed(ConnectionPool::finish_leave);
-        };
-        tokio::join!(self.pool.run_timers(), shutdown);
+            self.own_work.closed().await;
+        }
     }
 
-    /// Returns whether handlers, requests or streams are active.
-    pub(super) fn is_busy(&self) -> bool {
-        let MessagingStats { calls, streams, .. } = self.pool.stats();
-        calls + streams > 0 || self.registry.is_busy()
+    /// Waits until the streams have ended, and the other members have received all replies.
+    pub(super) async fn shutdown(&self) {
+        self.pool.shutdown().await;
+        // Another thread may have started a handler at the moment at which the node was closed.
+        self.finish_work().await;
     }
 
-    /// Lets open work finish. After that, or after `timeout`, the pool asks the driver to leave,
-    /// with [`PoolNodeTask::Leave`].
-    pub(super) fn leave(&self, timeout: Duration) {
-        // The deadline comes first, because another task may finish the leave at once.
-        self.pool.feed(|pool, now| pool.leave(now + timeout));
-        self.leaving.send_replace(true);
+    /// Returns the work that would be cancelled if the node stopped now.
+    pub(super) fn open_work(&self) -> OpenWork {
+        OpenWork {
+            handlers: self.registry.running(),
+            calls: self.own_work.receiver_count() + self.pool.inbound_calls(),
+            streams: self.pool.stats().streams,
+        }
     }
 
     /// Tells later callers that the node stops because the program has dropped it.
@@ -665,13 +679,13 @@ impl MessagingState {
 
     /// Closes all connections and drops all handlers, because the node has stopped.
     pub(super) fn stop(&self, stop_reason: &StopReason) {
-        self.leaving.send_replace(true);
         let code = match stop_reason {
             StopReason::Refused { code, .. } => *code,
             _ => RefusalCode::Leaving,
         };
         let reason = stop_reason.to_string();
         self.pool.feed(|pool, _| pool.stop(code, reason));
+        self.close();
         self.registry.stop();
     }
 }
@@ -680,6 +694,19 @@ impl fmt::Debug for MessagingState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Messaging").finish_non_exhaustive()
     }
+}
+
+/// The unfinished work of a node, in both directions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct OpenWork {
+    pub(super) handlers: usize,
+    pub(super) calls: usize,
+    pub(super) streams: usize,
+}
+
+/// Delays a leave until it is dropped.
+pub(super) struct WorkGuard {
+    _receiver: watch::Receiver<()>,
 }
 
 /// Removes a connection from the pool when its task ends.

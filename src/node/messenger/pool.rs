@@ -5,6 +5,7 @@
 //! Otherwise it costs one look-up.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -170,6 +171,18 @@ impl ChannelPool {
 
     pub(crate) fn now(&self) -> Timestamp {
         self.clock.now()
+    }
+
+    /// Returns the last round trip on the connection that this node uses for a member.
+    pub(crate) fn round_trip(&self, to: &MemberId) -> Option<Duration> {
+        self.lock().routes.get(to)?.channel.usage().rtt
+    }
+
+    /// Returns the number of calls of other members whose response is not sent yet.
+    pub(super) fn inbound_calls(&self) -> usize {
+        let state = self.lock();
+        let channels = state.channels.values();
+        channels.map(|channel| channel.usage().inbound_calls).sum()
     }
 
     /// Returns the current statistics of the connections.

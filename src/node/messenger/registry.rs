@@ -186,8 +186,9 @@ impl HandlerRegistry {
         self.stop.closed().await;
     }
 
-    pub(super) fn is_busy(&self) -> bool {
-        !self.stop.is_closed()
+    /// Returns the number of active handlers.
+    pub(super) fn running(&self) -> usize {
+        self.stop.receiver_count()
     }
 
     /// Drops all handlers and their work, because the node has stopped.

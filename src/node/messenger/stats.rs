@@ -30,15 +30,16 @@ pub(super) struct RequestRecorder(Mutex<RequestStats>);
 
 impl RequestRecorder {
     pub(super) fn record<T>(&self, elapsed: Duration, outcome: &Result<T, MessageError>) {
-        let mut stats = self.0.lock();
         match outcome {
-            Ok(_) => stats.succeeded.record(elapsed),
-            Err(error) => {
-                let names = &MessageError::NAMES;
-                let index = names.iter().position(|name| *name == error.name());
-                stats.failed[index.expect("every name is listed")] += 1;
-            }
+            Ok(_) => self.0.lock().succeeded.record(elapsed),
+            Err(error) => self.record_failure(error),
         }
+    }
+
+    pub(super) fn record_failure(&self, error: &MessageError) {
+        let names = &MessageError::NAMES;
+        let index = names.iter().position(|name| *name == error.name());
+        self.0.lock().failed[index.expect("every name is listed")] += 1;
     }
 
     pub(super) fn stats(&self) -> RequestStats {

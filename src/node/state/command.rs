@@ -20,7 +20,7 @@ pub(crate) enum DriverCommand {
     /// Ask all live members whether they reach and trust each other, or whether they would trust
     /// these certificates of this node.
     CheckConnectivity(Option<Vec<Vec<u8>>>, ConnectivityReplySender),
-    /// Leave the cluster, and then stop. The time is the longest wait for acknowledgements.
+    /// Leave the cluster, and then stop. The time is the longest wait for open work.
     Leave(Duration),
 }
 

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, broadcast, mpsc, watch};
@@ -19,7 +20,7 @@ use crate::runtime::traits::NodeChange;
 use crate::security::rotation::CertRotation;
 use crate::telemetry::handshake_stats::HandshakeStats;
 use crate::transport::quic_fallback::QuicStats;
-use phalanx_gossip::member::MemberVersion;
+use phalanx_gossip::member::{MemberId, MemberVersion};
 use phalanx_gossip::swim::Member;
 use phalanx_protocol::membership::{
     Event, LiveView, Membership, MembershipOutput, VerifiedIdentity,
@@ -120,6 +121,19 @@ impl NodeState {
     /// Returns the verified identities of all members that the node remembers.
     pub(crate) fn verified_identities(&self) -> Vec<Arc<VerifiedIdentity>> {
         self.core().certificates().all().cloned().collect()
+    }
+
+    /// Returns the version of this node's newest metadata, or 0 if it never had any.
+    pub(crate) fn metadata_version(&self) -> u64 {
+        local_version(&self.core()).1
+    }
+
+    /// Returns the last round trip to a member. A probe measures it only with UDP, so a message
+    /// connection is the second source.
+    pub(crate) fn round_trip(&self, id: &MemberId) -> Option<Duration> {
+        let probes = self.core().swim().prober().peer_stats(id.as_str());
+        let probed = probes.and_then(|probes| probes.round_trip);
+        probed.or_else(|| self.messaging.pool.round_trip(id))
     }
 
     /// Publishes an event. The caller must hold the lock of the state machine, so that no snapshot
@@ -279,12 +293,10 @@ const fn affects_live_view(event: &Event) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::transport::tcp::SocketOptions;
     use crate::{MessagingConfig, Node, NodeStopped, StreamItem};
-    use phalanx_gossip::member::{MemberId, Metadata, Role};
+    use phalanx_gossip::member::{Metadata, Role};
     use phalanx_protocol::crypto::RngSeed;
     use phalanx_protocol::membership::{
         DialBackPolicy, LocalMemberConfig, MembershipOptions, SwimConfig,

@@ -8,6 +8,7 @@ mod contact_points;
 mod detection_time;
 mod fanout;
 pub(crate) mod fault_injection;
+mod leave;
 mod live_view;
 mod membership;
 mod metadata;

@@ -96,7 +96,7 @@ fn leave_is_acknowledged_after_it_cancels_requests() {
         sleep(secs(1)).await;
         assert!(!call.is_finished());
         let left = nodes[0].leave(Duration::from_millis(200)).await;
-        assert_eq!(left, StopReason::Left { acknowledged: 2 });
+        assert_eq!(left, StopReason::LeaveTimedOut { acknowledged: 2 });
         assert!(call.await?.is_err());
         Ok(())
     });

@@ -2,12 +2,13 @@
 //! the live views of all members.
 
 use std::collections::BTreeSet;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{Sleep, sleep};
 
 use super::node::Node;
 use super::traced_wait;
@@ -20,6 +21,10 @@ use phalanx_protocol::membership::{BARRIER_SUBJECT, LiveView, Membership, Propag
 
 /// The timeout of one confirmation request.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time without a reply after which a nearby member counts as silent.
+const SILENCE_TIMEOUT: Duration = Duration::from_millis(250);
+/// A distant member gets this many round trips more, which cover a dial and the request.
+const SILENCE_ROUND_TRIPS: u32 = 8;
 /// The first delay before a member that has not seen the update is polled again. It doubles each
 /// time.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
@@ -52,6 +57,15 @@ pub struct PropagationError {
 }
 
 phalanx_time::debug_as_text! { PropagationError; }
+
+/// How a propagation barrier treats a live member that does not reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SilentMembers {
+    /// It counts as confirmed.
+    Skip,
+    /// It is polled until it replies or is declared dead.
+    Wait,
+}
 
 impl Node {
     /// Returns the members that can be given work now, including this node. This is cheap, because
@@ -134,8 +148,8 @@ impl Node {
     }
 
     /// Removes this node from the [`LiveView`] of all members and of itself, and waits until each
-    /// live member has confirmed that. Then transfer the node's data to other members, and call
-    /// [`Node::leave`]. Only a restart can undo this.
+    /// live member has confirmed that, and has this node's current metadata. Then transfer the
+    /// node's data to other members, and call [`Node::leave`]. Only a restart can undo this.
     ///
     /// A draining node still sends and handles messages. For the time of a request, a
     /// member may still use an old view. Therefore forward requests for a key to its new owner.
@@ -163,8 +177,8 @@ impl Node {
     pub async fn drain(&self, timeout: Duration) -> DrainResult {
         // There is nothing to do if the node has stopped.
         let _ = self.run_on_driver(Membership::drain).await;
-        self.wait_propagated(PropagationBarrier::Draining, timeout)
-            .await
+        let barrier = PropagationBarrier::Draining(self.shared.metadata_version());
+        self.wait_propagated(barrier, timeout).await
     }
 
     /// Waits until all live members have this version of this node's metadata, or a later one.
@@ -201,52 +215,23 @@ impl Node {
         }
     }
 
-    /// Waits until all live members have passed the barrier, including members that join meanwhile.
+    /// Waits until the node has joined, and all live members have passed the barrier.
     async fn wait_propagated(&self, barrier: PropagationBarrier, timeout: Duration) -> DrainResult {
-        let expiry = sleep(timeout);
-        tokio::pin!(expiry);
+        let mut expiry = pin!(sleep(timeout));
         // Before it has joined, the node has no member to ask.
         let has_joined = tokio::select! {
             biased;
             joined = self.joined() => joined.is_ok(),
             () = &mut expiry => false,
         };
-        let mut requests = JoinSet::new();
-        let mut requested = BTreeSet::new();
-        let mut confirmed = BTreeSet::new();
-        // Only a joiner that got this node's view before the update can lack it.
-        let mut has_early_joiner = true;
-        loop {
-            has_early_joiner &= PropagationBarrier::has_pending_join(&self.shared.core());
-            let live: Vec<_> = PropagationBarrier::members(&self.shared.core()).collect();
-            for member in &live {
-                if requested.insert(member.clone()) {
-                    requests.spawn(confirm(Arc::clone(&self.shared), barrier, member.clone()));
-                }
-            }
-            let is_unconfirmed = |member: &&_| !confirmed.contains(*member);
-            let unconfirmed: Vec<_> = live.iter().filter(is_unconfirmed).collect();
-            let is_unknown = !has_joined || self.shared.live.is_stopped();
-            let is_done = unconfirmed.is_empty() && !has_early_joiner;
-            if is_done || expiry.is_elapsed() || is_unknown {
-                let acknowledged = live.len() - unconfirmed.len();
-                let mut unconfirmed: Vec<_> =
-                    unconfirmed.into_iter().map(|(id, _)| id.clone()).collect();
-                if is_unknown || has_early_joiner {
-                    unconfirmed.push(self.local().id().clone());
-                }
-                return DrainResult {
-                    acknowledged,
-                    unconfirmed,
-                };
-            }
-            tokio::select! {
-                biased;
-                Some(Ok(member)) = requests.join_next() => drop(confirmed.insert(member)),
-                () = &mut expiry => {}
-                // Members may have died or joined meanwhile.
-                () = sleep(RETRY_DELAY_MAX) => {}
-            }
+        if has_joined {
+            return poll_members(&self.shared, barrier, SilentMembers::Wait, expiry).await;
+        }
+        let core = self.shared.core();
+        let members = PropagationBarrier::members(&core).map(|(id, _)| id);
+        DrainResult {
+            acknowledged: 0,
+            unconfirmed: members.chain([core.local().id().clone()]).collect(),
         }
     }
 }
@@ -302,27 +287,77 @@ impl LiveViewReceiver {
     }
 }
 
+/// Waits until all live members have passed the barrier, including members that join meanwhile.
+pub(crate) async fn poll_members(
+    shared: &Arc<NodeState>,
+    barrier: PropagationBarrier,
+    silent: SilentMembers,
+    mut expiry: Pin<&mut Sleep>,
+) -> DrainResult {
+    let mut requests = JoinSet::new();
+    let mut requested = BTreeSet::new();
+    let mut confirmed = BTreeSet::new();
+    // Only a joiner that got this node's view before the update can lack it.
+    let mut has_early_joiner = true;
+    loop {
+        has_early_joiner &= PropagationBarrier::has_pending_join(&shared.core());
+        let live: Vec<_> = PropagationBarrier::members(&shared.core()).collect();
+        for member in &live {
+            if requested.insert(member.clone()) {
+                requests.spawn(confirm(Arc::clone(shared), barrier, silent, member.clone()));
+            }
+        }
+        let is_unconfirmed = |member: &&_| !confirmed.contains(*member);
+        let unconfirmed: Vec<_> = live.iter().filter(is_unconfirmed).collect();
+        let is_stopped = shared.live.is_stopped();
+        let is_done = unconfirmed.is_empty() && !has_early_joiner;
+        if is_done || expiry.is_elapsed() || is_stopped {
+            let acknowledged = live.len() - unconfirmed.len();
+            let mut unconfirmed: Vec<_> =
+                unconfirmed.into_iter().map(|(id, _)| id.clone()).collect();
+            if is_stopped || has_early_joiner {
+                unconfirmed.push(shared.core().local().id().clone());
+            }
+            return DrainResult {
+                acknowledged,
+                unconfirmed,
+            };
+        }
+        tokio::select! {
+            biased;
+            Some(Ok(member)) = requests.join_next() => drop(confirmed.insert(member)),
+            () = &mut expiry => {}
+            // Members may have died or joined meanwhile.
+            () = sleep(RETRY_DELAY_MAX) => {}
+        }
+    }
+}
+
 /// Polls a member until it confirms the barrier or replies that it is leaving. A leaving member
 /// starts no new work, so it does not need the update. Returns the member.
 async fn confirm(
     shared: Arc<NodeState>,
     barrier: PropagationBarrier,
+    silent: SilentMembers,
     member: (MemberId, Generation),
 ) -> (MemberId, Generation) {
     let messenger = shared.messaging.messenger();
+    let timeout = match silent {
+        SilentMembers::Skip => {
+            SILENCE_TIMEOUT + shared.round_trip(&member.0).unwrap_or_default() * SILENCE_ROUND_TRIPS
+        }
+        SilentMembers::Wait => CONFIRM_TIMEOUT,
+    };
     let mut delay = RETRY_DELAY;
     loop {
         let request = barrier.request(&shared.core());
-        let reply =
-            messenger.request_with_timeout(CONFIRM_TIMEOUT, &member.0, BARRIER_SUBJECT, request);
+        let reply = messenger.request_with_timeout(timeout, &member.0, BARRIER_SUBJECT, request);
         let is_done = match reply.await {
             Ok(reply) => PropagationBarrier::is_confirmed(&shared.core(), &reply),
-            Err(error) => {
-                error
-                    == MessageError::Refused {
-                        code: RefusalCode::Leaving,
-                    }
-            }
+            Err(MessageError::Refused {
+                code: RefusalCode::Leaving,
+            }) => true,
+            Err(_) => silent == SilentMembers::Skip,
         };
         if is_done {
             return member;

@@ -83,7 +83,7 @@ impl Messenger {
         };
         HttpListener {
             incoming,
-            leaving: self.0.leaving.subscribe(),
+            leaving: self.0.is_closed.subscribe(),
             local: HttpPeer(Arc::new(local)),
             _guard: guard,
         }
@@ -175,9 +175,10 @@ pub struct HttpListener {
 }
 
 impl HttpListener {
-    /// Waits until the node begins to leave, or has stopped. Pass it to the server as the signal
-    /// for its graceful shutdown. The server then finishes its open requests and closes idle
-    /// connections. Otherwise [`Node::leave`](crate::Node::leave) would wait for these connections.
+    /// Waits until the node takes no more work, because it leaves or has stopped. Pass it to the
+    /// server as the signal for its graceful shutdown. The server then finishes its open requests
+    /// and closes idle connections. Otherwise [`Node::leave`](crate::Node::leave) would wait for
+    /// these connections.
     pub fn leaving(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut leaving = self.leaving.clone();
         async move {

@@ -116,6 +116,7 @@ impl MessageChannel {
         let state = self.shared.lock();
         ChannelUsage {
             calls: state.session.calls(),
+            inbound_calls: state.session.inbound_calls(),
             streams: state.session.streams(),
             bytes_in: state.bytes_in,
             bytes_out: state.bytes_out,

@@ -110,6 +110,8 @@ impl ChannelClosed {
 pub struct ChannelUsage {
     /// The open requests and messages, in both directions.
     pub calls: usize,
+    /// The part of `calls` that the peer has started.
+    pub inbound_calls: usize,
     /// The open streams, in both directions.
     pub streams: usize,
     /// Bytes received so far.

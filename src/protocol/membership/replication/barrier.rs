@@ -31,8 +31,8 @@ const REQUEST_LEN: usize = 17;
 pub enum PropagationBarrier {
     /// Its metadata has at least this version.
     Metadata(u64),
-    /// It is draining.
-    Draining,
+    /// It is draining, and its metadata has at least this version.
+    Draining(u64),
 }
 
 impl PropagationBarrier {
@@ -42,7 +42,7 @@ impl PropagationBarrier {
         let generation = membership.local().record().generation.get();
         let (metadata, is_draining) = match self {
             Self::Metadata(version) => (version, 0),
-            Self::Draining => (0, 1),
+            Self::Draining(version) => (version, 1),
         };
         let numbers = [generation, metadata].map(u64::to_be_bytes);
         [numbers.as_flattened(), &[is_draining]].concat()

@@ -370,9 +370,9 @@ async fn leave_cancels_requests_after_timeout(fixture: NodeFixture) {
     let left = nodes[0].leave(Duration::from_millis(200));
     let left = timeout(TEST_TIMEOUT / 2, left).await.unwrap();
     // The wait for the acknowledgement has a short limit, so a simulation checks that part.
-    assert!(matches!(left, StopReason::Left { .. }), "{left}");
+    assert!(matches!(left, StopReason::LeaveTimedOut { .. }), "{left}");
     let error = call.await.unwrap().unwrap_err();
-    assert_eq!(error.delivery(), phalanx_messages::DeliveryStatus::Unknown);
+    assert_eq!(error.delivery(), DeliveryStatus::Unknown);
 }
 
 async fn graceful_handler_removal_waits_for_running_handlers(fixture: NodeFixture) {

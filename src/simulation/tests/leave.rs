@@ -1,0 +1,361 @@
+//! A graceful leave of whole nodes loses nothing.
+
+use std::error::Error;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::{Instant, sleep};
+
+use super::secs;
+use crate::{FaultEffect, FaultRule, Latency, Testbed, for_each_seed};
+use phalanx_gossip::member::MemberId;
+use phalanx_messages::{DeliveryStatus, MessageError};
+use phalanx_node::transport::Transport;
+use phalanx_node::{HandlerError, Node, Request, StopReason};
+use phalanx_test_support::seeds;
+
+pub(super) type TestResult<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
+
+/// This is longer than any leave that finishes its work.
+const TIMEOUT: Duration = secs(60);
+
+/// The way in which the members of a cluster reach each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Setup {
+    Plaintext,
+    Quic,
+    Tcp,
+    WithoutUdp,
+}
+
+fn for_each_setup(test: impl AsyncFn(Testbed, Setup) -> TestResult) {
+    for setup in [Setup::Plaintext, Setup::Quic, Setup::Tcp, Setup::WithoutUdp] {
+        println!("{setup:?}");
+        for_each_seed(seeds(1..=5), async |network| test(network, setup).await);
+    }
+}
+
+/// Starts the members 1 to `N`, which echo requests. The third one can be paused.
+pub(super) async fn cluster<const N: usize>(
+    network: &Testbed,
+    setup: Setup,
+) -> TestResult<[Node; N]> {
+    network.set_timer_slack(millis(10));
+    let mut nodes = Vec::new();
+    for number in 1..=N {
+        let mut config = network.node(number).config()?;
+        match setup {
+            Setup::Plaintext => config.security = None,
+            Setup::Quic => config.transport = Transport::Quic,
+            Setup::Tcp => {}
+            Setup::WithoutUdp => config.udp = false,
+        }
+        nodes.push(match number {
+            3 => network.spawn(3, Node::start(config)).await??,
+            _ => Node::start(config).await?,
+        });
+    }
+    for node in &nodes {
+        node.wait_until(|live| live.len() == N).await?;
+        let echo = async |request: Request| request.into_payload();
+        node.messenger().handle("echo", echo).forever();
+    }
+    Ok(nodes.try_into().expect("there are N"))
+}
+
+/// Registers a handler that counts the messages of a subject.
+pub(super) fn counter(node: &Node, subject: &str) -> Arc<Mutex<usize>> {
+    let count = Arc::new(Mutex::new(0));
+    let add = async |count: Arc<Mutex<usize>>, _| *count.lock() += 1;
+    let messenger = node.messenger();
+    messenger
+        .handle_with(subject, Arc::clone(&count), add)
+        .forever();
+    count
+}
+
+pub(super) fn delay(network: &Testbed, one_way: Duration) {
+    let effect = FaultEffect::Delay(Latency::constant(one_way));
+    network.add_rule(FaultRule::everywhere(None, effect));
+}
+
+pub(super) fn id(number: usize) -> MemberId {
+    MemberId::new(&number.to_string()).unwrap()
+}
+
+pub(super) const fn millis(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+/// Returns how many lines of the run's log contain this text.
+pub(super) fn log_lines(network: &Testbed, text: &str) -> usize {
+    network.transcript().to_string().matches(text).count()
+}
+
+fn value(node: &Node, member: usize, key: &str) -> Option<String> {
+    let metadata = node.metadata(&id(member))?;
+    Some(String::from_utf8_lossy(metadata.entries.get(key)?).into_owned())
+}
+
+async fn leave_cleanly(node: &Node) {
+    let reason = node.leave(TIMEOUT).await;
+    assert!(matches!(reason, StopReason::Left { .. }), "{reason}");
+}
+
+#[test]
+fn leave_delivers_broadcast_without_connections() {
+    for_each_setup(async |network, setup| {
+        let nodes: [_; 3] = cluster(&network, setup).await?;
+        let counts = nodes.each_ref().map(|node| counter(node, "bye"));
+        nodes[0].messenger().broadcast(&*nodes[0].live(), "bye", "");
+        leave_cleanly(&nodes[0]).await;
+        assert_eq!(counts.map(|count| *count.lock()), [1, 1, 1]);
+        Ok(())
+    });
+}
+
+/// One subject gets half of the 1,024 slots of a connection, and the handler is slow.
+#[test]
+fn leave_delivers_broadcasts_that_wait_for_credit() {
+    for_each_seed(seeds(1..=5), async |network| {
+        let [one, two] = cluster(&network, Setup::Tcp).await?;
+        let count = counter(&two, "bye");
+        one.messenger().request(&id(2), "echo", "").await?;
+        delay(&network, millis(20));
+        for _ in 0..1_024 {
+            one.messenger().broadcast([id(2)], "bye", "x");
+        }
+        leave_cleanly(&one).await;
+        assert_eq!(*count.lock(), 1_024);
+        Ok(())
+    });
+}
+
+/// The member is silent for longer than the leave waits for its confirmation.
+#[test]
+fn leave_waits_for_calls_that_are_dialing() {
+    for_each_setup(async |network, setup| {
+        let [one, _two, three] = cluster(&network, setup).await?;
+        let _greeter = three.messenger().handle_streams("greet", async |stream| {
+            let mut stream = stream.accept();
+            stream.write_all(b"hello").await?;
+            Ok::<_, HandlerError>(stream.shutdown().await?)
+        });
+        network.pause(3);
+        let (messenger, to) = (one.messenger(), id(3));
+        let read = async {
+            let mut text = String::new();
+            let mut stream = messenger.open_stream(&to, "greet").await?;
+            stream.read_to_string(&mut text).await?;
+            TestResult::Ok(text)
+        };
+        let resume = async {
+            sleep(millis(600)).await;
+            network.resume(3);
+        };
+        let request = messenger.request(&to, "echo", "x");
+        let (reply, text, (), ()) = tokio::join!(request, read, leave_cleanly(&one), resume);
+        assert_eq!((&reply?[..], &text?[..]), (&b"x"[..], "hello"));
+        Ok(())
+    });
+}
+
+/// A write causes a message to the node itself, whose handler tells the others.
+#[test]
+fn leave_finishes_work_that_handlers_start() {
+    for_each_setup(async |network, setup| {
+        let [one, two] = cluster(&network, setup).await?;
+        let count = counter(&two, "invalidate");
+        let messenger = one.messenger();
+        let _write = messenger.handle_with("write", one.clone(), async |node, _| {
+            sleep(millis(500)).await;
+            node.messenger().broadcast([id(1)], "publish", "");
+        });
+        let _publish = messenger.handle_with("publish", one.clone(), async |node, _| {
+            sleep(millis(500)).await;
+            node.set_metadata("written", "yes").await?;
+            node.messenger().broadcast([id(2)], "invalidate", "");
+            Ok::<_, HandlerError>(())
+        });
+        two.messenger().send(&id(1), "write", "").await?;
+        leave_cleanly(&one).await;
+        assert_eq!(*count.lock(), 1);
+        assert_eq!(value(&two, 1, "written").as_deref(), Some("yes"));
+        Ok(())
+    });
+}
+
+/// The calls overlap, so the node is never idle.
+#[test]
+fn leave_ends_under_endless_load() {
+    for_each_seed(seeds(1..=5), async |network| {
+        let [one, two] = cluster(&network, Setup::Tcp).await?;
+        let slow = async |_| sleep(millis(100)).await;
+        let _slow = [&one, &two].map(|node| node.messenger().handle("slow", slow));
+        let mut calls = Vec::new();
+        let load = async {
+            for number in 0.. {
+                calls.push(one.messenger().request_each([id(2)], "slow", ""));
+                calls.push(two.messenger().request_each([id(1)], "slow", ""));
+                let _ = one.set_metadata("number", number.to_string()).await;
+                sleep(millis(20)).await;
+            }
+        };
+        let leave = async {
+            sleep(millis(200)).await;
+            let began = Instant::now();
+            leave_cleanly(&one).await;
+            assert!(began.elapsed() < secs(2), "{:?}", began.elapsed());
+        };
+        tokio::select! {
+            biased;
+            () = leave => {}
+            () = load => unreachable!("it is endless"),
+        }
+        assert_eq!(value(&two, 1, "number"), value(&one, 1, "number"));
+        let mut errors = Vec::new();
+        for mut call in calls {
+            errors.extend(call.next().await.ok_or("no outcome")?.1.err());
+        }
+        let is_unsent = |error: &MessageError| error.delivery() == DeliveryStatus::NotSent;
+        assert!(
+            !errors.is_empty() && errors.iter().all(is_unsent),
+            "{errors:?}"
+        );
+        Ok(())
+    });
+}
+
+#[test]
+fn dropped_node_finishes_its_work() {
+    for_each_seed(seeds(1..=5), async |network| {
+        let [one, two] = cluster(&network, Setup::Tcp).await?;
+        let count = counter(&two, "bye");
+        one.set_metadata("state", "busy").await?;
+        one.set_metadata("state", "done").await?;
+        one.messenger().broadcast([id(2)], "bye", "");
+        drop(one);
+        sleep(secs(2)).await;
+        assert_eq!(*count.lock(), 1);
+        assert_eq!(value(&two, 1, "state").as_deref(), Some("done"));
+        Ok(())
+    });
+}
+
+/// The leaving member has an idle connection with the third one.
+#[test]
+fn live_member_refuses_nothing_beside_silent_one() {
+    for fault in [Testbed::pause, Testbed::blackhole] {
+        for_each_setup(async |network, setup| {
+            let [one, two, _three] = cluster(&network, setup).await?;
+            one.messenger().request(&id(3), "echo", "").await?;
+            fault(&network, 3);
+            let requests = async {
+                let began = Instant::now();
+                while two.live().get(&id(1)).is_some() {
+                    two.messenger().request(&id(1), "echo", "").await?;
+                    sleep(millis(5)).await;
+                }
+                assert!(began.elapsed() < secs(1), "{:?}", began.elapsed());
+                TestResult::Ok(())
+            };
+            let (reason, requests) = tokio::join!(one.leave(secs(1)), requests);
+            assert!(matches!(reason, StopReason::Left { .. }), "{reason}");
+            requests
+        });
+    }
+}
+
+/// The dial of the request takes longer than a leave waits for a nearby member.
+#[test]
+fn leaving_node_serves_distant_member() {
+    for_each_seed(seeds(1..=5), async |network| {
+        let [one, two] = cluster(&network, Setup::Tcp).await?;
+        delay(&network, millis(45));
+        sleep(secs(3)).await;
+        let (messenger, to) = (two.messenger(), id(1));
+        tokio::join!(messenger.request(&to, "echo", ""), leave_cleanly(&one)).0?;
+        Ok(())
+    });
+}
+
+/// The node delays the second change, because it has just published the first.
+#[test]
+fn last_metadata_arrives_before_leave() {
+    for_each_setup(async |network, setup| {
+        let [one, others @ ..] = cluster::<3>(&network, setup).await?;
+        one.set_metadata("position", "1").await?;
+        one.set_metadata("position", "2").await?;
+        leave_cleanly(&one).await;
+        for node in &others {
+            assert_eq!(value(node, 1, "position").as_deref(), Some("2"));
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn last_metadata_reaches_paused_member() {
+    for_each_seed(seeds(1..=5), async |network| {
+        let [one, _two, three] = cluster(&network, Setup::Tcp).await?;
+        network.pause(3);
+        one.set_metadata("position", "1").await?;
+        let resume = async {
+            sleep(secs(2)).await;
+            network.resume(3);
+        };
+        tokio::join!(leave_cleanly(&one), resume);
+        assert_eq!(value(&three, 1, "position").as_deref(), Some("1"));
+        Ok(())
+    });
+}
+
+#[test]
+fn drain_waits_for_last_metadata() {
+    for_each_seed(seeds(1..=5), async |network| {
+        let [one, two] = cluster(&network, Setup::Tcp).await?;
+        one.set_metadata("position", "1").await?;
+        one.set_metadata("position", "2").await?;
+        assert_eq!(one.drain(TIMEOUT).await.unconfirmed, []);
+        assert_eq!(value(&two, 1, "position").as_deref(), Some("2"));
+        Ok(())
+    });
+}
+
+#[test]
+fn leave_reports_work_that_timeout_cuts_off() {
+    for work in [
+        "handlers=1 calls=0 streams=0 unconfirmed_metadata=false",
+        "handlers=0 calls=1 streams=0 unconfirmed_metadata=false",
+        "handlers=0 calls=0 streams=1 unconfirmed_metadata=false",
+        "handlers=0 calls=0 streams=0 unconfirmed_metadata=true",
+    ] {
+        for_each_seed(seeds(1..=5), async |network| {
+            let [one, two, _three] = cluster(&network, Setup::Tcp).await?;
+            let messenger = one.messenger();
+            let _never = messenger.handle("never", |_| std::future::pending::<()>());
+            let _keep = two.messenger().handle_streams("keep", async |stream| {
+                let _stream = stream.accept();
+                std::future::pending::<()>().await;
+            });
+            network.pause(3);
+            let mut _stream = None;
+            if work.contains("handlers=1") {
+                two.messenger().send(&id(1), "never", "").await?;
+            } else if work.contains("calls=1") {
+                messenger.broadcast([id(3)], "echo", "");
+            } else if work.contains("streams=1") {
+                _stream = Some(messenger.open_stream(&id(2), "keep").await?);
+            } else {
+                one.set_metadata("position", "1").await?;
+            }
+            let reason = one.leave(secs(1)).await;
+            assert!(reason.to_string().contains("timed out"), "{reason}");
+            assert_eq!(log_lines(&network, "gives up its unfinished work"), 1);
+            assert_eq!(log_lines(&network, work), 1);
+            Ok(())
+        });
+    }
+}
