@@ -67,7 +67,7 @@ pub enum MessageError {
     NotAMember,
     /// The member refuses it, or too many messages for that member already wait here
     /// ([`RefusalCode::Busy`]).
-    #[error("refused: {code}: {}", code.help().line())]
+    #[error("refused: {code}: {}", refusal_text(*code))]
     Refused {
         /// The reason.
         code: RefusalCode,
@@ -177,6 +177,17 @@ impl MessageError {
             RefusalCode::HandshakeTimeout | RefusalCode::Unreachable => Self::Unreachable { code },
             code => Self::Refused { code },
         }
+    }
+}
+
+/// Returns the meaning of a refused message, and the remedy.
+fn refusal_text(code: RefusalCode) -> String {
+    match code {
+        // The help for this code is about joins, which the node itself repeats.
+        RefusalCode::Busy => "too many messages or connections are pending for the member, so \
+            this message was not sent; wait for earlier ones, and send it again"
+            .to_owned(),
+        code => code.help().line(),
     }
 }
 

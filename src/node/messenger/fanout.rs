@@ -197,6 +197,10 @@ impl MessagingState {
             let guards = match admitted {
                 Ok(guards) => guards,
                 Err(error) => {
+                    self.recorder.record_failure(&error);
+                    if !wants_reply {
+                        self.warn_of_broadcast(&member, &subject, &error);
+                    }
                     outcomes.rejected.push((index, member, Err(error)));
                     continue;
                 }
@@ -211,9 +215,30 @@ impl MessagingState {
                 attempts.dials = Some(&dials);
                 let reply = messaging.call(attempts, &subject, payload, wants_reply);
                 let result = reply.await.map(convert);
+                if !wants_reply && let Err(error) = &result {
+                    messaging.warn_of_broadcast(&member, &subject, error);
+                }
                 (index, member, result)
             });
         }
         outcomes
+    }
+
+    /// Logs that a broadcast has failed for a member, because most senders read no outcomes.
+    fn warn_of_broadcast(&self, member: &MemberId, subject: &str, error: &MessageError) {
+        let now = self.pool.now();
+        let mut warnings = self.warnings.lock();
+        // This only ends old windows. The counters have the number of failures.
+        warnings.take_suppressed(now);
+        let is_first = warnings.is_first(now, error.name());
+        drop(warnings);
+        if is_first {
+            tracing::warn!(
+                %member,
+                subject,
+                %error,
+                "a broadcast failed for a member; further such errors in this minute are only counted"
+            );
+        }
     }
 }

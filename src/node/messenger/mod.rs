@@ -40,6 +40,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
 pub use config::{MESSAGE_LEN_MAX, MessagingConfig};
@@ -51,6 +52,7 @@ pub use stats::RequestStats;
 
 use crate::error::StopReason;
 use crate::runtime::clock::NodeClock;
+use crate::telemetry::log_limiter::LogLimiter;
 use crate::transport::messages::{
     self, ByteStream, IncomingCall, IncomingHandler, MessageChannel, RemoteFailure,
 };
@@ -373,6 +375,9 @@ impl Messenger {
     /// [`MessageError::Refused`] with the code `Busy`, and it does not get the message. So a
     /// sender of large bursts must wait for outcomes in between.
     ///
+    /// [`Messenger::stats`] counts each failed message. The node also logs a warning, once a minute
+    /// for each kind of error.
+    ///
     /// # Panics
     ///
     /// If it is called outside of a tokio runtime.
@@ -506,6 +511,8 @@ pub(super) struct MessagingState {
     registry: Arc<HandlerRegistry>,
     recorder: RequestRecorder,
     backlog: Arc<fanout::BroadcastBacklog>,
+    /// Limits the warnings about failed broadcasts, by the name of the error.
+    warnings: Mutex<LogLimiter<&'static str>>,
     local: MemberId,
     /// True once the node refuses new work, because it leaves or has stopped.
     is_closed: watch::Sender<bool>,
@@ -533,6 +540,7 @@ impl MessagingState {
             registry: Arc::new(HandlerRegistry::new(options)),
             recorder: RequestRecorder::default(),
             backlog: Arc::default(),
+            warnings: Mutex::new(LogLimiter::new()),
             is_closed: watch::Sender::default(),
             own_work: watch::Sender::default(),
             #[cfg(test)]

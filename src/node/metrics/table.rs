@@ -285,7 +285,7 @@ pub const METRICS: &[MetricDefinition<MetricsSnapshot>] = &[
     counter_vec(
         "phalanx_messaging_call_failures_total",
         &["error"],
-        "Failed calls of this node.",
+        "Failed calls of this node. A broadcast counts once for each member for which it failed.",
         |snapshot, emit| {
             for (error, count) in snapshot.messaging().requests.failed() {
                 emit(&[error], count as f64);

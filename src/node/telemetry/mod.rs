@@ -3,4 +3,4 @@
 pub(crate) mod handshake_stats;
 pub(crate) mod isolation;
 pub(crate) mod log;
-mod log_limiter;
+pub(crate) mod log_limiter;

@@ -1,6 +1,7 @@
 //! Tests of the network's parts. Most use two nodes, links of 10 ms, and one fault at a time.
 
 mod all_faults;
+mod backpressure;
 mod chaos;
 mod cluster_origin;
 mod concurrent_start;
