@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use phalanx::MessageError::{NoHandler, NotAMember, Refused};
 use phalanx::RefusalCode::Leaving;
-use phalanx::members::Lifecycle;
-use phalanx::{HandlerError, LiveMember, LiveView, Member, Node, Request};
+use phalanx::members::{Lifecycle, LiveChange};
+use phalanx::{HandlerError, LiveMember, LiveView, Member, MemberId, Node, Request};
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
@@ -139,20 +139,23 @@ impl Cache {
         let mut views = self.node.watch();
         let mut before = self.live();
         let mut lost = BTreeSet::new();
-        let is_active = |member: Member| member.record().lifecycle == Lifecycle::Active;
+        let is_active = |id: &MemberId| {
+            let member = self.node.member(id);
+            member.is_none_or(|member| member.record().lifecycle == Lifecycle::Active)
+        };
         while views.changed().await.is_ok() {
             let live = self.live();
-            for id in before.iter().map(LiveMember::id) {
-                if live.get(id).is_none() && self.node.member(id).is_none_or(is_active) {
-                    lost.insert(id.clone());
+            let mut has_returned = false;
+            for change in live.changes_since(&before) {
+                match change {
+                    LiveChange::Removed(gone) if is_active(gone.id()) => {
+                        lost.insert(gone.id().clone());
+                    }
+                    LiveChange::Added(member) => has_returned |= lost.remove(member.id()),
+                    _ => {}
                 }
             }
-            if live
-                .iter()
-                .filter(|member| lost.remove(member.id()))
-                .count()
-                > 0
-            {
+            if has_returned {
                 tokio::spawn(self.clone().clear());
             }
             before = live;

@@ -179,7 +179,7 @@ pub mod members {
     #[doc(inline)]
     pub use phalanx_node::{ConnectionInfo, DrainResult, QuorumReceiver};
     #[doc(inline)]
-    pub use phalanx_protocol::membership::{MemberMetadata, RefusalStats};
+    pub use phalanx_protocol::membership::{LiveChange, MemberMetadata, RefusalStats};
 }
 
 /// The halves of a byte stream, the outcomes of a broadcast, and counters of messages and streams.

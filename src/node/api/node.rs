@@ -188,6 +188,30 @@ impl Node {
         self.shared.core().member(id).cloned()
     }
 
+    /// Returns the last round-trip time to another member, or `None` before it was measured.
+    ///
+    /// Each probe of the member measures it, and a node probes one member in each probe interval.
+    /// Without UDP, there is a value only while this node uses a connection for messages to the
+    /// member. It is a single sample, so smooth it before you compare members.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
+    /// if let Some(round_trip) = node.round_trip(&"2".parse()?) {
+    ///     println!("member 2 responds in {round_trip:?}");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[doc(alias = "rtt")]
+    #[doc(alias = "latency")]
+    #[must_use]
+    pub fn round_trip(&self, id: &MemberId) -> Option<Duration> {
+        self.shared.round_trip(id)
+    }
+
     /// Returns a snapshot, and then all new events. No event is missing between them.
     /// Unauthenticated peers can cause [`Event::Refused`], so there are at most ten with the same
     /// code in a minute. [`Node::refusals`] counts all.

@@ -100,7 +100,7 @@ pub use replication::barrier::{BARRIER_SUBJECT, PropagationBarrier};
 pub use replication::fetcher::FETCHES_MAX;
 pub use replication::gossip_keys::{GossipKeyManager, GossipKeyStatus, KeyRotationError};
 pub use replication::metadata::MemberMetadata;
-pub use status::live_view::{LiveMember, LiveView};
+pub use status::live_view::{LiveChange, LiveMember, LiveView};
 pub use status::quorum::{QuorumCount, QuorumStatus, QuorumTracker, VoterMismatch};
 
 use crate::admission::Admission;

@@ -9,6 +9,7 @@ mod contact_points;
 mod detection_time;
 mod fanout;
 pub(crate) mod fault_injection;
+mod following_members;
 mod leave;
 mod live_view;
 mod membership;

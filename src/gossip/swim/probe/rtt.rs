@@ -1,5 +1,5 @@
 //! [`RttHistogram`] and [`PeerProbeStats`] measure how long acks to this node's probes take. These
-//! figures are for operators only and have no effect on the protocol.
+//! figures are for operators and programs, and have no effect on the protocol.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -104,6 +104,31 @@ pub struct LiveMember {
     metadata: Arc<Metadata>,
 }
 
+/// The change of one member between two [`LiveView`]s. See [`LiveView::changes_since`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LiveChange<'a> {
+    /// The member is only in the newer view.
+    Added(&'a LiveMember),
+    /// The member has the same generation, but its metadata or its flapping mark differs.
+    Changed {
+        /// The member in the older view.
+        previous: &'a LiveMember,
+        /// The member in the newer view.
+        current: &'a LiveMember,
+    },
+    /// The member is only in the older view. It has died, has left or is draining, or it has
+    /// restarted and its new metadata has not arrived yet.
+    Removed(&'a LiveMember),
+    /// The member has another [generation](LiveMember::generation), because it has restarted or has
+    /// moved to another address. Its metadata may differ too.
+    Restarted {
+        /// The member in the older view.
+        previous: &'a LiveMember,
+        /// The member in the newer view.
+        current: &'a LiveMember,
+    },
+}
+
 impl LiveView {
     /// Returns the current view of a node.
     #[doc(hidden)]
@@ -198,6 +223,46 @@ impl LiveView {
         Self {
             members: kept.cloned().collect(),
         }
+    }
+
+    /// Returns how this view differs from an older one, with at most one change for each member.
+    /// The removed members come first, and then the others, both in the order of their ids.
+    ///
+    /// Compare the first view with [`LiveView::default`], which is empty. A member that was absent
+    /// only between the two views, and has not restarted, is not a change.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # mod phalanx { pub use phalanx_protocol::membership::{self as members, LiveView}; }
+    /// # fn example(live: &phalanx::LiveView, previous: &phalanx::LiveView) {
+    /// use phalanx::members::LiveChange;
+    ///
+    /// for change in live.changes_since(previous) {
+    ///     match change {
+    ///         LiveChange::Added(member) => println!("connect to {}", member.addr()),
+    ///         LiveChange::Changed { current, .. } => println!("zone: {:?}", current.get("zone")),
+    ///         LiveChange::Removed(member) => println!("disconnect from {}", member.addr()),
+    ///         LiveChange::Restarted { current, .. } => println!("reconnect to {}", current.addr()),
+    ///     }
+    /// }
+    /// # }
+    /// ```
+    #[doc(alias = "diff")]
+    pub fn changes_since<'a>(&'a self, previous: &'a Self) -> impl Iterator<Item = LiveChange<'a>> {
+        let removed = previous.iter().filter(|it| self.get(&it.id).is_none());
+        let others = self
+            .iter()
+            .filter_map(|current| match previous.get(&current.id) {
+                None => Some(LiveChange::Added(current)),
+                Some(previous) if previous.generation != current.generation => {
+                    Some(LiveChange::Restarted { previous, current })
+                }
+                Some(previous) => {
+                    (previous != current).then_some(LiveChange::Changed { previous, current })
+                }
+            });
+        removed.map(LiveChange::Removed).chain(others)
     }
 
     /// Returns the member that owns a key, or `None` if the view is empty. Nodes with the same

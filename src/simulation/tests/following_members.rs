@@ -1,0 +1,73 @@
+//! What a program learns about the other members from its node.
+
+use tokio::time::sleep;
+
+use super::leave::{Setup, cluster, delay, id, millis};
+use super::secs;
+use crate::for_each_seed;
+use phalanx_protocol::membership::{LiveChange, LiveView};
+use phalanx_test_support::seeds;
+
+fn changes(previous: &LiveView, current: &LiveView) -> Vec<String> {
+    let describe = |change| match change {
+        LiveChange::Added(member) => format!("added {}", member.id()),
+        LiveChange::Changed { previous, current } => {
+            let zones = [previous, current].map(|member| member.get("zone").unwrap_or("none"));
+            format!("changed {} from {}", current.id(), zones.join(" to "))
+        }
+        LiveChange::Removed(member) => format!("removed {}", member.id()),
+        LiveChange::Restarted { previous, current } => {
+            assert!(previous.generation() < current.generation());
+            format!("restarted {}", current.id())
+        }
+    };
+    current.changes_since(previous).map(describe).collect()
+}
+
+#[test]
+fn view_changes_name_each_member_once() {
+    for_each_seed(seeds(1..=3), async |network| {
+        let [one, two, three, four] = cluster(&network, Setup::Tcp).await?;
+        let before = one.live();
+        let all = ["added 1", "added 2", "added 3", "added 4"];
+        assert_eq!(changes(&LiveView::default(), &before), all);
+        assert!(changes(&before, &before).is_empty());
+
+        two.set_metadata("zone", "b").await?;
+        three.leave(secs(5)).await;
+        four.leave(secs(5)).await;
+        let _four = network.node(4).start().await?;
+        let _five = network.node(5).start().await?;
+        let is_final = |live: &LiveView| live.len() == 4 && live.with("zone", "b").count() == 1;
+        let after = one.wait_until(is_final).await?;
+        let expected = [
+            "removed 3",
+            "changed 2 from none to b",
+            "restarted 4",
+            "added 5",
+        ];
+        assert_eq!(changes(&before, &after), expected);
+        Ok(())
+    });
+}
+
+#[test]
+fn round_trip_follows_the_link() {
+    for setup in [Setup::Tcp, Setup::WithoutUdp] {
+        for_each_seed(seeds(1..=3), async |network| {
+            let [one, _two] = cluster(&network, setup).await?;
+            delay(&network, millis(20));
+            if setup == Setup::WithoutUdp {
+                one.messenger().request(&id(2), "echo", "").await?;
+            }
+            sleep(secs(3)).await;
+            let round_trip = one.round_trip(&id(2)).ok_or("it is not measured")?;
+            assert!(
+                (millis(40)..millis(50)).contains(&round_trip),
+                "{round_trip:?}"
+            );
+            assert_eq!(one.round_trip(&id(9)), None);
+            Ok(())
+        });
+    }
+}
