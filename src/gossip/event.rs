@@ -134,8 +134,9 @@ events! {
         /// The member whose probe it missed.
         by: MemberId,
     },
-    /// The record of a member changed, such as its address, its certificate, or its generation
-    /// after a quick restart.
+    /// The record of a member changed, for example because it drains or has a new certificate. New
+    /// metadata causes only `MetadataChanged`. A quick restart causes `MemberDied` and
+    /// `MemberJoined`.
     MemberUpdated(MemberRecord),
     /// This node has new metadata of a member. Of several quick changes, only the last one is
     /// certain to be reported.

@@ -53,6 +53,9 @@ pub enum SwimAction {
         /// The number of members that have acknowledged it.
         acks: usize,
     },
+    /// Fetch the metadata of the member in this [`Event::MemberUpdated`]. Nothing else in its
+    /// record has changed, so the application needs only the event about the metadata.
+    MetadataUpdated(Event),
     /// This node needs a higher generation, because no incarnation supersedes the record that
     /// others have of its id. Either another process with this id has a generation of at least
     /// `above`, or a forged record says so. If `above` is this node's own generation, its

@@ -129,7 +129,7 @@ impl Swim {
             MemberChange::Joined | MemberChange::Replaced { .. } => {
                 self.view.stale.handle_record(now, index, true)
             }
-            MemberChange::Refuted | MemberChange::Updated => {
+            MemberChange::Refuted | MemberChange::Updated { .. } => {
                 self.view.stale.handle_record(now, index, false)
             }
             _ => false,
@@ -159,19 +159,17 @@ impl Swim {
             self.probes(now).handle_suspicion(index);
         }
         let record = self.view.members.member(index).record().clone();
-        let has_ended = matches!(
-            change,
+        let action = match change {
             MemberChange::Died {
-                is_proven: true,
-                ..
-            }
-        );
+                is_proven: true, ..
+            } => SwimAction::ProcessEnded,
+            MemberChange::Updated {
+                is_metadata_only: true,
+            } => SwimAction::MetadataUpdated,
+            _ => SwimAction::Event,
+        };
         if let Some(event) = change.event(record) {
-            self.context.push(if has_ended {
-                SwimAction::ProcessEnded(event)
-            } else {
-                SwimAction::Event(event)
-            });
+            self.context.push(action(event));
         }
         true
     }

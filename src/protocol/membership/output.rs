@@ -88,7 +88,8 @@ pub enum MembershipOutput {
         payload: Vec<u8>,
     },
     /// An event that the application need not know. It is about a flapping member, or
-    /// [`Event::JoinRefused`] reports the same refusal. You can log it for developers.
+    /// [`Event::JoinRefused`] or [`Event::MetadataChanged`] reports the same. You can log it for
+    /// developers.
     SuppressedEvent(Event),
     /// Verify a signed identity, and pass the result to [`super::Membership::handle_verified`].
     VerifyIdentity {

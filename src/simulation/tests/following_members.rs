@@ -5,6 +5,7 @@ use tokio::time::sleep;
 use super::leave::{Setup, cluster, delay, id, millis};
 use super::secs;
 use crate::for_each_seed;
+use phalanx_node::StreamItem;
 use phalanx_protocol::membership::{LiveChange, LiveView};
 use phalanx_test_support::seeds;
 
@@ -70,4 +71,33 @@ fn round_trip_follows_the_link() {
             Ok(())
         });
     }
+}
+
+#[test]
+fn metadata_change_causes_one_event() {
+    for_each_seed(seeds(1..=3), async |network| {
+        let [one, two] = cluster(&network, Setup::Tcp).await?;
+        sleep(secs(1)).await;
+        let mut events = two.events();
+        for load in ["1", "2"] {
+            let version = one.set_metadata("load", load).await?;
+            one.wait_metadata_propagated(version, secs(5)).await?;
+        }
+        one.leave(secs(5)).await;
+        let mut names = Vec::new();
+        while names.last() != Some(&"MemberLeft") {
+            if let StreamItem::Event(event) = events.next().await.ok_or("it has stopped")? {
+                names.push(event.name());
+            }
+        }
+        // The update is the drain.
+        let expected = [
+            "MetadataChanged",
+            "MetadataChanged",
+            "MemberUpdated",
+            "MemberLeft",
+        ];
+        assert_eq!(names, expected);
+        Ok(())
+    });
 }

@@ -100,8 +100,8 @@ pub(crate) enum MemberChange {
     StillGone,
     /// It was alive and is now suspect.
     Suspected { by: MemberId, is_public: bool },
-    /// Its record is newer.
-    Updated,
+    /// Its record is newer. `is_metadata_only` is true if it only commits to other metadata.
+    Updated { is_metadata_only: bool },
 }
 
 /// The effect of a change on the queued update about the member.
@@ -152,7 +152,7 @@ impl MemberChange {
             | Self::Refuted
             | Self::Replaced { .. }
             | Self::StillGone
-            | Self::Updated => {
+            | Self::Updated { .. } => {
                 return UpdateQueueEffect::Replace(Arc::clone(members.member(index).encoded()));
             }
         };
@@ -173,7 +173,7 @@ impl MemberChange {
             Self::AccusedDead { by, is_new: true } | Self::Suspected { by, .. } => {
                 Event::MemberSuspected { record, by }
             }
-            Self::Updated => Event::MemberUpdated(record),
+            Self::Updated { .. } => Event::MemberUpdated(record),
             Self::Accused { .. }
             | Self::AccusedDead { is_new: false, .. }
             | Self::Confirmed { .. }
@@ -495,19 +495,30 @@ impl UpdateHandler<'_> {
         if is_false_alarm && is_alive && !is_restarted {
             self.context.stats.false_alarms += 1;
         }
-        let previous = is_restarted.then(|| self.members.member(index).record().clone());
+        let previous = self.members.member(index).record().clone();
         self.suspicions.cancel(index);
         self.members.replace_record(self.now, index, record);
         if is_back || is_restarted {
             self.untrusted.remove(record.id);
         }
-        Some(match (current.state, record.lifecycle, previous) {
+        Some(match (current.state, record.lifecycle) {
             _ if is_back => MemberChange::Joined,
-            (MemberState::Dead | MemberState::Left, ..) => MemberChange::StillGone,
-            (_, Lifecycle::Left, _) => MemberChange::Left,
-            (.., Some(previous)) => MemberChange::Replaced { previous },
-            (MemberState::Suspect, ..) => MemberChange::Refuted,
-            _ => MemberChange::Updated,
+            (MemberState::Dead | MemberState::Left, _) => MemberChange::StillGone,
+            (_, Lifecycle::Left) => MemberChange::Left,
+            _ if is_restarted => MemberChange::Replaced { previous },
+            (MemberState::Suspect, _) => MemberChange::Refuted,
+            _ => {
+                let newer = self.members.member(index).record();
+                let has_new_metadata = previous.metadata != newer.metadata;
+                let expected = MemberRecord {
+                    incarnation: newer.incarnation,
+                    metadata: newer.metadata,
+                    ..previous
+                };
+                MemberChange::Updated {
+                    is_metadata_only: has_new_metadata && *newer == expected,
+                }
+            }
         })
     }
 }

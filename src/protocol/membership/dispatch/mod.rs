@@ -388,6 +388,10 @@ impl Membership {
                 parts.connections.close_unneeded(context);
             }
             SwimAction::Event(event) => parts.handle_event(context, event, false),
+            SwimAction::MetadataUpdated(event) => {
+                parts.apply_event(context, &event, false);
+                context.emit(MembershipOutput::SuppressedEvent(event));
+            }
             SwimAction::ProcessEnded(event) => parts.handle_event(context, event, true),
             SwimAction::FallbackProbe { to, probe } => {
                 self.with_connection(&to, PendingPeerRequest::Probe(probe))
@@ -618,7 +622,13 @@ impl MembershipComponents {
     /// Updates the parts after a change of a member, and tells the application. `has_ended` is true
     /// if the member is dead and its process is known to have ended.
     fn handle_event(&mut self, context: &mut MembershipContext<'_>, event: Event, has_ended: bool) {
-        match &event {
+        self.apply_event(context, &event, has_ended);
+        self.flap_damper.handle_event(context, event, has_ended);
+    }
+
+    /// Updates the parts after a change of a member.
+    fn apply_event(&mut self, context: &mut MembershipContext<'_>, event: &Event, has_ended: bool) {
+        match event {
             Event::MemberJoined(record) | Event::MemberUpdated(record) => {
                 let id = &record.id;
                 let generation = record.generation;
@@ -678,7 +688,6 @@ impl MembershipComponents {
             }
             _ => {}
         }
-        self.flap_damper.handle_event(context, event, has_ended);
     }
 }
 
