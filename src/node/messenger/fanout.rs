@@ -21,9 +21,9 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 const CONCURRENT_DIALS_MAX: usize = 64;
 /// The longest time for which a dial holds its permit. After that, it waits for the network.
 const DIAL_PERMIT_TIMEOUT: Duration = Duration::from_millis(250);
-/// The most broadcasts that wait for one member.
+/// The most broadcasts of one subject that wait for one member.
 const BACKLOG_MESSAGES_MAX: usize = 1_024;
-/// The most bytes of broadcasts that wait for one member, unless there is only one.
+/// The most bytes of these broadcasts, unless there is only one.
 const BACKLOG_LEN_MAX: usize = 16 << 20;
 
 /// The position of a member in the caller's list, the member, and its result.
@@ -123,21 +123,25 @@ impl DialLimit {
     }
 }
 
-/// The number and the bytes of the broadcasts that each member has not accepted yet.
+/// The number and the bytes of the broadcasts that are not accepted yet. Each subject of a member
+/// has its own limits, so that a slow handler does not make other broadcasts fail.
 #[derive(Default)]
-pub(super) struct BroadcastBacklog(Mutex<BTreeMap<MemberId, (usize, usize)>>);
+pub(super) struct BroadcastBacklog(Mutex<BTreeMap<Recipient, (usize, usize)>>);
 
-/// One message in the backlog of a member.
+/// A member, and a subject there.
+type Recipient = (MemberId, Arc<str>);
+
+/// One message in the backlog of a recipient.
 struct BacklogGuard {
     backlog: Arc<BroadcastBacklog>,
-    to: MemberId,
+    to: Recipient,
     len: usize,
 }
 
 impl BroadcastBacklog {
-    fn reserve(self: &Arc<Self>, to: &MemberId, len: usize) -> Result<BacklogGuard, MessageError> {
-        let mut members = self.lock();
-        let (messages, bytes) = members.entry(to.clone()).or_default();
+    fn reserve(self: &Arc<Self>, to: Recipient, len: usize) -> Result<BacklogGuard, MessageError> {
+        let mut recipients = self.lock();
+        let (messages, bytes) = recipients.entry(to.clone()).or_default();
         if *messages == BACKLOG_MESSAGES_MAX || (*messages > 0 && *bytes + len > BACKLOG_LEN_MAX) {
             let code = RefusalCode::Busy;
             return Err(MessageError::Refused { code });
@@ -146,24 +150,24 @@ impl BroadcastBacklog {
         *bytes += len;
         Ok(BacklogGuard {
             backlog: Arc::clone(self),
-            to: to.clone(),
+            to,
             len,
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<MemberId, (usize, usize)>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Recipient, (usize, usize)>> {
         self.0.lock()
     }
 }
 
 impl Drop for BacklogGuard {
     fn drop(&mut self) {
-        let mut members = self.backlog.lock();
-        if let Some((messages, bytes)) = members.get_mut(&self.to) {
+        let mut recipients = self.backlog.lock();
+        if let Some((messages, bytes)) = recipients.get_mut(&self.to) {
             *messages -= 1;
             *bytes -= self.len;
             if *messages == 0 {
-                members.remove(&self.to);
+                recipients.remove(&self.to);
             }
         }
     }
@@ -191,7 +195,10 @@ impl MessagingState {
         for (index, member) in to.into_iter().enumerate() {
             // The task may start only after the caller has begun to leave.
             let admitted = self.begin_work().and_then(|work| {
-                let reserved = (!wants_reply).then(|| self.backlog.reserve(&member, payload.len()));
+                let reserved = (!wants_reply).then(|| {
+                    let to = (member.clone(), Arc::clone(&subject));
+                    self.backlog.reserve(to, payload.len())
+                });
                 Ok((work, reserved.transpose()?))
             });
             let guards = match admitted {

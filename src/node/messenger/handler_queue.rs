@@ -4,7 +4,7 @@
 //!   against their senders' credit. Therefore a slow handler slows its senders down, and no message
 //!   is dropped while its caller waits.
 //! * A one-way message is accepted as soon as it is running or queued within the limits. Its sender
-//!   then gets an acknowledgement.
+//!   then gets an acknowledgement and its credit, which other subjects may need.
 //! * A handler is first polled on the task that received the message. It gets its own task only if
 //!   it does not finish at once.
 //! * A handler that panics has failed. A handler whose caller has gone is dropped.
@@ -114,7 +114,7 @@ impl HandlerQueue {
         state.prune();
         let len = job.call.payload_len();
         if !job.call.wants_reply() && state.unaccepted == 0 && state.can_accept(len, &self.limits) {
-            job.is_accepted = job.call.accept();
+            job.is_accepted = job.call.accept_queued();
         }
         if !job.call.park() {
             return;
@@ -270,7 +270,7 @@ impl HandlerQueueState {
         }
         self.unaccepted -= 1;
         let job = &mut self.waiting[first];
-        job.is_accepted = job.call.accept();
+        job.is_accepted = job.call.accept_queued();
         if job.is_accepted {
             self.accepted += 1;
             self.accepted_len += len;

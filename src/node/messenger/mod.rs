@@ -370,7 +370,7 @@ impl Messenger {
     /// A broadcast is not atomic, not ordered and not repeated. Some members may get it and others
     /// not, two broadcasts may arrive in either order, and a member that joins later never gets it.
     ///
-    /// At most 1,024 broadcasts with 16 MiB in total wait for one member, each for
+    /// At most 1,024 broadcasts of a subject, with 16 MiB in total, wait for one member, each for
     /// [`MessagingConfig::request_timeout`] at most. Above that, the outcome for this member is
     /// [`MessageError::Refused`] with the code `Busy`, and it does not get the message. So a
     /// sender of large bursts must wait for outcomes in between.

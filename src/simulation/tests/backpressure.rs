@@ -1,10 +1,14 @@
 //! Senders that are faster than their receivers.
 
+use std::num::NonZeroUsize;
+
+use bytes::Bytes;
 use tokio::time::sleep;
 
-use super::leave::{Setup, cluster, counter, id, log_lines};
+use super::leave::{Setup, cluster, counter, id, log_lines, millis};
 use super::secs;
 use crate::for_each_seed;
+use phalanx_node::MessagingConfig;
 use phalanx_test_support::seeds;
 
 #[test]
@@ -33,4 +37,42 @@ fn failed_broadcasts_are_counted_and_logged() {
         }
         Ok(())
     });
+}
+
+/// The flood fills the handler's queue, its half of the window, and the sender's backlog.
+#[test]
+fn slow_handler_delays_no_other_subject() {
+    const LONGEST: usize = 4 << 20;
+    for len in [LONGEST / 8, LONGEST] {
+        for_each_seed(seeds(1..=3), async |network| {
+            let options = MessagingConfig {
+                handlers_max: NonZeroUsize::MIN,
+                ..MessagingConfig::default()
+            };
+            let one = network.node(1).start().await?;
+            let two = network.node(2).messaging(options).start().await?;
+            one.wait_until(|live| live.len() == 2).await?;
+            let count = counter(&two, "quick");
+            let never = |_| std::future::pending::<()>();
+            let _slow = two.messenger().handle("slow", never);
+            let messenger = one.messenger();
+            let payload = Bytes::from(vec![0; LONGEST]);
+            for _ in 0..4 {
+                for _ in 0..=4 * LONGEST / len {
+                    messenger.broadcast([id(2)], "slow", payload.slice(..len));
+                }
+                sleep(millis(500)).await;
+            }
+
+            let to = id(2);
+            messenger
+                .request_with_timeout(secs(1), &to, "quick", payload)
+                .await?;
+            let outcomes = messenger.broadcast([&to], "quick", "x").join_all();
+            assert_eq!(outcomes.await, [(id(2), Ok(()))]);
+            assert_eq!(*count.lock(), 2);
+            assert_eq!(one.drain(secs(1)).await.unconfirmed, []);
+            Ok(())
+        });
+    }
 }

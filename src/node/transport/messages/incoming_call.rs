@@ -15,8 +15,9 @@ use phalanx_messages::{
     CallReceived, DecompressError, EncodedPayload, InboundCallId, ProtocolViolationError,
 };
 
-/// A request or message of the peer that no handler has begun. Until then, its bytes use the peer's
-/// window. If it is dropped, it fails like one whose handler gave no reply.
+/// A request or message of the peer that no handler has begun. Until then, or until a queue has
+/// accepted it, its bytes use the peer's window. If it is dropped, it fails like one whose handler
+/// gave no reply.
 pub struct IncomingCall {
     slot: CallSlot,
     subject: String,
@@ -102,6 +103,22 @@ impl IncomingCall {
             return self.is_accepted;
         }
         self.is_wanted()
+    }
+
+    /// Accepts a one-way message into a queue, and returns its credit to the peer. The queue must
+    /// limit its own size. Returns `false` if the caller has gone. In that case, drop the message.
+    ///
+    /// The peer gives each subject half of its window, but counts only calls that are not accepted
+    /// yet. So a queue that kept its credit would use up the other half.
+    pub fn accept_queued(&mut self) -> bool {
+        if !self.accept() || !self.is_accepted {
+            return false;
+        }
+        let id = self.slot.id;
+        self.slot
+            .shared
+            .with(|state, now| state.session.release(now, id));
+        true
     }
 
     /// Marks a message that has to wait for a handler. If the caller gives up meanwhile, the
