@@ -388,6 +388,30 @@ impl NodeBuilder {
         Node::start(self.config()?).await
     }
 
+    /// Starts the node, but first calls `register`, before any other member knows the node.
+    /// Register the handlers there. After [`NodeBuilder::start`], the node may already be live, and
+    /// early callers get [`MessageError::NoHandler`](crate::MessageError::NoHandler).
+    ///
+    /// # Errors
+    ///
+    /// As [`NodeBuilder::start`]. Then `register` was not called.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
+    /// let echo = async |request: phalanx::Request| request.into_payload();
+    /// let node = builder
+    ///     .start_with(|node| node.messenger().handle("echo", echo).forever())
+    ///     .await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn start_with(self, register: impl FnOnce(&Node)) -> Result<Node, StartError> {
+        Node::start_with(self.config()?, register).await
+    }
+
     fn record_error(&mut self, field: ConfigField, source: ConfigFieldError) {
         self.error
             .get_or_insert(StartError::Invalid { field, source });

@@ -56,7 +56,20 @@ impl Node {
     /// # }
     /// ```
     pub async fn start(config: NodeConfig) -> Result<Self, StartError> {
-        Ok(start(config).await?.0)
+        Self::start_with(config, |_| ()).await
+    }
+
+    /// Like [`Node::start`], but first calls `register`. See
+    /// [`NodeBuilder::start_with`](crate::NodeBuilder::start_with).
+    ///
+    /// # Errors
+    ///
+    /// As [`Node::start`]. Then `register` was not called.
+    pub async fn start_with(
+        config: NodeConfig,
+        register: impl FnOnce(&Self),
+    ) -> Result<Self, StartError> {
+        Ok(start(config, register).await?.0)
     }
 
     /// Like [`Node::start`], but also returns all events from the very start. [`Node::events`] has
@@ -66,7 +79,7 @@ impl Node {
     ///
     /// As [`Node::start`].
     pub async fn start_with_events(config: NodeConfig) -> Result<(Self, EventStream), StartError> {
-        start(config).await
+        start(config, Self::events).await
     }
 }
 
@@ -179,15 +192,18 @@ fn random_id(runtime: &dyn NodeRuntime, role: Role) -> Result<MemberId, StartErr
     Ok(MemberId::new(&id).expect("it is short and printable"))
 }
 
-/// Starts a node. The event stream exists before the node does anything.
-pub(crate) async fn start(config: NodeConfig) -> Result<(Node, EventStream), StartError> {
+/// Starts a node. `first` runs before the node does anything.
+async fn start<T>(
+    config: NodeConfig,
+    first: impl FnOnce(&Node) -> T,
+) -> Result<(Node, T), StartError> {
     let resources = prepare(config.clone()).await?;
     let (node, driver) = assemble(&config, resources);
-    let events = node.events();
+    let result = first(&node);
     node.shared.clock.runtime.observe(NodeChange::Started);
     let contacts = config.contact_points;
     tokio::spawn(driver.run(move |core, now| core.join(now, &contacts)));
-    Ok((node, events))
+    Ok((node, result))
 }
 
 /// Creates a node from its resources. It does nothing until its driver runs.

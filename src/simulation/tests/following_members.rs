@@ -101,3 +101,22 @@ fn metadata_change_causes_one_event() {
         Ok(())
     });
 }
+
+#[test]
+fn handlers_exist_before_node_is_live() {
+    for_each_seed(seeds(1..=3), async |network| {
+        let one = network.node(1).start().await?;
+        let two = network.node(2).start_with(|node| {
+            assert_eq!(node.snapshot().0, 0, "nothing has happened yet");
+            node.messenger().handle("hello", async |_| "hi").forever();
+        });
+        let request = async {
+            one.wait_until(|live| live.len() == 2).await.unwrap();
+            one.messenger().request(&id(2), "hello", "").await
+        };
+        let (two, reply) = tokio::join!(two, request);
+        two?;
+        assert_eq!(reply?, "hi");
+        Ok(())
+    });
+}
