@@ -6,4 +6,5 @@ mod embedded;
 mod live_view;
 mod messaging;
 mod metrics;
+mod rolling_restart;
 mod serialization;
