@@ -1,5 +1,7 @@
 //! The commands that the layers above give to [`Swim`].
 
+use std::sync::Arc;
+
 use super::spread::leave::LeaveAnnouncer;
 use super::state::untrusted::UntrustedMembers;
 use super::{BROADCAST_FANOUT, ForgetError, Swim};
@@ -73,6 +75,12 @@ impl Swim {
         self.dissemination.clear_remote_accusations();
         self.view.local.leave(now);
         self.publish(false);
+        // The others get the record once too, because gossip fails if most members leave together.
+        let live = self.view.members.live();
+        let others = live.filter(|(index, member)| member.is_validated() && !to.contains(index));
+        let others: Vec<_> = others.map(|(index, _)| index).collect();
+        let record = Arc::clone(self.local().encoded());
+        self.messages().broadcast(&others, &record);
         self.leave = LeaveAnnouncer::new(now, self.prober.next_seq(), &to);
         self.advance_leave(now);
         self.finish(now);

@@ -2,8 +2,8 @@
 //!
 //! The announcement is a ping, followed by this node's `left` record, so the ack proves that the
 //! record has arrived. In a small cluster it goes to every member. In a larger one it goes to some
-//! members, and gossip spreads it. Members that do not ack get it again, [`LEAVE_ATTEMPTS_MAX`]
-//! times in total.
+//! members, and the others get only the record. Members that do not ack get it again,
+//! [`LEAVE_ATTEMPTS_MAX`] times in total.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

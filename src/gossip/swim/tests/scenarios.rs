@@ -110,6 +110,19 @@ fn assert_leave_propagates(n: usize, seed: u64, within_ms: u64) {
     );
 }
 
+/// Nearly all members that get the ping of a leave are leaving too, and will not gossip.
+#[test]
+fn survivors_of_mass_leave_see_all_as_left() {
+    let (n, survivors) = (160, 1);
+    let mut cluster = SwimCluster::new(n, &SwimConfig::lan(), 26);
+    cluster.run(SECOND);
+    (survivors..n).for_each(|node| cluster.leave(node));
+    cluster.run(SECOND);
+    for node in survivors..n {
+        assert!(cluster.all_see(node, MemberState::Left), "{node}");
+    }
+}
+
 /// Here, each member sees that the other one has left, but still gets messages from it.
 #[test]
 fn simultaneous_leaves_cause_no_message_loop() {
