@@ -119,7 +119,8 @@ events! {
     MemberFlapping(MemberRecord),
     /// The tombstone of a member was removed, because its time was over or an operator removed it.
     MemberForgotten(MemberId),
-    /// A member joined, or this node learned of it for the first time.
+    /// A member joined, or this node learned of it for the first time. If it has metadata, it is in
+    /// the live view only after `MetadataChanged`.
     MemberJoined(MemberRecord),
     /// A member left the cluster.
     MemberLeft(MemberRecord),

@@ -71,6 +71,7 @@ impl Node {
     /// contact point except itself. It is also ready if it has tried every contact point once and
     /// none has refused it. The node keeps dialing in any case.
     ///
+    /// If the node knows members that take work, one of them is in [`Node::live`] by then.
     /// The node learns about further members a moment later. Therefore a request to one of them may
     /// still fail with [`MessageError::NotAMember`](crate::MessageError::NotAMember). Use
     /// [`Node::wait_until`] to wait for the members that you need.

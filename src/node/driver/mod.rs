@@ -553,6 +553,7 @@ impl Driver {
             match output {
                 MembershipOutput::Wait(wakeup) => {
                     shared.quorum.update_from(&core, &self.clock);
+                    shared.update_ready(&core);
                     break self.wakeup = wakeup.map(|wakeup| wakeup.at);
                 }
                 output => self.handle_output(&core, output),

@@ -127,7 +127,6 @@ impl Driver {
                 addr, code, cause, ..
             } => self.isolation.record_refusal(addr, code.root_cause(cause)),
             Event::Alone => self.isolation.expect_peer(),
-            Event::Ready => self.shared.set_ready(),
             Event::LeaveFinished { acknowledged } => {
                 self.stop_reason = Some(self.leave_result(acknowledged));
             }

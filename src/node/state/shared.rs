@@ -20,7 +20,7 @@ use crate::runtime::traits::NodeChange;
 use crate::security::rotation::CertRotation;
 use crate::telemetry::handshake_stats::HandshakeStats;
 use crate::transport::quic_fallback::QuicStats;
-use phalanx_gossip::member::{MemberId, MemberVersion};
+use phalanx_gossip::member::{Lifecycle, MemberId, MemberVersion};
 use phalanx_gossip::swim::Member;
 use phalanx_protocol::membership::{
     Event, LiveView, Membership, MembershipOutput, VerifiedIdentity,
@@ -152,7 +152,26 @@ impl NodeState {
         self.published.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn set_ready(&self) {
+    /// Ends the wait of `Node::joined` once the state machine is ready, and the live view has
+    /// another member if it is going to. A member enters the view only with its metadata.
+    pub(crate) fn update_ready(&self, core: &Membership) {
+        if self.status.borrow().is_ready || !core.joining().is_ready() {
+            return;
+        }
+        let is_active = |member: &Member| {
+            member.state().is_live() && member.record().lifecycle == Lifecycle::Active
+        };
+        let has_other = self
+            .live
+            .view()
+            .iter()
+            .any(|it| it.id() != core.local().id());
+        if has_other || !core.members().skip(1).any(is_active) {
+            self.set_ready();
+        }
+    }
+
+    fn set_ready(&self) {
         self.status.send_modify(|status| status.is_ready = true);
     }
 

@@ -120,3 +120,17 @@ fn handlers_exist_before_node_is_live() {
         Ok(())
     });
 }
+
+#[test]
+fn joined_node_has_another_live_member() {
+    for_each_seed(seeds(1..=10), async |network| {
+        let mut nodes = Vec::new();
+        for number in 1..=3 {
+            let node = network.node(number).metadata("role", "api").start().await?;
+            node.joined().await?;
+            assert!(node.live().len() >= number.min(2), "member {number}");
+            nodes.push(node);
+        }
+        Ok(())
+    });
+}

@@ -72,7 +72,9 @@ impl Node {
     /// the view is computed only once for each change. After the node has stopped, the view is
     /// empty.
     ///
-    /// After an event, the view has the effect of that event.
+    /// After an event, the view has the effect of that event. A member with metadata enters the
+    /// view only at its first `MetadataChanged`, which follows `MemberJoined`. So follow the views
+    /// with [`Node::watch`] and [`LiveView::changes_since`], and not with events.
     ///
     /// # Examples
     ///
