@@ -591,9 +591,14 @@ impl Driver {
         self.results.close();
         self.links.clear();
         self.dials.values().for_each(|dial| dial.task.abort());
+        // If no member has acknowledged the leave, none will close its end of a connection either.
+        let linger = match reason {
+            StopReason::Left { acknowledged: 0 } => LINGER / 20,
+            _ => LINGER,
+        };
         if reason != StopReason::Aborted {
             let all = async { while self.tasks.join_next().await.is_some() {} };
-            if timeout(2 * LINGER, all).await.is_err() {
+            if timeout(2 * linger, all).await.is_err() {
                 tracing::debug!(
                     left = self.tasks.len(),
                     "cutting connections that do not close in time"
@@ -602,7 +607,7 @@ impl Driver {
         }
         self.tasks.shutdown().await;
         if let Some(quic) = self.dial_config.quic.take().and_then(Arc::into_inner) {
-            quic.close(LINGER).await;
+            quic.close(linger).await;
         }
         self.shared.set_stopped(reason);
     }

@@ -359,3 +359,18 @@ fn leave_reports_work_that_timeout_cuts_off() {
         });
     }
 }
+
+#[test]
+fn isolated_node_leaves_within_a_second() {
+    for_each_setup(async |network, setup| {
+        let [one, _two] = cluster(&network, setup).await?;
+        network.partition(&[&[1], &[2]]);
+        let began = Instant::now();
+        assert_eq!(
+            one.leave(TIMEOUT).await,
+            StopReason::Left { acknowledged: 0 }
+        );
+        assert!(began.elapsed() < secs(1), "{:?}", began.elapsed());
+        Ok(())
+    });
+}
