@@ -148,6 +148,7 @@ fn leave_waits_for_calls_that_are_dialing() {
         let read = async {
             let mut text = String::new();
             let mut stream = messenger.open_stream(&to, "greet").await?;
+            assert!(format!("{stream:?}").contains("StreamReader"));
             stream.read_to_string(&mut text).await?;
             TestResult::Ok(text)
         };

@@ -3,6 +3,7 @@
 //! They implement tokio's `AsyncRead` and `AsyncWrite`. [`StreamReader::read_bytes`] and
 //! [`StreamWriter::write_bytes`] avoid copies. Written bytes are sent without a flush.
 
+use std::fmt;
 use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
@@ -27,6 +28,7 @@ pub struct OfferedStream {
 
 /// A byte stream. If it is dropped before its end, it is reset in both directions. The other end
 /// then reads an error instead of an end.
+#[derive(Debug)]
 pub struct ByteStream {
     reader: StreamReader,
     writer: StreamWriter,
@@ -286,6 +288,24 @@ impl StreamWriter {
             state.session.reset(id, code);
             state.writers.remove(&id)
         });
+    }
+}
+
+impl fmt::Debug for StreamReader {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StreamReader")
+            .field("id", &self.handle.id.number())
+            .field("has_ended", &self.has_ended)
+            .finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for StreamWriter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StreamWriter")
+            .field("id", &self.handle.id.number())
+            .field("has_ended", &self.has_ended)
+            .finish_non_exhaustive()
     }
 }
 
