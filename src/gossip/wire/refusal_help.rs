@@ -81,7 +81,7 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         ),
         RefusalCode::MemberIdInUse => (
             "another node with this member id is alive at another address, or has another key",
-            "give each node its own id (ZEEBE_BROKER_CLUSTER_NODEID, ZEEBE_GATEWAY_CLUSTER_MEMBERID), or stop the other node",
+            "give each node its own id (member_id in a program, nodeId or memberId in the settings of the daemon), or stop the other node",
             None,
         ),
         RefusalCode::DialBackFailed => (

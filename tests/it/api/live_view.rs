@@ -131,7 +131,11 @@ async fn join_refusal_reason_reaches_every_waiting_caller(fixture: NodeFixture) 
         texts(waiting.unwrap_err()),
         texts(messenger.request(&own, "never", "").await.unwrap_err()),
     ] {
-        for part in ["MemberIdInUse", &contact, "give each node its own id"] {
+        for part in [
+            "MemberIdInUse",
+            &contact,
+            "give each node its own id (member_id",
+        ] {
             assert!(text.contains(part), "{text}");
             assert!(debug.contains(part), "{debug}");
         }
