@@ -28,7 +28,6 @@ mod workload;
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 

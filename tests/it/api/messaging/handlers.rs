@@ -9,7 +9,8 @@ use std::time::Duration;
 use anyhow::Context as _;
 use bytes::Bytes;
 use phalanx::{
-    HandlerError, LiveMember, MessageError, Messenger, Node, RefusalCode, Request, StopReason,
+    DeliveryStatus, HandlerError, LiveMember, MessageError, Messenger, Node, RefusalCode, Request,
+    StopReason,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Semaphore;
