@@ -94,7 +94,7 @@ impl<T: 'static> Drop for MemberResults<T> {
 }
 
 /// Paces the dials of one call to many members.
-pub(super) struct DialLimit {
+pub(crate) struct DialLimit {
     permits: Semaphore,
     permit_timeout: Duration,
 }
@@ -102,7 +102,7 @@ pub(super) struct DialLimit {
 impl DialLimit {
     /// Creates a limit with which all dials start in the first half of `timeout`, even if no member
     /// answers.
-    fn new(members: usize, timeout: Duration) -> Self {
+    pub(crate) fn new(members: usize, timeout: Duration) -> Self {
         let rounds = members.div_ceil(CONCURRENT_DIALS_MAX).max(1);
         let rounds = u32::try_from(rounds).unwrap_or(u32::MAX);
         Self {
@@ -112,7 +112,7 @@ impl DialLimit {
     }
 
     /// Runs a dial as soon as there is a permit. A slow dial continues without its permit.
-    pub(super) async fn run<T>(&self, dial: impl Future<Output = T>) -> T {
+    pub(crate) async fn run<T>(&self, dial: impl Future<Output = T>) -> T {
         let permit = self.permits.acquire().await;
         let mut dial = std::pin::pin!(dial);
         if let Ok(result) = tokio::time::timeout(self.permit_timeout, &mut dial).await {

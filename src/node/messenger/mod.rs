@@ -44,6 +44,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
 pub use config::{MESSAGE_LEN_MAX, MessagingConfig};
+pub(crate) use fanout::DialLimit;
 pub use fanout::MemberResults;
 pub use pool::MessagingStats;
 pub use registry::HandlerGuard;

@@ -361,6 +361,28 @@ fn leave_reports_work_that_timeout_cuts_off() {
     }
 }
 
+/// The limit is 64 dials, so no smaller cluster shows it.
+#[test]
+#[ignore = "large cluster"]
+fn leave_paces_its_dials() {
+    for_each_seed(seeds([1]), async |network| {
+        let [one, others @ ..] = cluster::<70>(&network, Setup::Plaintext).await?;
+        delay(&network, millis(5));
+        one.set_metadata("state", "done").await?;
+        let mut dials_max = 0;
+        let watch = async {
+            while one.health_check().await {
+                dials_max = dials_max.max(one.messenger().stats().waiting);
+                sleep(millis(1)).await;
+            }
+        };
+        tokio::join!(leave_cleanly(&one), watch);
+        assert_eq!(dials_max, 64);
+        assert!(others.iter().all(|node| value(node, 1, "state").is_some()));
+        Ok(())
+    });
+}
+
 #[test]
 fn isolated_node_leaves_within_a_second() {
     for_each_setup(async |network, setup| {

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{Sleep, sleep};
+use tokio::time::{Instant, Sleep, sleep};
 
 use super::node::Node;
 use super::traced_wait;
 use crate::error::NodeStopped;
-use crate::messenger::MessageError;
+use crate::messenger::{DialLimit, MessageError};
 use crate::state::shared::{LatestView, NodeState, NodeStatus, wait_stopped};
 use phalanx_gossip::member::{Generation, MemberId};
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -296,6 +296,8 @@ pub(crate) async fn poll_members(
     silent: SilentMembers,
     mut expiry: Pin<&mut Sleep>,
 ) -> DrainResult {
+    let members = PropagationBarrier::members(&shared.core()).count();
+    let dials = Arc::new(DialLimit::new(members, expiry.deadline() - Instant::now()));
     let mut requests = JoinSet::new();
     let mut requested = BTreeSet::new();
     let mut confirmed = BTreeSet::new();
@@ -306,7 +308,9 @@ pub(crate) async fn poll_members(
         let live: Vec<_> = PropagationBarrier::members(&shared.core()).collect();
         for member in &live {
             if requested.insert(member.clone()) {
-                requests.spawn(confirm(Arc::clone(shared), barrier, silent, member.clone()));
+                let request = confirm(Arc::clone(shared), barrier, silent, member.clone());
+                let dials = Arc::clone(&dials);
+                requests.spawn(async move { dials.run(request).await });
             }
         }
         let is_unconfirmed = |member: &&_| !confirmed.contains(*member);
