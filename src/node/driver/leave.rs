@@ -15,7 +15,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -32,7 +32,8 @@ use phalanx_time::Timestamp;
 /// The facts about a leave that decide its result.
 #[derive(Default)]
 pub(super) struct LeaveProgress {
-    is_metadata_confirmed: Arc<AtomicBool>,
+    /// The version of this node's metadata that all live members have confirmed.
+    confirmed_version: Arc<AtomicU64>,
     has_timed_out: bool,
 }
 
@@ -45,10 +46,9 @@ impl Driver {
         if self.leave.is_none() {
             self.feed(Membership::drain);
             let progress = self.leave.insert(LeaveProgress::default());
-            let is_confirmed = Arc::clone(&progress.is_metadata_confirmed);
+            let confirmed = Arc::clone(&progress.confirmed_version);
             let shared = Arc::clone(&self.shared);
-            self.background
-                .spawn(prepare(shared, timeout, is_confirmed));
+            self.background.spawn(prepare(shared, timeout, confirmed));
         }
     }
 
@@ -59,9 +59,8 @@ impl Driver {
         let work = shared.messaging.open_work();
         let progress = self.leave.get_or_insert_default();
         let is_alone = PropagationBarrier::members(&shared.core()).next().is_none();
-        let unconfirmed_metadata = !is_alone
-            && shared.metadata_version() > 0
-            && !progress.is_metadata_confirmed.load(Ordering::Relaxed);
+        let confirmed = progress.confirmed_version.load(Ordering::Relaxed);
+        let unconfirmed_metadata = !is_alone && shared.metadata_version() > confirmed;
         if (work != OpenWork::default() || unconfirmed_metadata) && !progress.has_timed_out {
             progress.has_timed_out = true;
             tracing::warn!(
@@ -86,11 +85,7 @@ impl Driver {
 }
 
 /// Runs the steps before the announcement.
-async fn prepare(
-    shared: Arc<NodeState>,
-    timeout: Duration,
-    is_metadata_confirmed: Arc<AtomicBool>,
-) {
+async fn prepare(shared: Arc<NodeState>, timeout: Duration, confirmed_version: Arc<AtomicU64>) {
     let messaging = &shared.messaging;
     // A silent member sends no work, and at worst gets a refusal that it can retry. Half of the
     // time is kept for the work that the node accepts in this step.
@@ -108,7 +103,7 @@ async fn prepare(
         let never = pin!(sleep(Duration::MAX));
         poll_members(&shared, metadata, SilentMembers::Wait, never).await;
     }
-    is_metadata_confirmed.store(true, Ordering::Relaxed);
+    confirmed_version.store(version, Ordering::Relaxed);
 
     messaging.shutdown().await;
     messaging.pool.feed(ConnectionPool::finish_leave);
