@@ -78,6 +78,9 @@ const CATCH_UP_DATAGRAMS_MAX: usize = 4_096;
 const CATCH_UP_DELAY: Duration = Duration::from_millis(10);
 /// The timeout of the leave of a node whose last handle was dropped.
 const DROP_LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Replaces [`LINGER`] after a leave that no member has acknowledged. The last frames must still be
+/// written, but no member will close its end of a connection.
+const ISOLATED_LINGER: Duration = Duration::from_millis(50);
 /// The capacity of the queue of link events. A link stops reading while the queue is full.
 const LINK_EVENTS_MAX: usize = 256;
 /// The capacity of the queue of task results. A task waits while the queue is full.
@@ -591,9 +594,8 @@ impl Driver {
         self.results.close();
         self.links.clear();
         self.dials.values().for_each(|dial| dial.task.abort());
-        // If no member has acknowledged the leave, none will close its end of a connection either.
         let linger = match reason {
-            StopReason::Left { acknowledged: 0 } => LINGER / 20,
+            StopReason::Left { acknowledged: 0 } => ISOLATED_LINGER,
             _ => LINGER,
         };
         if reason != StopReason::Aborted {

@@ -48,7 +48,7 @@ use super::pending_handshakes::{HandshakePermit, PendingHandshakes};
 use super::tcp::{BindError, PENDING_HANDSHAKES_MAX};
 use super::tls::session::TlsSession;
 use super::tls::{EXPORTER_LABEL, alert_code, certificate_code};
-use super::{LinkError, canonical};
+use super::{LINGER, LinkError, canonical};
 use crate::runtime::traits::NodeRuntime;
 use first_stream::QuicControlStream;
 use phalanx_gossip::wire::correlation_id::CorrelationId;
@@ -249,8 +249,8 @@ impl QuicEndpoint {
         attach_correlation(secured.await, Some(correlation))
     }
 
-    /// Closes all connections, and waits until their other ends know that. If this is the last
-    /// clone, also waits until the port is free. Each of these takes at most `close_timeout`.
+    /// Closes all connections, and waits up to `close_timeout` until their other ends know that. If
+    /// this is the last clone, also waits up to [`LINGER`] until the port is free.
     pub async fn close(self, close_timeout: Duration) {
         self.inner.close(VarInt::from_u32(0), &[]);
         let _ = timeout(close_timeout, self.inner.wait_idle()).await;
@@ -269,7 +269,7 @@ impl QuicEndpoint {
                 tokio::time::sleep(PORT_POLL_INTERVAL).await;
             }
         };
-        let _ = timeout(close_timeout, free).await;
+        let _ = timeout(LINGER, free).await;
     }
 }
 
