@@ -317,10 +317,22 @@ fn last_metadata_reaches_paused_member() {
 fn drain_waits_for_last_metadata() {
     for_each_seed(seeds(1..=5), async |network| {
         let [one, two] = cluster(&network, Setup::Tcp).await?;
+        one.messenger().request(&id(2), "echo", "").await?;
         one.set_metadata("position", "1").await?;
         one.set_metadata("position", "2").await?;
-        assert_eq!(one.drain(TIMEOUT).await.unconfirmed, []);
-        assert_eq!(value(&two, 1, "position").as_deref(), Some("2"));
+        let drained = async {
+            assert_eq!(one.drain(TIMEOUT).await.unconfirmed, []);
+            value(&two, 1, "position")
+        };
+        // Without this, the test would also pass if `drain` waited only for its own record.
+        let soon_after_record = async {
+            two.wait_until(|live| live.len() == 1).await.unwrap();
+            sleep(millis(50)).await;
+            value(&two, 1, "position")
+        };
+        let (drained, soon_after_record) = tokio::join!(drained, soon_after_record);
+        assert_ne!(soon_after_record.as_deref(), Some("2"));
+        assert_eq!(drained.as_deref(), Some("2"));
         Ok(())
     });
 }
