@@ -126,6 +126,9 @@ fn number(id: &MemberId) -> NodeId {
 }
 
 /// Returns the first hundred seeds, and later ones that have broken a promise that those keep.
+///
+/// A leave has lost messages with the seeds 20, 23 and 35, and metadata with 40, 57, 64 and 99. A
+/// slow handler has delayed another subject with 334.
 fn all_seeds() -> impl Iterator<Item = u64> {
     (1..=100).chain([168, 334, 376])
 }

@@ -11,7 +11,8 @@ use super::history::{History, Leave, Life};
 use super::setup::{Activity, Setup};
 use super::{name, secs};
 use crate::{NodeId, PacketOutcome, Transcript, TranscriptEntry};
-use phalanx_messages::DeliveryStatus;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_messages::{DeliveryStatus, MessageError};
 use phalanx_protocol::membership::QuorumStatus;
 
 /// The promises that the product is known to break. Only an ignored test fails for them. Remove a
@@ -23,14 +24,6 @@ pub(super) const KNOWN_BROKEN: &[Promise] = &[
     Promise::RelayedMemberStaysAlive,
     // Messages need 10 s or more to give up a stalled connection.
     Promise::RequestSucceedsSoonAfterFault,
-    // The queue of one subject can take all credit of a connection.
-    Promise::SlowHandlerDelaysNoOtherSubject,
-    // Work that waits for a task, a dial or credit does not count as open.
-    Promise::LeaveDeliversMessages,
-    // A node that leaves publishes no record.
-    Promise::LeaveDeliversMetadata,
-    // An idle node does not drain, and then waits for its connections with silent members.
-    Promise::LeavingMemberIsRemoved,
 ];
 
 /// The time after which a member that nobody can reach is in no live view.
@@ -371,10 +364,17 @@ impl Run<'_> {
                 .sees(leaver, deadline)
                 .then(|| format!("at {deadline:?}, {peer} still sees {who}"));
             verdicts.record(Promise::LeavingMemberIsRemoved, violation);
-            if leave.timeout < LEAVE_TIME
-                || leaver.has_burst(peer, &before(deadline, LEAVE_TIME * 2))
-            {
+            if leave.timeout < LEAVE_TIME {
                 continue;
+            }
+            for at in self
+                .refusals(peer, leaver)
+                .filter(|at| (leave.at..=deadline).contains(at))
+            {
+                let violation = peer
+                    .sees(leaver, at)
+                    .then(|| format!("at {at:?}, {peer} is refused by {who}, but still sees it"));
+                verdicts.record(Promise::LeavingMemberIsRemoved, violation);
             }
             let (last, seen) = (leave.metadata_version, peer.metadata_seen.get(&leaver.id));
             if last > 0 {
@@ -396,5 +396,18 @@ impl Run<'_> {
                 verdicts.record(Promise::LeaveDeliversMessages, violation);
             }
         }
+    }
+
+    /// Returns each time at which a node has learned that a member refuses a message because it
+    /// leaves.
+    fn refusals(&self, sender: &Life, leaver: &Life) -> impl Iterator<Item = Duration> {
+        let code = RefusalCode::Leaving;
+        let pair = (sender.id, leaver.id.member);
+        let messages = self.history.messages.iter();
+        messages.filter_map(move |((_, to), message)| {
+            let (at, outcome) = message.outcome.as_ref()?;
+            let is_pair = (self.history.lives[message.sender].id, *to) == pair;
+            (is_pair && *outcome == Err(MessageError::Refused { code })).then_some(*at)
+        })
     }
 }
