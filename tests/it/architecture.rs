@@ -147,6 +147,7 @@ fn public_enums_are_non_exhaustive() {
         "DeliveryStatus",
         "NotCaReason",
         "Lifecycle",
+        "LiveChange",
         "PeerRole",
         "IpProtocol",
         "Role",
