@@ -5,7 +5,7 @@
 //! |---|---|---|
 //! | 1. drain | the members that reply have confirmed it | is accepted |
 //! | 2. close | its handlers and its own calls have ended | only while a handler runs |
-//! | 3. metadata | all live members have its last version | is refused |
+//! | 3. metadata | all live members have its last change | is refused |
 //! | 4. shutdown | its streams have ended, and its replies have arrived | is refused |
 //! | 5. announce | enough members have acked its `left` record | is refused |
 //!
@@ -30,11 +30,23 @@ use phalanx_protocol::membership::{Membership, PropagationBarrier};
 use phalanx_time::Timestamp;
 
 /// The facts about a leave that decide its result.
-#[derive(Default)]
 pub(super) struct LeaveProgress {
-    /// The version of this node's metadata that all live members have confirmed.
-    confirmed_version: Arc<AtomicU64>,
+    has_begun: bool,
+    /// The version of this node's metadata that no live member can miss. At first, it is the one
+    /// with which the node has started, because no live view has the node without that.
+    propagated_version: Arc<AtomicU64>,
     has_timed_out: bool,
+}
+
+impl LeaveProgress {
+    /// Creates the state of a node that starts with this version of its metadata.
+    pub(super) fn new(metadata_version: u64) -> Self {
+        Self {
+            has_begun: false,
+            propagated_version: Arc::new(metadata_version.into()),
+            has_timed_out: false,
+        }
+    }
 }
 
 impl Driver {
@@ -43,12 +55,11 @@ impl Driver {
         // The deadline comes first, because the task may finish the leave at once.
         let pool = &self.shared.messaging.pool;
         pool.feed(|pool, now| pool.leave(now + timeout));
-        if self.leave.is_none() {
+        if !std::mem::replace(&mut self.leave.has_begun, true) {
             self.feed(Membership::drain);
-            let progress = self.leave.insert(LeaveProgress::default());
-            let confirmed = Arc::clone(&progress.confirmed_version);
+            let propagated = Arc::clone(&self.leave.propagated_version);
             let shared = Arc::clone(&self.shared);
-            self.background.spawn(prepare(shared, timeout, confirmed));
+            self.background.spawn(prepare(shared, timeout, propagated));
         }
     }
 
@@ -57,10 +68,10 @@ impl Driver {
         let shared = &self.shared;
         shared.messaging.close();
         let work = shared.messaging.open_work();
-        let progress = self.leave.get_or_insert_default();
+        let progress = &mut self.leave;
         let is_alone = PropagationBarrier::members(&shared.core()).next().is_none();
-        let confirmed = progress.confirmed_version.load(Ordering::Relaxed);
-        let unconfirmed_metadata = !is_alone && shared.metadata_version() > confirmed;
+        let propagated = progress.propagated_version.load(Ordering::Relaxed);
+        let unconfirmed_metadata = !is_alone && shared.metadata_version() > propagated;
         if (work != OpenWork::default() || unconfirmed_metadata) && !progress.has_timed_out {
             progress.has_timed_out = true;
             tracing::warn!(
@@ -76,7 +87,7 @@ impl Driver {
 
     /// Returns the result of a leave that this many members have acknowledged.
     pub(super) fn leave_result(&self, acknowledged: usize) -> StopReason {
-        if self.leave.as_ref().is_some_and(|leave| leave.has_timed_out) {
+        if self.leave.has_timed_out {
             StopReason::LeaveTimedOut { acknowledged }
         } else {
             StopReason::Left { acknowledged }
@@ -85,11 +96,12 @@ impl Driver {
 }
 
 /// Runs the steps before the announcement.
-async fn prepare(shared: Arc<NodeState>, timeout: Duration, confirmed_version: Arc<AtomicU64>) {
+async fn prepare(shared: Arc<NodeState>, timeout: Duration, propagated_version: Arc<AtomicU64>) {
     let messaging = &shared.messaging;
+    let first_version = propagated_version.load(Ordering::Relaxed);
     // A silent member sends no work, and at worst gets a refusal that it can retry. Half of the
     // time is kept for the work that the node accepts in this step.
-    let draining = PropagationBarrier::Draining(0);
+    let draining = PropagationBarrier::Draining(first_version);
     let expiry = pin!(sleep(timeout / 2));
     poll_members(&shared, draining, SilentMembers::Skip, expiry).await;
 
@@ -98,12 +110,12 @@ async fn prepare(shared: Arc<NodeState>, timeout: Duration, confirmed_version: A
 
     // A silent member may only be paused, and could never fetch the metadata later.
     let version = shared.metadata_version();
-    if version > 0 {
+    if version > first_version {
         let metadata = PropagationBarrier::Metadata(version);
         let never = pin!(sleep(Duration::MAX));
         poll_members(&shared, metadata, SilentMembers::Wait, never).await;
     }
-    confirmed_version.store(version, Ordering::Relaxed);
+    propagated_version.store(version, Ordering::Relaxed);
 
     messaging.shutdown().await;
     messaging.pool.feed(ConnectionPool::finish_leave);

@@ -166,8 +166,7 @@ pub(super) struct Driver {
     wakeup: Option<Timestamp>,
     /// The source from which the last input came.
     last_source: usize,
-    /// `Some` once the node has begun to leave.
-    leave: Option<LeaveProgress>,
+    leave: LeaveProgress,
     stop_reason: Option<StopReason>,
     buffer: Vec<u8>,
 }
@@ -214,6 +213,7 @@ impl Driver {
         let state = Arc::clone(&shared);
         let is_accepted = move || state.core().joining().is_address_accepted();
         background.spawn(address.run(is_accepted, result_sender.clone()));
+        let leave = LeaveProgress::new(shared.metadata_version());
         let log = NodeLog::new(shared.core().local().id().clone());
         Self {
             shared,
@@ -246,7 +246,7 @@ impl Driver {
             overflowed: Vec::new(),
             wakeup: None,
             last_source: 0,
-            leave: None,
+            leave,
             stop_reason: None,
             buffer: vec![0; DATAGRAM_LEN_MAX],
         }

@@ -314,6 +314,21 @@ fn last_metadata_reaches_paused_member() {
 }
 
 #[test]
+fn unchanged_metadata_waits_for_no_silent_member() {
+    for_each_seed(seeds(1..=5), async |network| {
+        let one = network.node(1).metadata("role", "api").start().await?;
+        let _two = network.node(2).start().await?;
+        one.wait_until(|live| live.len() == 2).await?;
+        sleep(secs(1)).await;
+        network.partition(&[&[1], &[2]]);
+        let began = Instant::now();
+        leave_cleanly(&one).await;
+        assert!(began.elapsed() < secs(1), "{:?}", began.elapsed());
+        Ok(())
+    });
+}
+
+#[test]
 fn drain_waits_for_last_metadata() {
     for_each_seed(seeds(1..=5), async |network| {
         let [one, two] = cluster(&network, Setup::Tcp).await?;
