@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use phalanx::options::{SwimConfig, Transport};
 use phalanx::simulation::for_each_seed;
+use phalanx::testing::DevCertificates;
 use phalanx::{
     DeliveryStatus, LiveView, MemberId, MemberState, MessageError, MessagingConfig, Node,
-    NodeBuilder, Request, StopReason,
+    NodeBuilder, Request, StopReason, wall_clock,
 };
 use phalanx_test_support::seeds;
 use tokio::task::{JoinHandle, JoinSet};
@@ -21,8 +22,13 @@ const LONG: Duration = Duration::from_secs(120);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rolling_restart_under_load_loses_nothing() {
+    // A member keeps its key, because another one would have to wait for the id.
+    let certificates = DevCertificates::new(wall_clock()).unwrap();
+    let issue = |number: usize| certificates.tls_config(&number.to_string()).unwrap();
+    let tls: Vec<_> = (1..=MEMBERS).map(issue).collect();
+    let builder = |number: usize| phalanx::testing::node(number).tls(tls[number - 1].clone());
     let cluster = Cluster::new(Duration::from_millis(20));
-    let restarts = cluster.restart_all(phalanx::testing::node, async {}, LONG);
+    let restarts = cluster.restart_all(builder, async {}, LONG);
     for reason in timeout(LONG, restarts).await.unwrap() {
         assert!(matches!(reason, StopReason::Left { .. }), "{reason}");
     }
