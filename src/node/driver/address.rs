@@ -21,7 +21,7 @@ use crate::config::NodeConfig;
 use crate::error::{ConfigField, ConfigFieldError, StartError};
 use crate::runtime::clock::NodeClock;
 use crate::telemetry::isolation::DNS_GRACE_PERIOD;
-use crate::transport::advertise::{self, is_local_ip};
+use crate::transport::advertise;
 use crate::transport::tcp::ClusterListener;
 use phalanx_protocol::membership::{AddressStatus, ContactPoint};
 use phalanx_time::Timestamp;
@@ -250,7 +250,7 @@ impl AddressWatcher {
     /// Returns the address of this node, if it is in the same network as `other`.
     fn own_ip_near(&self, other: IpAddr) -> Option<IpAddr> {
         let own = if self.bound.is_unspecified() {
-            advertise::source_addr_for(SocketAddr::new(other, self.addr.port()))?
+            self.clock.runtime.source_ip(other)?
         } else {
             self.bound
         };
@@ -259,9 +259,9 @@ impl AddressWatcher {
 
     /// Takes the address from routes and interfaces. Returns a warning if it is loopback.
     async fn detect(&mut self) -> Option<String> {
-        let detected = advertise::detect(self.bound, &self.contacts).await;
+        let detected = advertise::detect(&*self.clock.runtime, self.bound, &self.contacts).await;
         let current = self.addr.ip();
-        let is_usable = !current.is_unspecified() && !current.is_loopback() && is_local_ip(current);
+        let is_usable = !current.is_unspecified() && !current.is_loopback() && self.has_ip(current);
         // The lost address of an interface may return, and loopback would not be better.
         let is_worse = detected.ip.is_loopback() && !current.is_unspecified();
         if detected.is_routed || !(is_usable || is_worse) {
@@ -285,7 +285,7 @@ impl AddressWatcher {
         let addrs = self.clock.runtime.resolve(name, 0).await.ok()?;
         let mut ips = addrs.iter().map(SocketAddr::ip);
         let has_moved = ips.clone().all(|ip| ip != self.bound);
-        ips.find(|ip| has_moved && is_local_ip(*ip))
+        ips.find(|ip| has_moved && self.has_ip(*ip))
     }
 
     /// Takes the unverified address if connections to it arrive at this node. A port forward
@@ -330,7 +330,11 @@ impl AddressWatcher {
     }
 
     fn is_local(&self, ip: IpAddr) -> bool {
-        ip == self.bound || is_local_ip(ip)
+        ip == self.bound || self.has_ip(ip)
+    }
+
+    fn has_ip(&self, ip: IpAddr) -> bool {
+        self.clock.runtime.is_local_ip(ip).unwrap_or(false)
     }
 }
 

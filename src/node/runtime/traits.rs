@@ -1,8 +1,8 @@
 //! [`NodeRuntime`]: the interface between a node and its operating system.
 //!
 //! The default is the real system. It has sockets with the buffers of [`SocketOptions`], and its
-//! resolver, clock, randomness and threads. A simulated network can replace it, and the node does
-//! not notice. The node gets its monotonic time and its timers from tokio.
+//! interfaces, routes, resolver, clock, randomness and threads. A simulated network can replace it,
+//! and the node does not notice. The node gets its monotonic time and its timers from tokio.
 
 use std::any::Any;
 use std::fmt;
@@ -52,6 +52,23 @@ pub trait NodeRuntime: fmt::Debug + Send + Sync {
         host: &'a str,
         port: u16,
     ) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>>;
+
+    /// Returns the name of this host, if it has one.
+    fn host_name(&self) -> Option<String>;
+
+    /// Returns the addresses of all network interfaces that are up.
+    fn interface_ips(&self) -> Vec<IpAddr>;
+
+    /// Returns whether an address belongs to this host. Unlike [`NodeRuntime::interface_ips`], this
+    /// works in a sandbox that hides the interfaces.
+    ///
+    /// # Errors
+    ///
+    /// The I/O error if the system cannot tell, because a resource is exhausted.
+    fn is_local_ip(&self, ip: IpAddr) -> io::Result<bool>;
+
+    /// Returns the address from which packets to `target` leave, or `None` if there is no route.
+    fn source_ip(&self, target: IpAddr) -> Option<IpAddr>;
 
     /// Accepts connections at an address. Port 0 means any free port.
     ///

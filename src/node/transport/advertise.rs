@@ -13,18 +13,12 @@
 //! resolve to `127.0.1.1`. IPv6 link-local addresses never count either, because they mean
 //! something else on each machine.
 
-use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
-use std::time::Duration;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use tokio::net::lookup_host;
-use tokio::task::JoinSet;
-use tokio::time::timeout;
+use futures_util::future::join_all;
 
+use crate::runtime::traits::NodeRuntime;
 use phalanx_protocol::membership::ContactPoint;
-
-/// The timeout for resolving a name.
-const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Addresses that are reserved for documentation (RFC 5737, RFC 3849). They are routed like any
 /// other address, but no host has them.
@@ -32,30 +26,6 @@ const ROUTE_PROBE_ADDRS: [IpAddr; 2] = [
     IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)),
     IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)),
 ];
-
-/// Returns all addresses of `host`, which is a name or an address, with `port`. Each call resolves
-/// the name again. The list is never empty.
-///
-/// # Errors
-///
-/// The error of the resolver, or `TimedOut` after five seconds.
-pub(crate) async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-    if let Ok(ip) = host.parse::<IpAddr>() {
-        return Ok(vec![SocketAddr::new(ip, port)]);
-    }
-    let addrs: Vec<_> = timeout(RESOLVE_TIMEOUT, lookup_host((host, port)))
-        .await
-        .map_err(|_| io::ErrorKind::TimedOut)??
-        .collect();
-    if addrs.is_empty() {
-        Err(io::Error::new(
-            io::ErrorKind::NotFound,
-            "the name has no address",
-        ))
-    } else {
-        Ok(addrs)
-    }
-}
 
 /// The result of [`detect`].
 #[derive(Debug)]
@@ -70,7 +40,11 @@ pub(crate) struct DetectedAddr {
 }
 
 /// Returns the address to advertise for a socket that is bound to `bound`, if none is configured.
-pub(crate) async fn detect(bound: IpAddr, contacts: &[ContactPoint]) -> DetectedAddr {
+pub(crate) async fn detect(
+    runtime: &dyn NodeRuntime,
+    bound: IpAddr,
+    contacts: &[ContactPoint],
+) -> DetectedAddr {
     let found = |ip, is_routed| DetectedAddr {
         ip,
         is_routed,
@@ -80,21 +54,25 @@ pub(crate) async fn detect(bound: IpAddr, contacts: &[ContactPoint]) -> Detected
     if !bound.is_unspecified() {
         return found(bound, true);
     }
-    let (resolved, hostname_addrs) = tokio::join!(resolve_all(contacts), machine_addrs());
-    let towards_contacts = resolved.iter().copied().filter_map(source_addr_for);
+    let (resolved, hostname_addrs) =
+        tokio::join!(biased; resolve_all(runtime, contacts), machine_addrs(runtime));
+    let towards_contacts = resolved.iter().filter_map(|it| runtime.source_ip(it.ip()));
     if let Some(ip) = choose(bound, towards_contacts) {
         return found(ip, true);
     }
-    let probe_addrs = ROUTE_PROBE_ADDRS.map(|ip| SocketAddr::new(ip, 9));
     // The name of the machine may still have an address that the machine has lost.
     let local_candidates = hostname_addrs
         .into_iter()
-        .filter(|ip| is_local_ip(*ip))
-        .chain(probe_addrs.into_iter().filter_map(source_addr_for));
+        .filter(|ip| runtime.is_local_ip(*ip).unwrap_or(false))
+        .chain(
+            ROUTE_PROBE_ADDRS
+                .into_iter()
+                .filter_map(|ip| runtime.source_ip(ip)),
+        );
     if let Some(ip) = choose(bound, local_candidates) {
         return found(ip, false);
     }
-    let all: Vec<_> = interface_addrs().collect();
+    let all = runtime.interface_ips();
     let own = usable_addrs(bound, all.iter().copied());
     if let Some(ip) = unambiguous_addr(&own) {
         return found(ip, false);
@@ -120,11 +98,6 @@ pub(crate) async fn detect(bound: IpAddr, contacts: &[ContactPoint]) -> Detected
         is_unreachable: !contacts.is_empty() && !has_local_contact,
         warning,
     }
-}
-
-/// Returns whether an address belongs to this machine. Only such an address can be bound.
-pub(crate) fn is_local_ip(ip: IpAddr) -> bool {
-    UdpSocket::bind((ip, 0)).is_ok()
 }
 
 /// Returns the usable addresses, each once, IPv4 first, because a dual-stack socket listens on
@@ -155,59 +128,19 @@ fn unambiguous_addr(usable: &[IpAddr]) -> Option<IpAddr> {
 
 /// Returns the addresses of all contact points that can be resolved now, in the order of the
 /// contact points.
-async fn resolve_all(contacts: &[ContactPoint]) -> Vec<SocketAddr> {
-    let mut lookups = JoinSet::new();
-    for (index, contact) in contacts.iter().cloned().enumerate() {
-        lookups.spawn(async move { (index, resolve(&contact.host, contact.port).await) });
-    }
-    let mut resolved = lookups.join_all().await;
-    resolved.sort_by_key(|(index, _)| *index);
-    resolved
-        .into_iter()
-        .filter_map(|(_, addrs)| addrs.ok())
-        .flatten()
-        .collect()
-}
-
-/// Returns the address from which packets to `target` leave. Connecting a datagram socket looks up
-/// the route and sends nothing.
-pub(crate) fn source_addr_for(target: SocketAddr) -> Option<IpAddr> {
-    let any: IpAddr = match target {
-        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
-    let socket = UdpSocket::bind((any, 0)).ok()?;
-    socket.connect(target).ok()?;
-    Some(socket.local_addr().ok()?.ip())
-}
-
-/// Returns the addresses of all network interfaces that are up.
-fn interface_addrs() -> impl Iterator<Item = IpAddr> {
-    let interfaces = if_addrs::get_if_addrs().unwrap_or_else(|error| {
-        tracing::debug!(%error, "cannot list the network interfaces");
-        Vec::new()
-    });
-    interfaces
-        .into_iter()
-        .filter(if_addrs::Interface::is_oper_up)
-        .map(|interface| interface.ip())
+async fn resolve_all(runtime: &dyn NodeRuntime, contacts: &[ContactPoint]) -> Vec<SocketAddr> {
+    let lookups = contacts.iter().map(|it| runtime.resolve(&it.host, it.port));
+    let resolved = join_all(lookups).await;
+    resolved.into_iter().flatten().flatten().collect()
 }
 
 /// Returns the addresses that this machine's name resolves to.
-async fn machine_addrs() -> Vec<IpAddr> {
-    let Some(name) = machine_name() else {
+async fn machine_addrs(runtime: &dyn NodeRuntime) -> Vec<IpAddr> {
+    let Some(name) = runtime.host_name() else {
         return Vec::new();
     };
-    let addrs = resolve(&name, 0).await.unwrap_or_default();
+    let addrs = runtime.resolve(&name, 0).await.unwrap_or_default();
     addrs.into_iter().map(|addr| addr.ip()).collect()
-}
-
-/// Returns the name of this machine.
-fn machine_name() -> Option<String> {
-    let kernel = std::fs::read_to_string("/proc/sys/kernel/hostname").ok();
-    let untrimmed = kernel.or_else(|| std::env::var("HOSTNAME").ok())?;
-    let name = untrimmed.trim();
-    (!name.is_empty()).then(|| name.to_owned())
 }
 
 /// The detection asks the operating system for its routes, on the real clock.
@@ -256,8 +189,9 @@ mod tests {
     #[tokio::test]
     async fn specific_bind_address_is_advertised() {
         let bound = "127.0.0.9".parse().unwrap();
-        assert_eq!(detect(bound, &[]).await.ip, bound);
+        let system = crate::transport::tcp::SocketOptions::default();
+        assert_eq!(detect(&system, bound, &[]).await.ip, bound);
         let any = Ipv4Addr::UNSPECIFIED.into();
-        assert!(!detect(any, &[]).await.ip.is_unspecified());
+        assert!(!detect(&system, any, &[]).await.ip.is_unspecified());
     }
 }

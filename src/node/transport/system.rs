@@ -1,16 +1,17 @@
-//! The operating system as the [`NodeRuntime`] of a node, with its sockets, resolver, clock,
-//! randomness and threads.
+//! The operating system as the [`NodeRuntime`] of a node, with its sockets, interfaces, routes,
+//! resolver, clock, randomness and threads.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::io::ReadBuf;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpStream, lookup_host};
 use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
-use super::advertise;
 use crate::runtime::clock;
 use crate::runtime::traits::{
     AsyncTcpListener, AsyncTcpStream, AsyncUdpSocket, BoxedTcpStream, NodeRuntime,
@@ -19,6 +20,11 @@ use crate::transport::canonical;
 use crate::transport::tcp::{self, SocketOptions};
 use crate::transport::udp::SystemUdpSocket;
 use phalanx_time::Timestamp;
+
+/// The timeout for resolving a name.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The port for looking up a route. Nothing is sent to it.
+const DISCARD_PORT: u16 = 9;
 
 /// The operating system. Its sockets have these buffers.
 impl NodeRuntime for SocketOptions {
@@ -39,7 +45,42 @@ impl NodeRuntime for SocketOptions {
         host: &'a str,
         port: u16,
     ) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
-        Box::pin(advertise::resolve(host, port))
+        Box::pin(resolve(host, port))
+    }
+
+    fn host_name(&self) -> Option<String> {
+        let kernel = std::fs::read_to_string("/proc/sys/kernel/hostname").ok();
+        let untrimmed = kernel.or_else(|| std::env::var("HOSTNAME").ok())?;
+        let name = untrimmed.trim();
+        (!name.is_empty()).then(|| name.to_owned())
+    }
+
+    fn interface_ips(&self) -> Vec<IpAddr> {
+        let interfaces = if_addrs::get_if_addrs().unwrap_or_else(|error| {
+            tracing::debug!(%error, "cannot list the network interfaces");
+            Vec::new()
+        });
+        let up = interfaces.iter().filter(|interface| interface.is_oper_up());
+        up.map(if_addrs::Interface::ip).collect()
+    }
+
+    /// Only an address of this host can be bound.
+    fn is_local_ip(&self, ip: IpAddr) -> io::Result<bool> {
+        match UdpSocket::bind((ip, 0)) {
+            Err(error) if tcp::resource_limit_remedy(&error).is_some() => Err(error),
+            bound => Ok(bound.is_ok()),
+        }
+    }
+
+    /// Connecting a datagram socket looks up the route and sends nothing.
+    fn source_ip(&self, target: IpAddr) -> Option<IpAddr> {
+        let any: IpAddr = match target {
+            IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+            IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+        };
+        let socket = UdpSocket::bind((any, 0)).ok()?;
+        socket.connect((target, DISCARD_PORT)).ok()?;
+        Some(socket.local_addr().ok()?.ip())
     }
 
     fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn AsyncTcpListener>> {
@@ -62,6 +103,25 @@ impl NodeRuntime for SocketOptions {
 
     fn system_sockets(&self) -> Option<&SocketOptions> {
         Some(self)
+    }
+}
+
+/// Resolves a name again at each call. Fails with `TimedOut` after [`RESOLVE_TIMEOUT`].
+async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    if let Ok(ip) = host.parse::<IpAddr>() {
+        return Ok(vec![SocketAddr::new(ip, port)]);
+    }
+    let addrs: Vec<_> = timeout(RESOLVE_TIMEOUT, lookup_host((host, port)))
+        .await
+        .map_err(|_| io::ErrorKind::TimedOut)??
+        .collect();
+    if addrs.is_empty() {
+        Err(io::Error::new(
+            io::ErrorKind::NotFound,
+            "the name has no address",
+        ))
+    } else {
+        Ok(addrs)
     }
 }
 

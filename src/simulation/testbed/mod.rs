@@ -7,6 +7,7 @@
 //! | module | owns |
 //! |---|---|
 //! | `net` | `SimNet`: the hosts, and the packets in flight between them |
+//! | `addresses` | `AddressTable`: the addresses of the hosts, their routes, and the DNS |
 //! | `sockets` | `SimRuntime`: the network, clocks and threads that a node gets from its host |
 //! | `run` | [`for_each_seed`], the time of all programs, and shrinking |
 //! | `processes` | `TestbedProcesses`: the programs that can be killed and paused |
@@ -16,6 +17,7 @@
 //! | `failure` | `FirstFailure`: the panic hook, and the first failure of a run |
 //! | `summary` | `FailedRun`: the text and the report page of a failure |
 
+mod addresses;
 mod chaos;
 mod failure;
 mod logs;

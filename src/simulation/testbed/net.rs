@@ -22,6 +22,7 @@ use tokio::sync::Notify;
 use tokio::sync::mpsc::{Sender, UnboundedSender};
 use tokio::time::Instant;
 
+use super::addresses::AddressTable;
 use super::nodes::RunningNodes;
 use crate::model::ca::{CertValidity, CertificateAuthority, NodeCertificate};
 use crate::model::fabric::{NetworkFabric, RETRANSMIT_TIMEOUT, SYN_RETRANSMIT_TIMEOUT};
@@ -52,6 +53,7 @@ pub(super) struct SimNet {
     fabric: NetworkFabric<InFlightPacket>,
     pub(super) transcript: Transcript,
     pub(super) running: RunningNodes,
+    pub(super) addresses: AddressTable,
     hosts: Vec<TestbedHost>,
     connections: TcpTable<SocketState>,
     in_flight: BTreeMap<(Timestamp, u64), InFlightPacket>,
@@ -76,7 +78,11 @@ struct SocketState {
     reader: UnboundedSender<StreamChunk>,
     is_closed: bool,
     inbound: TcpFlow<StreamChunk>,
+    route: DialedRoute,
 }
+
+/// The dialer of a connection, its address, and the address that it has dialed.
+type DialedRoute = (NodeId, IpAddr, IpAddr);
 
 /// A part of a byte stream. Empty bytes end the stream, and an error resets the connection.
 pub(super) type StreamChunk = Result<Bytes, ErrorKind>;
@@ -106,6 +112,7 @@ impl SimNet {
             fabric: NetworkFabric::new(seed, LinkConfig::LAN),
             transcript: Transcript::new(seed, START, TranscriptDetail::Packets),
             running: RunningNodes::default(),
+            addresses: AddressTable::default(),
             hosts: Vec::new(),
             connections: TcpTable::default(),
             in_flight: BTreeMap::new(),
@@ -129,6 +136,7 @@ impl SimNet {
             udp_sockets: BTreeMap::new(),
             pending_closes: None,
         });
+        self.addresses.add_host(self.addr(node).ip());
         self.transcript.add_node(id);
         self.fabric.add_host(id.as_str());
         node
@@ -142,7 +150,7 @@ impl SimNet {
         (0..).map(NodeId).take(self.hosts.len())
     }
 
-    /// Returns the address of a host and the port of its member. The first address is 10.0.0.1.
+    /// Returns the first address of a host and the port of its member. The first host has 10.0.0.1.
     pub(super) fn addr(&self, node: NodeId) -> SocketAddr {
         let [_, b, c, d] = (node.0 + 1).to_be_bytes();
         SocketAddr::from(([10, b, c, d], PORT))
@@ -159,6 +167,11 @@ impl SimNet {
     pub(super) fn record_activity(&mut self, node: NodeId, activity: ProcessState, text: &str) {
         self.transcript
             .record_node_event(self.now(), node, Some(activity), text);
+    }
+
+    pub(super) fn record_host_event(&mut self, node: NodeId, text: &str) {
+        self.transcript
+            .record_node_event(self.now(), node, None, text);
     }
 
     pub(super) fn observe(&mut self, node: NodeId, change: NodeChange<'_>) {
@@ -193,18 +206,36 @@ impl SimNet {
         }
     }
 
-    /// Returns the host that `from` reaches at an address.
-    fn host_at(&self, from: NodeId, ip: IpAddr) -> Option<NodeId> {
-        let mut nodes = self.nodes();
-        nodes.find(|node| self.addr(*node).ip() == ip || ip.is_loopback() && *node == from)
+    /// Returns the address from which a host sends to `target`, and the host that it reaches there.
+    pub(super) fn route(&self, from: NodeId, target: IpAddr) -> Option<(IpAddr, NodeId)> {
+        let source = self.addresses.source(from, target)?;
+        Some((source, self.addresses.recipient(from, source, target)?))
     }
 
-    /// Opens a port. Port 0 stands for any free port.
-    fn open_port(&mut self, node: NodeId, port: u16) -> SocketAddr {
-        let host = &mut self.hosts[node.index()];
-        host.last_port += u16::from(port == 0);
-        let port = if port == 0 { host.last_port } else { port };
-        SocketAddr::new(self.addr(node).ip(), port)
+    /// Returns whether both ends of a connection still have their addresses.
+    fn is_routed(&self, end: &SocketState) -> bool {
+        let (dialer, source, target) = end.route;
+        let host = self.addresses.recipient(dialer, source, target);
+        let listener = if end.inbound.to == dialer {
+            end.inbound.from
+        } else {
+            end.inbound.to
+        };
+        host == Some(listener)
+    }
+
+    /// Opens a port. Port 0 stands for any free port. The host's first address stands in for one
+    /// that it does not have.
+    fn open_port(&mut self, node: NodeId, mut addr: SocketAddr) -> SocketAddr {
+        if !addr.ip().is_unspecified() && !self.addresses.ips(node).contains(&addr.ip()) {
+            addr.set_ip(self.addr(node).ip());
+        }
+        if addr.port() == 0 {
+            let host = &mut self.hosts[node.index()];
+            host.last_port += 1;
+            addr.set_port(host.last_port);
+        }
+        addr
     }
 }
 
@@ -256,9 +287,7 @@ impl SimNet {
 
     /// Drops all further segments of a host's connections. Returns whether it had a working one.
     pub(super) fn blackhole(&mut self, node: NodeId) -> bool {
-        let text = "has all its connections blackholed";
-        self.transcript
-            .record_node_event(self.now(), node, None, text);
+        self.record_host_event(node, "has all its connections blackholed");
         let ends = self.connections.ends(|SocketState { inbound, .. }| {
             !inbound.is_blackholed && [inbound.from, inbound.to].contains(&node)
         });
@@ -279,9 +308,16 @@ impl SimNet {
         for (delay, arrival) in datagrams {
             self.push(now + delay, arrival);
         }
-        let mode = RetransmitMode::after(effect);
-        let can_resume = |SocketState { inbound, .. }: &SocketState| {
-            !inbound.waiting.is_empty() && !self.fabric.is_stalled(inbound.from, inbound.to)
+        self.resume_connections(RetransmitMode::after(effect));
+    }
+
+    /// Retransmits the stalled segments that can pass now.
+    pub(super) fn resume_connections(&mut self, mode: RetransmitMode) {
+        let now = self.now();
+        let can_resume = |end @ SocketState { inbound, .. }: &SocketState| {
+            !inbound.waiting.is_empty()
+                && !self.fabric.is_stalled(inbound.from, inbound.to)
+                && self.is_routed(end)
         };
         for to in self.connections.ends(can_resume) {
             let Some(end) = self.connections.end_mut(to) else {
@@ -312,10 +348,10 @@ impl SimNet {
     pub(super) fn bind(
         &mut self,
         node: NodeId,
-        port: u16,
+        addr: SocketAddr,
         socket: Sender<(SocketAddr, Vec<u8>)>,
     ) -> Result<SocketAddr, ErrorKind> {
-        let addr = self.open_port(node, port);
+        let addr = self.open_port(node, addr);
         let sockets = &mut self.hosts[node.index()].udp_sockets;
         sockets.retain(|_, socket| !socket.is_closed());
         if sockets.contains_key(&addr.port()) {
@@ -328,7 +364,7 @@ impl SimNet {
     pub(super) fn send_datagram(
         &mut self,
         node: NodeId,
-        from: SocketAddr,
+        mut from: SocketAddr,
         to: SocketAddr,
         payload: &[u8],
     ) {
@@ -337,7 +373,12 @@ impl SimNet {
             .udp_sockets
             .contains_key(&from.port());
         let now = self.now();
-        let host = self.host_at(node, to.ip());
+        if from.ip().is_unspecified()
+            && let Some(source) = self.addresses.source(node, to.ip())
+        {
+            from.set_ip(source);
+        }
+        let host = self.addresses.recipient(node, from.ip(), to.ip());
         let Some(recipient) = host.filter(|_| is_open) else {
             return;
         };
@@ -375,10 +416,10 @@ impl SimNet {
     pub(super) fn listen(
         &mut self,
         node: NodeId,
-        port: u16,
+        addr: SocketAddr,
         listener: UnboundedSender<(TcpEndpointId, ChunkReceiver, SocketAddr)>,
     ) -> Result<SocketAddr, ErrorKind> {
-        let addr = self.open_port(node, port);
+        let addr = self.open_port(node, addr);
         let listeners = &mut self.hosts[node.index()].listeners;
         listeners.retain(|_, listener| !listener.is_closed());
         if listeners.contains_key(&addr.port()) {
@@ -396,7 +437,7 @@ impl SimNet {
         to: SocketAddr,
     ) -> Result<Option<(Duration, Duration)>, ErrorKind> {
         let now = self.now();
-        let Some(host) = self.host_at(node, to.ip()) else {
+        let Some((_, host)) = self.route(node, to.ip()) else {
             return Ok(None);
         };
         if self.fabric.rejects(node, host) {
@@ -425,14 +466,15 @@ impl SimNet {
         node: NodeId,
         to: SocketAddr,
     ) -> Option<(TcpEndpointId, ChunkReceiver)> {
-        let host = self.host_at(node, to.ip())?;
-        let from = self.open_port(node, 0);
+        let (source, host) = self.route(node, to.ip())?;
+        let from = self.open_port(node, SocketAddr::new(source, 0));
+        let route = (node, source, to.ip());
         let listener = self.hosts[host.index()]
             .listeners
             .get(&to.port())
             .filter(|listener| !listener.is_closed())?;
-        let (near, arriving) = SocketState::new(node, host);
-        let (far, accepted) = SocketState::new(host, node);
+        let (near, arriving) = SocketState::new(node, host, route);
+        let (far, accepted) = SocketState::new(host, node, route);
         let dialer = TcpEndpointId::dialer(self.connections.insert(near, far));
         listener.send((dialer.other(), accepted, from)).ok()?;
         Some((dialer, arriving))
@@ -446,6 +488,8 @@ impl SimNet {
     /// Sends a segment to an end, or holds it back while it cannot pass.
     fn send(&mut self, to: TcpEndpointId, segment: StreamChunk) {
         let now = self.now();
+        let end = self.connections.end(to);
+        let is_reachable = end.is_some_and(|end| self.is_routed(end));
         let Some(SocketState { inbound, .. }) = self.connections.end_mut(to) else {
             return;
         };
@@ -456,7 +500,7 @@ impl SimNet {
             records_len: 0,
             retransmit: RETRANSMIT_TIMEOUT,
             timeout: TCP_USER_TIMEOUT,
-            is_reachable: true,
+            is_reachable,
         };
         let arrival = inbound.transmit(
             now,
@@ -506,12 +550,13 @@ impl SimNet {
 }
 
 impl SocketState {
-    fn new(node: NodeId, peer: NodeId) -> (Self, ChunkReceiver) {
+    fn new(node: NodeId, peer: NodeId, route: DialedRoute) -> (Self, ChunkReceiver) {
         let (reader, arriving) = tokio::sync::mpsc::unbounded_channel();
         let end = Self {
             reader,
             is_closed: false,
             inbound: TcpFlow::new(peer, node),
+            route,
         };
         (end, arriving)
     }

@@ -79,16 +79,36 @@ impl NodeRuntime for SimRuntime {
         port: u16,
     ) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
         let net = self.0.lock();
-        let member = || net.find(host).map(|node| net.addr(node).ip());
-        let ip = host.parse().ok().or_else(member);
-        let addrs = ip.map(|ip| vec![SocketAddr::new(ip, port)]);
+        let ips = match (host.parse(), net.addresses.record(host)) {
+            (Ok(ip), _) => vec![ip],
+            (Err(_), Some(ips)) => ips.to_vec(),
+            (Err(_), None) => Vec::from_iter(net.find(host).map(|node| net.addr(node).ip())),
+        };
+        let addrs: Vec<_> = ips.iter().map(|ip| SocketAddr::new(*ip, port)).collect();
+        let addrs = Some(addrs).filter(|addrs| !addrs.is_empty());
         let unknown = || io::Error::new(ErrorKind::NotFound, "no member has this id");
         Box::pin(std::future::ready(addrs.ok_or_else(unknown)))
     }
 
+    fn host_name(&self) -> Option<String> {
+        None
+    }
+
+    fn interface_ips(&self) -> Vec<IpAddr> {
+        self.0.lock().addresses.ips(self.1).to_vec()
+    }
+
+    fn is_local_ip(&self, ip: IpAddr) -> io::Result<bool> {
+        Ok(self.0.lock().addresses.is_local(self.1, ip))
+    }
+
+    fn source_ip(&self, target: IpAddr) -> Option<IpAddr> {
+        self.0.lock().addresses.source(self.1, target)
+    }
+
     fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn AsyncTcpListener>> {
         let (listener, accepted) = unbounded_channel();
-        let addr = self.0.lock().listen(self.1, addr.port(), listener)?;
+        let addr = self.0.lock().listen(self.1, addr, listener)?;
         Ok(Box::new(SimTcpListener(
             self.0.clone(),
             addr,
@@ -118,7 +138,7 @@ impl NodeRuntime for SimRuntime {
 
     fn bind(&self, addr: SocketAddr) -> io::Result<Box<dyn AsyncUdpSocket>> {
         let (sender, datagrams) = channel(DATAGRAMS_MAX);
-        let addr = self.0.lock().bind(self.1, addr.port(), sender)?;
+        let addr = self.0.lock().bind(self.1, addr, sender)?;
         Ok(Box::new(SimUdpSocket(self.clone(), addr, datagrams.into())))
     }
 

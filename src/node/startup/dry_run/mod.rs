@@ -72,7 +72,7 @@ pub async fn dry_run_joins(mut config: NodeConfig) -> Result<DryRunReport, Start
     }
     node.leave(Duration::ZERO).await;
     if let Some(in_use) = in_use
-        && !recognize_running_node(&in_use, &mut attempts)
+        && !recognize_running_node(&*config.runtime(), &in_use, &mut attempts)
     {
         return Err(in_use.into());
     }

@@ -8,9 +8,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use crate::config::NodeConfig;
 use crate::driver::dry_run::report::DryRunAttempt;
 use crate::error::StartError;
+use crate::runtime::traits::NodeRuntime;
 use crate::startup::start::{BoundSockets, prepare};
 use crate::transport::Transport;
-use crate::transport::advertise::is_local_ip;
 use crate::transport::tcp::BindError;
 use phalanx_gossip::wire::refusal::RefusalCode;
 
@@ -45,6 +45,7 @@ pub(super) fn local_dial_addr(bound: SocketAddr) -> SocketAddr {
 
 /// Returns whether the node itself has the port. If so, corrects the results.
 pub(super) fn recognize_running_node(
+    runtime: &dyn NodeRuntime,
     in_use: &BindError,
     attempts: &mut BTreeMap<SocketAddr, DryRunAttempt>,
 ) -> bool {
@@ -63,7 +64,8 @@ pub(super) fn recognize_running_node(
         let reached_running_node =
             failure.is_some_and(|failure| failure.cause == Some(RefusalCode::NotPending));
         let is_same_port = addr.port() == in_use.addr.port();
-        attempt.is_itself |= has_our_id(attempt) && is_same_port && is_local_ip(addr.ip());
+        let is_local = runtime.is_local_ip(addr.ip()).unwrap_or(false);
+        attempt.is_itself |= has_our_id(attempt) && is_same_port && is_local;
         if reached_running_node || attempt.is_itself {
             attempt.failure = None;
         }

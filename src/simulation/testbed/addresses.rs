@@ -1,0 +1,134 @@
+//! [`AddressTable`]: the addresses of the hosts, the routes between them, and the DNS.
+//!
+//! Addresses with the same first byte are in one network, and no router connects two networks. A
+//! host sends from its first address in the network of the target. If it has none there, it uses
+//! its default route, which leaves from its last address, and the packet is lost.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use crate::model::nodes::NodeId;
+
+/// The name of the DNS record that overrides all others.
+const WILDCARD: &str = "*";
+
+#[derive(Debug, Default)]
+pub(super) struct AddressTable {
+    /// The present addresses of each host, in ascending order.
+    hosts: Vec<Vec<IpAddr>>,
+    /// The addresses that a router forwards to a host. The flag is true if that also works from the
+    /// host itself (hairpin NAT).
+    forwards: BTreeMap<IpAddr, (NodeId, bool)>,
+    /// The answers that replace the true ones. An empty one stands for an unknown name.
+    records: BTreeMap<String, Vec<IpAddr>>,
+}
+
+impl AddressTable {
+    pub(super) fn add_host(&mut self, ip: IpAddr) {
+        self.hosts.push(vec![ip]);
+    }
+
+    pub(super) fn ips(&self, node: NodeId) -> &[IpAddr] {
+        &self.hosts[node.index()]
+    }
+
+    pub(super) fn is_local(&self, node: NodeId, ip: IpAddr) -> bool {
+        ip.is_loopback() || self.ips(node).contains(&ip)
+    }
+
+    /// Returns the address from which a host sends to `target`.
+    pub(super) fn source(&self, node: NodeId, target: IpAddr) -> Option<IpAddr> {
+        if self.is_local(node, target) {
+            return Some(target);
+        }
+        let ips = self.ips(node);
+        let direct = ips.iter().find(|ip| is_same_network(**ip, target));
+        let default = ips.last().filter(|ip| ip.is_ipv4() == target.is_ipv4());
+        direct.or(default).copied()
+    }
+
+    /// Returns the host that gets the packets that `node` sends from `source` to `target`.
+    pub(super) fn recipient(&self, node: NodeId, source: IpAddr, target: IpAddr) -> Option<NodeId> {
+        if self.is_local(node, target) {
+            return Some(node);
+        }
+        if !self.is_local(node, source) || !is_same_network(source, target) {
+            return None;
+        }
+        if let Some(&(to, has_hairpin)) = self.forwards.get(&target) {
+            return (has_hairpin || to != node).then_some(to);
+        }
+        let mut hosts = (0..).map(NodeId).zip(&self.hosts);
+        hosts.find_map(|(host, ips)| ips.contains(&target).then_some(host))
+    }
+
+    /// Returns the answer that replaces the true one for a name, if there is one.
+    pub(super) fn record(&self, name: &str) -> Option<&[IpAddr]> {
+        let record = self
+            .records
+            .get(WILDCARD)
+            .or_else(|| self.records.get(name));
+        record.map(Vec::as_slice)
+    }
+}
+
+fn is_same_network(one: IpAddr, other: IpAddr) -> bool {
+    match (one, other) {
+        (IpAddr::V4(one), IpAddr::V4(other)) => one.octets()[0] == other.octets()[0],
+        (IpAddr::V6(one), IpAddr::V6(other)) => one.octets()[0] == other.octets()[0],
+        _ => false,
+    }
+}
+
+/// Faults of addresses and of DNS. Each creates the host of a member that is new.
+#[cfg(test)]
+impl super::Testbed {
+    /// Gives a host another address, or returns one to it. Stalled connections resume.
+    pub(crate) fn add_address(&self, id: &str, ip: IpAddr) {
+        let node = self.host(id);
+        let mut net = self.network.lock();
+        let ips = &mut net.addresses.hosts[node.index()];
+        ips.push(ip);
+        ips.sort_unstable();
+        net.record_host_event(node, &format!("gets the address {ip}"));
+        net.resume_connections(crate::model::tcp::RetransmitMode::AfterBackoff);
+    }
+
+    /// Takes an address from a host. The connections that use it stall.
+    pub(crate) fn remove_address(&self, id: &str, ip: IpAddr) {
+        let node = self.host(id);
+        let mut net = self.network.lock();
+        net.addresses.hosts[node.index()].retain(|own| *own != ip);
+        net.record_host_event(node, &format!("loses the address {ip}"));
+    }
+
+    /// Forwards all ports of an address to a host, instead of the address that it had before.
+    pub(crate) fn forward(&self, ip: IpAddr, id: &str, has_hairpin: bool) {
+        let node = self.host(id);
+        let mut net = self.network.lock();
+        net.addresses.forwards.retain(|_, (to, _)| *to != node);
+        net.addresses.forwards.insert(ip, (node, has_hairpin));
+        net.record_host_event(node, &format!("is behind {ip}"));
+    }
+
+    /// Sets the DNS answer for a name, or for all names with `*`. Without addresses, the name is
+    /// unknown. `None` restores the true answer.
+    pub(crate) fn set_dns(&self, name: &str, answer: Option<&[IpAddr]>) {
+        match answer {
+            Some(ips) => tracing::info!("DNS answers {ips:?} for {name}"),
+            None => tracing::info!("DNS is right again for {name}"),
+        }
+        let records = &mut self.network.lock().addresses.records;
+        match answer {
+            Some(ips) => records.insert(name.to_owned(), ips.to_vec()),
+            None => records.remove(name),
+        };
+    }
+
+    /// Returns whether the packets of one member to an address lead to another member.
+    pub(crate) fn leads_to(&self, from: &str, ip: IpAddr, to: &str) -> bool {
+        let (from, to) = (self.id_of(from), self.id_of(to));
+        let route = self.network.lock().route(from, ip);
+        route.is_some_and(|(_, host)| host == to)
+    }
+}
