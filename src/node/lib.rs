@@ -15,7 +15,7 @@
 //! | `api` | [`Node`] with its events, live view and quorum status, and [`AdminHandle`] |
 //! | `config`, `error` | [`NodeConfig`], and the reasons why a node does not start or has stopped |
 //! | [`startup`] | [`NodeBuilder`], the start of a node, and dry runs for `phalanx doctor` |
-//! | `driver` | the event loop, its background tasks, and the reload of certificates |
+//! | `driver` | the event loop, its background tasks, the advertised address, and the reload of certificates |
 //! | `state` | the state that the driver shares with handles, and their commands |
 //! | `messenger` | [`Messenger`]: messages and streams between members, and HTTP over streams |
 //! | [`security`] | certificate rotation, expiry warnings and the join token |

@@ -210,10 +210,8 @@ impl Driver {
         if let Some(reloader) = reloader {
             background.spawn(reloader.run(result_sender.clone()));
         }
-        let state = Arc::clone(&shared);
-        let is_accepted = move || state.core().joining().is_address_accepted();
-        background.spawn(address.run(is_accepted, result_sender.clone()));
         let leave = LeaveProgress::new(shared.metadata_version());
+        background.spawn(address.run(Arc::clone(&shared), result_sender.clone()));
         let log = NodeLog::new(shared.core().local().id().clone());
         Self {
             shared,
@@ -447,6 +445,7 @@ impl Driver {
                 }
                 match result {
                     Ok(secured) => {
+                        self.shared.dial_results.lock().responder = Some(addr.ip());
                         self.open(id, addr, ConnectionSide::Dialer, secured, None, spans)
                     }
                     Err(error) => {

@@ -119,6 +119,13 @@ impl Driver {
         let now = self.clock.now();
         self.clock.runtime.observe(NodeChange::Event(&event));
         self.record_unknown_issuer(&event);
+        if let Event::JoinRefused {
+            dialed_back: Some(own),
+            ..
+        } = &event
+        {
+            self.shared.dial_results.lock().refused = Some(own.ip());
+        }
         if !self.log.event(now, &event) {
             return;
         }

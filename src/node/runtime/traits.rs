@@ -64,7 +64,7 @@ pub trait NodeRuntime: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     ///
-    /// The I/O error if the system cannot tell, because a resource is exhausted.
+    /// The I/O error if the system cannot tell, for example without a free file descriptor.
     fn is_local_ip(&self, ip: IpAddr) -> io::Result<bool>;
 
     /// Returns the address from which packets to `target` leave, or `None` if there is no route.

@@ -231,10 +231,11 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundSockets) -> (Node, D
     let token = token.zip(options.token.clone());
     let (messaging, node_tasks) =
         MessagingState::new(id.clone(), leaf, config.messaging, clock.clone());
-    tracing::info!(node = %id, %bound, %advertised, tls = tls.is_some(), udp = udp.is_some(), quic = options.local.quic, "listening");
+    let choice = address.choice();
+    tracing::info!(node = %id, %bound, %advertised, rule = %choice.rule, tls = tls.is_some(), udp = udp.is_some(), quic = options.local.quic, "listening");
     let mut core = Membership::new(clock.now(), options, seed);
-    if address.status() != AddressStatus::Known {
-        let first = EnvironmentChange::AdvertisedAddr(address.addr(), address.status());
+    if choice.status != AddressStatus::Known {
+        let first = EnvironmentChange::AdvertisedAddr(address.addr(), choice.status);
         core.handle_environment_change(clock.now(), first);
     }
     let (reloads, requests) = mpsc::channel(REQUESTS_MAX);
@@ -370,8 +371,12 @@ async fn resolve_bind(
     config: &NodeConfig,
 ) -> Result<SocketAddr, StartError> {
     let resolved = runtime.resolve(&config.bind_host, config.bind_port).await;
+    // A hosts file can give the machine's name a loopback address before its real one.
+    let is_real = |addr: &&SocketAddr| {
+        !addr.ip().is_loopback() && runtime.is_local_ip(addr.ip()).unwrap_or(false)
+    };
     resolved
-        .map(|addrs| addrs[0])
+        .map(|addrs| *addrs.iter().find(is_real).unwrap_or(&addrs[0]))
         .map_err(|source| StartError::Resolve {
             field: ConfigField::Bind,
             host: config.bind_host.clone(),

@@ -3,6 +3,7 @@
 //! The state machine is in a mutex. Therefore views are exact, and a handle need not ask the
 //! driver. The lock is held for one input or one view, and never across an `await`.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -43,6 +44,7 @@ pub(crate) struct NodeState {
     pub(crate) counters: DriverCounters,
     pub(crate) connections: ConnectionTable,
     pub(crate) handshakes: HandshakeStats,
+    pub(crate) dial_results: Mutex<DialResults>,
     pub(crate) messaging: Arc<MessagingState>,
     pub(crate) live: LiveViewPublisher,
     pub(crate) quorum: QuorumPublisher,
@@ -55,6 +57,15 @@ pub(crate) struct NodeState {
     pub(crate) reloads: Option<mpsc::Sender<ReloadRequest>>,
     /// Notifies all tasks that read other files.
     pub(crate) reload_signal: Arc<Notify>,
+}
+
+/// What the driver has learned from its dials, for the choice of the advertised address.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct DialResults {
+    /// The last address that has accepted a connection.
+    pub(crate) responder: Option<IpAddr>,
+    /// The last address of this node that a contact point could not dial back.
+    pub(crate) refused: Option<IpAddr>,
 }
 
 /// The counters of the driver.
@@ -97,6 +108,7 @@ impl NodeState {
             status: watch::Sender::default(),
             connections: ConnectionTable::default(),
             handshakes: HandshakeStats::default(),
+            dial_results: Mutex::default(),
             rotation: Mutex::default(),
             reloads: None,
             reload_signal: Arc::default(),

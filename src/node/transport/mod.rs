@@ -7,7 +7,6 @@
 //! | [`udp`] | the datagram socket, whose errors never stop the node |
 //! | `socket_options` | buffer sizes and dual stack, for both |
 //! | `system` | the operating system as the runtime of a node |
-//! | `advertise` | name resolution, and the choice of the advertised address |
 //! | [`tls`] | protocol sniffing, the TLS handshakes, and the [`RefusalCode`] of each error |
 //! | [`quic`] | the alternative transport for messages, over UDP |
 //! | `quic_fallback` | the choice between QUIC and TCP for each member |
@@ -26,7 +25,6 @@
 //! `membership` do. A node with TLS never acts on a plaintext byte, and answers it only with the
 //! fixed refusal. The same holds for a plaintext node and TLS.
 
-pub(crate) mod advertise;
 pub mod handshake;
 pub mod link;
 pub mod messages;

@@ -64,11 +64,13 @@ impl NodeRuntime for SocketOptions {
         up.map(if_addrs::Interface::ip).collect()
     }
 
-    /// Only an address of this host can be bound.
+    /// Only an address of this host can be bound. Hosts with virtual IPs often let a socket bind
+    /// any address (`ip_nonlocal_bind`), but then it cannot connect.
     fn is_local_ip(&self, ip: IpAddr) -> io::Result<bool> {
-        match UdpSocket::bind((ip, 0)) {
+        match UdpSocket::bind((ip, 0)).and_then(|socket| socket.connect((ip, DISCARD_PORT))) {
             Err(error) if tcp::resource_limit_remedy(&error).is_some() => Err(error),
-            bound => Ok(bound.is_ok()),
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Err(error),
+            connected => Ok(connected.is_ok()),
         }
     }
 

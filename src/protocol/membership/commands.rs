@@ -19,8 +19,8 @@ use phalanx_time::{Timestamp, WallClock};
 pub enum AddressStatus {
     /// It is configured as an IP address, or it belongs to this machine.
     Known,
-    /// It comes from DNS and belongs to another machine, which presumably forwards to this one. A
-    /// failed dial-back does not stop the node, because DNS may still change.
+    /// It is presumably right, such as a port forward from DNS or the source address of a route. A
+    /// failed dial-back does not stop the node, because DNS or the routes may still change.
     Forwarded,
     /// It may be wrong. A failed dial-back does not stop the node, and the node becomes ready only
     /// after a contact point has accepted the address.

@@ -1,5 +1,6 @@
 //! Tests of the network's parts. Most use two nodes, links of 10 ms, and one fault at a time.
 
+mod advertised_address;
 mod all_faults;
 mod backpressure;
 mod chaos;

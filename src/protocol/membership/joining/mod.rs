@@ -155,6 +155,12 @@ impl JoinCoordinator {
         self.awaits_contact && !self.is_ready
     }
 
+    /// Returns the present contact points.
+    #[must_use]
+    pub fn contact_points(&self) -> &[ContactPoint] {
+        self.bootstrap.points()
+    }
+
     /// Returns whether a contact point has accepted the advertised address.
     #[must_use]
     pub const fn is_address_accepted(&self) -> bool {

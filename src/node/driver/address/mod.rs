@@ -1,0 +1,509 @@
+//! [`AddressWatcher`]: follows the address to advertise as DNS and the network interfaces change.
+//!
+//! The first answer is often wrong. DNS may not know the name of a new pod yet, or may still have
+//! its previous address, and an interface may come up after the node. So the node starts anyway,
+//! and repeats one check for as long as it runs: it collects facts, and applies the rule to them.
+//!
+//! | module | owns |
+//! |---|---|
+//! | `rule` | the facts, and the pure function that chooses the address |
+//! | `routes` | the addresses that the routes and interfaces of the host offer |
+
+mod routes;
+mod rule;
+
+use std::future::pending;
+use std::io;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{sleep, timeout};
+
+use super::tasks::TaskResult;
+use crate::config::NodeConfig;
+use crate::error::{ConfigField, ConfigFieldError, StartError};
+use crate::runtime::clock::NodeClock;
+use crate::state::shared::{DialResults, NodeState};
+use crate::telemetry::isolation::DNS_GRACE_PERIOD;
+use crate::transport::tcp::ClusterListener;
+use phalanx_protocol::membership::{AddressStatus, ContactPoint};
+use phalanx_time::Timestamp;
+use rule::{Choice, Facts, Peers, Rule, choose};
+
+/// The interval between checks while the address is unverified.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval between checks otherwise.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The timeout of all connections to the node's own advertised address.
+const SELF_DIAL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The number of these connections that must arrive. A TCP probe can look like one of them.
+const SELF_DIALS: usize = 3;
+/// The maximum number of members whose routes a check looks up.
+const MEMBERS_MAX: usize = 8;
+
+/// What the node knows about its cluster at one moment.
+#[derive(Default)]
+struct ClusterFacts {
+    contacts: Vec<ContactPoint>,
+    /// The addresses of some members. Dead ones count, because they may be behind a partition.
+    members: Vec<IpAddr>,
+    /// The number of datagrams from members since the start.
+    datagrams: u64,
+    is_accepted: bool,
+    dials: DialResults,
+}
+
+impl ClusterFacts {
+    fn of(node: &NodeState) -> Self {
+        let mut dials = *node.dial_results.lock();
+        let core = node.core();
+        let others = || core.members().skip(1);
+        let live = others().filter(|member| member.state().is_live());
+        let gone = others().filter(|member| !member.state().is_live());
+        let members = live.chain(gone).take(MEMBERS_MAX);
+        let received = core.stats().datagrams.received_by_kind;
+        let is_accepted = core.joining().is_address_accepted();
+        let own = core.local().record().addr.ip();
+        dials.refused.take_if(|ip| is_accepted && *ip == own);
+        Self {
+            contacts: core.joining().contact_points().to_vec(),
+            members: members.map(|member| member.record().addr.ip()).collect(),
+            datagrams: received.iter().map(|kind| kind.datagrams).sum(),
+            is_accepted: is_accepted && core.swim().view().live_len() > 1,
+            dials,
+        }
+    }
+}
+
+/// The results of the slow steps of one check.
+#[derive(Default)]
+struct Lookups {
+    answers: Vec<IpAddr>,
+    /// The error of the lookup of `answers`.
+    error: Option<io::Error>,
+    forwarded: Vec<IpAddr>,
+    contacts: Vec<IpAddr>,
+    default: Option<IpAddr>,
+}
+
+/// See the [module documentation](self).
+pub(crate) struct AddressWatcher {
+    clock: NodeClock,
+    started_at: Timestamp,
+    bound: IpAddr,
+    /// The host to bind, if it is a name.
+    bind_name: Option<String>,
+    /// The host to advertise, if it is a name.
+    name: Option<String>,
+    /// The host to advertise, if it is an address.
+    literal: Option<IpAddr>,
+    port: u16,
+    /// The result of the last check, or `None` before the first one.
+    choice: Option<Choice>,
+    /// See [`Facts::local_answer`].
+    local_answer: Option<IpAddr>,
+    /// The value of [`ClusterFacts::datagrams`] at the last check.
+    datagrams: u64,
+    lookups: Lookups,
+    log: ProblemLog,
+    /// Changes whenever the listener gets a connection without data, such as a self-dial.
+    empty_connections: watch::Sender<()>,
+}
+
+impl AddressWatcher {
+    /// Finds the first address of a node that listens on `bound`.
+    pub(crate) async fn new(
+        config: &NodeConfig,
+        listener: &ClusterListener,
+        bound: SocketAddr,
+        clock: NodeClock,
+    ) -> Result<Self, StartError> {
+        let is_name = |host: &String| host.parse::<IpAddr>().is_err();
+        let host = config.advertised_host.as_ref().unwrap_or(&config.bind_host);
+        let mut watcher = Self {
+            started_at: clock.now(),
+            clock,
+            bound: bound.ip(),
+            bind_name: Some(config.bind_host.clone()).filter(is_name),
+            name: config.advertised_host.clone().filter(is_name),
+            literal: host.parse().ok().filter(|ip: &IpAddr| !ip.is_unspecified()),
+            port: config.advertised_port.unwrap_or_else(|| bound.port()),
+            choice: None,
+            local_answer: None,
+            datagrams: 0,
+            lookups: Lookups::default(),
+            log: ProblemLog::default(),
+            empty_connections: watch::Sender::new(()),
+        };
+        watcher.resolve_name().await;
+        let first = watcher
+            .literal
+            .or_else(|| watcher.lookups.answers.first().copied());
+        if let Some(ip) = first.filter(|ip| !watcher.accepts(*ip)) {
+            let bound = bound.ip();
+            let mismatch = ConfigFieldError::AddressFamilyMismatch { ip, bound };
+            return Err(ConfigField::AdvertisedHost.invalid()(mismatch));
+        }
+        let cluster = || ClusterFacts {
+            contacts: config.contact_points.clone(),
+            ..ClusterFacts::default()
+        };
+        let facts = watcher.collect(cluster, Some(listener)).await;
+        watcher.apply(&facts);
+        Ok(watcher)
+    }
+
+    /// Fails if the last lookup of the advertised host has failed.
+    pub(crate) fn take_resolve_error(&mut self) -> Result<(), StartError> {
+        match self.name.clone().zip(self.lookups.error.take()) {
+            Some((host, source)) => Err(StartError::Resolve {
+                field: ConfigField::AdvertisedHost,
+                host,
+                source,
+            }),
+            None => Ok(()),
+        }
+    }
+
+    /// Reports each change of the address. Returns if nothing can change any more.
+    pub(crate) async fn run(mut self, node: Arc<NodeState>, results: mpsc::Sender<TaskResult>) {
+        let can_lose_bound = !self.bound.is_unspecified() && !self.bound.is_loopback();
+        if self.literal.is_some() && self.bind_name.is_none() && !can_lose_bound {
+            return;
+        }
+        loop {
+            let before = self.choice();
+            sleep(match before.status {
+                AddressStatus::Unverified => RETRY_INTERVAL,
+                AddressStatus::Known | AddressStatus::Forwarded => CHECK_INTERVAL,
+            })
+            .await;
+            self.resolve_name().await;
+            let facts = self.collect(|| ClusterFacts::of(&node), None).await;
+            // Without file descriptors, the host would seem to have lost all its addresses.
+            if self.clock.runtime.is_local_ip(before.ip).is_err() {
+                continue;
+            }
+            let cluster = ClusterFacts::of(&node);
+            self.datagrams = cluster.datagrams;
+            node.dial_results.lock().refused = cluster.dials.refused;
+            self.apply(&facts);
+            let Choice { ip, status, rule } = self.choice();
+            if ip != before.ip {
+                let previous = SocketAddr::new(before.ip, self.port);
+                tracing::info!(addr = %self.addr(), %previous, %rule, "new advertised address");
+            }
+            if (ip, status) != (before.ip, before.status) {
+                let changed = TaskResult::AddressChanged(self.addr(), status);
+                let _ = results.send(changed).await;
+            }
+            if let Some(ip) = self.new_bind_ip(&facts).await {
+                let _ = results.send(TaskResult::BindAddrChanged(ip)).await;
+                return;
+            }
+        }
+    }
+
+    /// Begins a check with the lookup of the name. Addresses of the listener's family come first.
+    async fn resolve_name(&mut self) {
+        self.lookups = Lookups::default();
+        let Some(name) = &self.name else {
+            return;
+        };
+        let resolved = self.clock.runtime.resolve(name, self.port).await;
+        let mut ips: Vec<_> = resolved.iter().flatten().map(SocketAddr::ip).collect();
+        ips.sort_by_key(|ip| ip.is_ipv4() != self.bound.is_ipv4());
+        self.lookups.answers = ips;
+        self.lookups.error = resolved.err();
+    }
+
+    /// Collects the facts. It takes each slow step only if its result can matter, so that a member
+    /// with a working address dials nothing and resolves only its name.
+    async fn collect(
+        &mut self,
+        cluster: impl Fn() -> ClusterFacts,
+        idle_listener: Option<&ClusterListener>,
+    ) -> Facts {
+        let runtime = Arc::clone(&self.clock.runtime);
+        let facts = self.facts(&cluster());
+        let is_local = |ip: &IpAddr| facts.local.contains(ip);
+        let local_answers = facts.usable_answers().filter(is_local).count();
+        let forward = facts.current_forward().map(|it| it.ip);
+        if local_answers == 0 && !(forward.is_some() && facts.has_datagrams) {
+            let answer = facts
+                .usable_answers()
+                .next()
+                .filter(|ip| Some(*ip) != forward);
+            for ip in [forward, answer].into_iter().flatten() {
+                if self.reaches_itself(ip, idle_listener).await {
+                    self.lookups.forwarded.push(ip);
+                }
+            }
+        }
+        let facts = self.facts(&cluster());
+        let Choice { ip, rule, .. } = choose(&facts);
+        let is_final = match rule {
+            Rule::Literal => true,
+            _ if ip.is_loopback() => false,
+            _ if !self.bound.is_unspecified() => true,
+            Rule::Guess | Rule::Kept => true,
+            Rule::Name => local_answers <= 1,
+            Rule::Route | Rule::Nothing => false,
+        };
+        if is_final {
+            return facts;
+        }
+        let contacts = cluster().contacts;
+        let lookups = contacts.iter().map(|it| runtime.resolve(&it.host, it.port));
+        let addrs = join_all(lookups).await.into_iter().flatten().flatten();
+        self.lookups.contacts = addrs.map(|addr| addr.ip().to_canonical()).collect();
+        let facts = self.facts(&cluster());
+        if choose(&facts).rule != Rule::Nothing || !self.bound.is_unspecified() {
+            return facts;
+        }
+        self.lookups.default = routes::default_ip(&*runtime, self.bound).await;
+        self.facts(&cluster())
+    }
+
+    /// Applies the rule, and logs what is wrong.
+    fn apply(&mut self, facts: &Facts) {
+        let choice = choose(facts);
+        if choice.rule == Rule::Name && facts.local.contains(&choice.ip) {
+            self.local_answer = Some(choice.ip);
+        }
+        self.choice = Some(choice);
+        let problem = self.problem(facts, choice);
+        self.log.update(self.clock.now(), choice, problem);
+    }
+
+    /// Returns the result of the last check.
+    pub(crate) const fn choice(&self) -> Choice {
+        self.choice.expect("`new` makes the first check")
+    }
+
+    pub(crate) const fn addr(&self) -> SocketAddr {
+        SocketAddr::new(self.choice().ip, self.port)
+    }
+
+    /// Returns the sender with which the listener reports each connection without data.
+    pub(crate) fn empty_connections(&self) -> watch::Sender<()> {
+        self.empty_connections.clone()
+    }
+
+    /// Combines the lookups so far with the present interfaces and routes.
+    fn facts(&self, cluster: &ClusterFacts) -> Facts {
+        let (runtime, lookups) = (&*self.clock.runtime, &self.lookups);
+        let answers = lookups.answers.iter().copied();
+        let answers: Vec<_> = answers
+            .filter(|ip| self.accepts(*ip) && !ip.is_unspecified())
+            .collect();
+        let mut local = answers.clone();
+        local.extend(self.choice.map(|it| it.ip));
+        local.extend(Some(self.bound).filter(|ip| !ip.is_unspecified()));
+        local.retain(|ip| runtime.is_local_ip(*ip).unwrap_or(*ip == self.bound));
+        let responder = cluster.dials.responder;
+        let responder = responder.filter(|ip| lookups.contacts.contains(ip));
+        let peers: Vec<_> = cluster.members.iter().copied().chain(responder).collect();
+        let towards = |targets: &[IpAddr]| routes::towards(runtime, self.bound, targets);
+        Facts {
+            bound: self.bound,
+            literal: self.literal,
+            forwarded: lookups.forwarded.clone(),
+            peer_routes: towards(&peers),
+            contact_routes: towards(&lookups.contacts),
+            answer_route: towards(answers.get(..1).unwrap_or_default()).pop(),
+            default: Some(self.bound)
+                .filter(|ip| local.contains(ip))
+                .or(lookups.default),
+            peers: if peers
+                .iter()
+                .chain(&lookups.contacts)
+                .any(|ip| !ip.is_loopback())
+            {
+                Peers::Remote
+            } else if lookups.contacts.is_empty() && !cluster.contacts.is_empty() {
+                Peers::Unknown
+            } else {
+                Peers::Loopback
+            },
+            answers: self.name.is_some().then_some(answers),
+            local,
+            current: self.choice,
+            local_answer: self.local_answer,
+            has_datagrams: cluster.datagrams > self.datagrams,
+            is_accepted: cluster.is_accepted,
+            refused: cluster.dials.refused,
+            is_starting: self.clock.now() < self.started_at + DNS_GRACE_PERIOD,
+        }
+    }
+
+    /// Returns whether connections to an address arrive at this node. A port forward usually works
+    /// from the inside too. A previous address is dead, or belongs to another pod.
+    async fn reaches_itself(&self, ip: IpAddr, idle_listener: Option<&ClusterListener>) -> bool {
+        let addr = SocketAddr::new(ip, self.port);
+        let self_dials = async {
+            for _ in 0..SELF_DIALS {
+                let mut arrivals = self.empty_connections.subscribe();
+                drop(self.clock.runtime.connect(addr, self.bound).await.ok()?);
+                arrivals.changed().await.ok()?;
+            }
+            Some(())
+        };
+        // At the start, no task accepts connections. A peer that dials in this moment tries again.
+        let accept = async {
+            while let Some(listener) = idle_listener
+                && listener.accept().await.is_ok()
+            {
+                self.empty_connections.send_replace(());
+            }
+            pending().await
+        };
+        tokio::select! {
+            biased;
+            arrived = timeout(SELF_DIAL_TIMEOUT, self_dials) => arrived == Ok(Some(())),
+            never = accept => never,
+        }
+    }
+
+    /// Returns the new address of the bound name, if the name has moved to another address of this
+    /// machine. The node ends then, so it ignores DNS while members reach it.
+    async fn new_bind_ip(&self, facts: &Facts) -> Option<IpAddr> {
+        let works = (facts.has_datagrams || facts.is_accepted) && !facts.has_lost_bound();
+        let name = self.bind_name.as_ref().filter(|_| !works)?;
+        let runtime = &self.clock.runtime;
+        let addrs = runtime.resolve(name, 0).await.ok()?;
+        let ips = addrs.iter().map(SocketAddr::ip);
+        let has_moved = ips.clone().all(|ip| ip != self.bound);
+        let mut usable = ips.filter(|ip| !ip.is_loopback() || self.bound.is_loopback());
+        usable.find(|ip| {
+            has_moved && !ip.is_unspecified() && runtime.is_local_ip(*ip).unwrap_or(false)
+        })
+    }
+
+    /// Returns what an operator may have to correct.
+    fn problem(&self, facts: &Facts, choice: Choice) -> Option<Problem> {
+        let loopback = |name: &str, ip: IpAddr| {
+            Some(Problem::Lasting(format!(
+                "`{name}` resolves to {ip} on this machine, which other machines cannot reach. Correct the hosts file, or use an IP address instead of the name"
+            )))
+        };
+        let is_unverified = choice.status == AddressStatus::Unverified;
+        let answers = facts.answers.as_deref().unwrap_or_default();
+        let text = match (&self.name, answers.first(), &self.bind_name) {
+            _ if facts.has_lost_bound() => format!("this machine has lost {}", self.bound),
+            (Some(name), Some(ip), _) if !facts.has_name() => return loopback(name, *ip),
+            (Some(name), None, _) => match &self.lookups.error {
+                Some(error) => format!("`{name}` has no address ({error})"),
+                None => format!("`{name}` has no address on which the node listens"),
+            },
+            (Some(name), Some(ip), _) if is_unverified => {
+                format!("`{name}` has the address {ip}, which does not belong to this machine")
+            }
+            (Some(name), Some(ip), _) if !answers.contains(&choice.ip) => {
+                format!("`{name}` has the address {ip}, but the present one works")
+            }
+            _ if choice.rule != Rule::Nothing => return None,
+            (.., Some(name)) if self.bound.is_loopback() => return loopback(name, self.bound),
+            _ if !choice.ip.is_loopback() => format!("this machine has lost {}", choice.ip),
+            _ => match routes::advice(&*self.clock.runtime, self.bound) {
+                Some(advice) => return Some(Problem::Lasting(advice)),
+                None if is_unverified => "the node has found no address except loopback".to_owned(),
+                None => return None,
+            },
+        };
+        Some(Problem::Transient(text))
+    }
+
+    /// Returns whether the listener accepts connections of this address family.
+    fn accepts(&self, ip: IpAddr) -> bool {
+        self.bound.is_ipv4() == ip.is_ipv4() || self.bound == Ipv6Addr::UNSPECIFIED
+    }
+}
+
+/// A reason to doubt the advertised address.
+enum Problem {
+    /// Only an operator can end it. The text has the remedy.
+    Lasting(String),
+    /// It is normal for [`DNS_GRACE_PERIOD`].
+    Transient(String),
+}
+
+/// Logs the start of a problem, and one warning if it lasts.
+#[derive(Default)]
+struct ProblemLog {
+    since: Option<Timestamp>,
+    has_warned: bool,
+}
+
+impl ProblemLog {
+    fn update(&mut self, now: Timestamp, choice: Choice, problem: Option<Problem>) {
+        let Choice { ip, rule, .. } = choice;
+        match (problem, self.since) {
+            (None, _) => *self = Self::default(),
+            _ if self.has_warned => {}
+            (Some(Problem::Lasting(text)), _) => {
+                tracing::warn!(%ip, %rule, "{text}");
+                self.has_warned = true;
+            }
+            (Some(Problem::Transient(text)), None) => {
+                tracing::info!(%ip, %rule, "the advertised address is in doubt: {text}");
+                self.since = Some(now);
+            }
+            (Some(Problem::Transient(text)), Some(since)) if now >= since + DNS_GRACE_PERIOD => {
+                tracing::warn!(
+                    %ip,
+                    %rule,
+                    "the advertised address is still in doubt: {text}. Check advertisedHost, the DNS and the network interfaces"
+                );
+                self.has_warned = true;
+            }
+            (Some(Problem::Transient(_)), Some(_)) => {}
+        }
+    }
+}
+
+/// These tests use the resolver, the routes and a socket of the operating system.
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transport::tcp;
+    use phalanx_gossip::member::MemberId;
+
+    async fn watcher(host: Option<&str>, bound: &str) -> AddressWatcher {
+        let bound: SocketAddr = bound.parse().unwrap();
+        let mut config = NodeConfig::new(MemberId::new("0").unwrap());
+        config.bind_host = bound.ip().to_string();
+        config.advertised_host = host.map(str::to_owned);
+        let clock = NodeClock::start(config.runtime());
+        let any_port = "127.0.0.1:0".parse().unwrap();
+        let (listener, _) = tcp::bind(any_port, false, &*clock.runtime).unwrap();
+        let watcher = AddressWatcher::new(&config, &listener, bound, clock).await;
+        watcher.unwrap()
+    }
+
+    #[tokio::test]
+    async fn resolve_prefers_requested_address_family() {
+        let addr = watcher(Some("localhost"), "0.0.0.0:7").await.addr();
+        assert_eq!(addr, "127.0.0.1:7".parse().unwrap());
+        let addr = watcher(Some("::1"), "[::]:7").await.addr();
+        assert_eq!(addr, "[::1]:7".parse().unwrap());
+    }
+
+    #[tokio::test]
+    async fn foreign_ip_address_needs_no_verification() {
+        // This address is reserved for documentation, so no machine has it.
+        let watcher = watcher(Some("203.0.113.1"), "0.0.0.0:7").await;
+        assert_eq!(watcher.choice().status, AddressStatus::Known);
+    }
+
+    #[tokio::test]
+    async fn specific_bind_address_is_advertised() {
+        let addr = watcher(None, "127.0.0.9:7").await.addr();
+        assert_eq!(addr, "127.0.0.9:7".parse().unwrap());
+        let addr = watcher(None, "0.0.0.0:7").await.addr();
+        assert!(!addr.ip().is_unspecified());
+    }
+}

@@ -1,0 +1,153 @@
+//! The addresses that the routes and interfaces of the host offer to a node that listens on
+//! `bound`.
+//!
+//! Loopback addresses never count. IPv6 link-local addresses never count either, because they mean
+//! something else on each machine.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use super::rule::{NETWORK, shares_prefix};
+use crate::runtime::traits::NodeRuntime;
+
+/// Addresses that are reserved for documentation (RFC 5737, RFC 3849). They are routed like any
+/// other address, but no host has them.
+const ROUTE_PROBE_ADDRS: [IpAddr; 2] = [
+    IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)),
+    IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)),
+];
+
+/// Returns the addresses from which packets to these targets leave.
+pub(super) fn towards(runtime: &dyn NodeRuntime, bound: IpAddr, targets: &[IpAddr]) -> Vec<IpAddr> {
+    let sources = targets.iter().filter_map(|target| match bound {
+        _ if bound.is_unspecified() => source(runtime, *target),
+        _ => is_local(runtime, bound).then_some(bound),
+    });
+    usable_addrs(bound, sources)
+}
+
+/// Returns the address from which packets to `target` leave. If this host has the target, it may be
+/// a virtual IP that moves to another host later. So the route to a neighbour decides then.
+fn source(runtime: &dyn NodeRuntime, target: IpAddr) -> Option<IpAddr> {
+    if !is_local(runtime, target) {
+        return runtime.source_ip(target);
+    }
+    // One neighbour can be a broadcast address, or belong to this host too.
+    let neighbours = [1_u8, 2, 3].map(|bits| match target {
+        IpAddr::V4(ip) => Ipv4Addr::from_bits(ip.to_bits() ^ u32::from(bits)).into(),
+        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() ^ u128::from(bits)).into(),
+    });
+    let mut others = neighbours.into_iter().filter(|ip| !is_local(runtime, *ip));
+    let source = others.find_map(|ip| runtime.source_ip(ip));
+    source
+        .filter(|ip| shares_prefix(*ip, target, NETWORK))
+        .or(Some(target))
+}
+
+/// Returns the address of the machine's name, or else that of the default route, or else that of
+/// the only interface.
+pub(super) async fn default_ip(runtime: &dyn NodeRuntime, bound: IpAddr) -> Option<IpAddr> {
+    let named = match runtime.host_name() {
+        Some(name) => runtime.resolve(&name, 0).await.unwrap_or_default(),
+        None => Vec::new(),
+    };
+    // The name of the machine may still have an address that the machine has lost.
+    let named = named
+        .iter()
+        .map(|addr| addr.ip())
+        .filter(|ip| is_local(runtime, *ip));
+    let routed = ROUTE_PROBE_ADDRS
+        .into_iter()
+        .filter_map(|ip| runtime.source_ip(ip));
+    let first = usable_addrs(bound, named.chain(routed)).first().copied();
+    first.or_else(|| unambiguous_addr(&usable_addrs(bound, runtime.interface_ips().into_iter())))
+}
+
+/// Returns why the node has found only loopback, if a setting can change that.
+pub(super) fn advice(runtime: &dyn NodeRuntime, bound: IpAddr) -> Option<String> {
+    let all = runtime.interface_ips();
+    let own = usable_addrs(bound, all.iter().copied());
+    if !own.is_empty() {
+        Some(format!(
+            "other machines cannot reach this node, because it has several addresses and does not know which one they can reach. Set advertisedHost to one of {own:?}"
+        ))
+    } else if !usable_addrs(Ipv6Addr::UNSPECIFIED.into(), all.into_iter()).is_empty() {
+        Some(format!(
+            "other machines cannot reach this node, because this machine has only IPv6 addresses, but the node listens on {bound}, which is only for IPv4. Set host to `::`"
+        ))
+    } else {
+        None
+    }
+}
+
+fn is_local(runtime: &dyn NodeRuntime, ip: IpAddr) -> bool {
+    runtime.is_local_ip(ip).unwrap_or(false)
+}
+
+/// Returns the usable addresses, each once, IPv4 first, because a dual-stack socket listens on
+/// both.
+fn usable_addrs(bound: IpAddr, candidates: impl Iterator<Item = IpAddr>) -> Vec<IpAddr> {
+    let is_link_local = |ip: &IpAddr| matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
+    let mut usable = Vec::new();
+    for ip in candidates.map(|ip| ip.to_canonical()) {
+        let is_usable = !ip.is_loopback() && !ip.is_unspecified() && !is_link_local(&ip);
+        if is_usable && (bound.is_ipv6() || ip.is_ipv4()) && !usable.contains(&ip) {
+            usable.push(ip);
+        }
+    }
+    usable.sort_by_key(IpAddr::is_ipv6);
+    usable
+}
+
+/// Returns the first of the usable addresses if no other one is of its family.
+fn unambiguous_addr(usable: &[IpAddr]) -> Option<IpAddr> {
+    let first = usable.first()?;
+    let of_family = usable.iter().filter(|ip| ip.is_ipv4() == first.is_ipv4());
+    (of_family.count() == 1).then_some(*first)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ips(texts: &[&str]) -> Vec<IpAddr> {
+        texts.iter().map(|text| text.parse().unwrap()).collect()
+    }
+
+    #[test]
+    fn wildcard_bind_advertises_routable_address() {
+        for (bound, candidates, expected) in [
+            ("0.0.0.0", &["10.0.0.7"][..], Some("10.0.0.7")),
+            ("0.0.0.0", &["127.0.1.1", "10.0.0.7"], Some("10.0.0.7")),
+            ("0.0.0.0", &["fd77::7", "10.0.0.7"], Some("10.0.0.7")),
+            ("0.0.0.0", &["fd77::7"], None),
+            ("0.0.0.0", &[], None),
+            ("::", &["fd77::7"], Some("fd77::7")),
+            ("::", &["fe80::7", "fd77::7"], Some("fd77::7")),
+            ("::", &["fd77::7", "10.0.0.7"], Some("10.0.0.7")),
+            ("::", &["::ffff:10.0.0.7"], Some("10.0.0.7")),
+            ("::", &["::1", "0.0.0.0"], None),
+        ] {
+            let chosen = usable_addrs(bound.parse().unwrap(), ips(candidates).into_iter());
+            let expected = expected.map(|text| text.parse().unwrap());
+            assert_eq!(
+                chosen.first().copied(),
+                expected,
+                "{bound} with {candidates:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn interface_address_is_advertised_only_if_unambiguous() {
+        for (own, expected) in [
+            (&["10.0.0.7"][..], Some("10.0.0.7")),
+            (&["10.0.0.7", "fd77::7", "fd77::8"], Some("10.0.0.7")),
+            (&["fd77::7"], Some("fd77::7")),
+            (&["10.0.0.7", "172.17.0.1"], None),
+            (&[], None),
+        ] {
+            let expected = expected.map(|text| text.parse().unwrap());
+            assert_eq!(unambiguous_addr(&ips(own)), expected, "{own:?}");
+        }
+    }
+}

@@ -1,0 +1,494 @@
+//! [`choose`]: the rule for the advertised address, as a pure function of [`Facts`].
+//!
+//! `docs/reference/configuration.md` ("The advertised address") states the rule. Its lines are the
+//! variants of [`Rule`].
+
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use phalanx_protocol::membership::AddressStatus::{self, Forwarded, Known, Unverified};
+
+/// The prefix lengths of a large pod network, for IPv4 and IPv6.
+pub(super) const NETWORK: (u32, u32) = (14, 48);
+/// The prefix lengths of a typical subnet.
+const SUBNET: (u32, u32) = (24, 64);
+
+/// Everything on which the address depends. The listener accepts the family of each address.
+#[derive(Clone, Debug)]
+pub(super) struct Facts {
+    /// The address on which the node listens.
+    pub(super) bound: IpAddr,
+    /// The address to advertise, if the settings have one that is not a name.
+    pub(super) literal: Option<IpAddr>,
+    /// The addresses of the name to advertise, or `None` if the settings have no name.
+    pub(super) answers: Option<Vec<IpAddr>>,
+    /// Those of the bound address, the answers and the present address that this host has.
+    pub(super) local: Vec<IpAddr>,
+    /// The addresses of other hosts at which the node has reached itself.
+    pub(super) forwarded: Vec<IpAddr>,
+    /// The source addresses of the routes to members, and to a contact point that has responded.
+    pub(super) peer_routes: Vec<IpAddr>,
+    /// The source addresses of the routes to all contact points.
+    pub(super) contact_routes: Vec<IpAddr>,
+    /// The source address of the route to the first answer.
+    pub(super) answer_route: Option<IpAddr>,
+    /// The address of this host if no route decides.
+    pub(super) default: Option<IpAddr>,
+    pub(super) peers: Peers,
+    /// The result of the previous check.
+    pub(super) current: Option<Choice>,
+    /// The last address of this host that the node has taken from its name.
+    pub(super) local_answer: Option<IpAddr>,
+    /// True if members have sent datagrams since the previous check. They send them only to the
+    /// advertised address.
+    pub(super) has_datagrams: bool,
+    /// True if a contact point has accepted the present address, and other members are live.
+    pub(super) is_accepted: bool,
+    /// The last address that a contact point could not dial back.
+    pub(super) refused: Option<IpAddr>,
+    /// True while DNS caches may have answers from before the start of the node.
+    pub(super) is_starting: bool,
+}
+
+/// Where the members and the contact points are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Peers {
+    /// All are on loopback, or there are none.
+    Loopback,
+    /// At least one is not on loopback.
+    Remote,
+    /// No contact point has an address yet.
+    Unknown,
+}
+
+/// The address to advertise, and the reason.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Choice {
+    pub(crate) ip: IpAddr,
+    pub(crate) status: AddressStatus,
+    pub(crate) rule: Rule,
+}
+
+/// The lines of the rule, in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rule {
+    Literal,
+    Kept,
+    Name,
+    Guess,
+    Route,
+    /// No line applies.
+    Nothing,
+}
+
+impl fmt::Display for Rule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Literal => "1-configured",
+            Self::Kept => "2-working",
+            Self::Name => "3-name",
+            Self::Guess => "4-guess",
+            Self::Route => "5-route",
+            Self::Nothing => "none",
+        })
+    }
+}
+
+/// Returns the address to advertise.
+pub(super) fn choose(facts: &Facts) -> Choice {
+    let named = facts.verified_answer();
+    let (ip, status, rule) = if let Some(ip) = facts.literal {
+        (ip, Known, Rule::Literal)
+    } else if let Some(ip) = facts.working_address(named.is_some()) {
+        (ip, facts.status_of(ip), Rule::Kept)
+    } else if let Some(ip) = named {
+        (ip, facts.status_of(ip), Rule::Name)
+    } else if let Some((ip, status)) = facts.guess() {
+        (ip, status, Rule::Guess)
+    } else if let Some(ip) = facts.routed_address() {
+        (ip, facts.status_of_route(ip), Rule::Route)
+    } else {
+        // A lost address may return, and loopback would not be better.
+        let ip = facts.current_ip().unwrap_or_else(|| match facts.bound {
+            IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
+            IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
+            bound => bound,
+        });
+        let is_enough = ip.is_loopback() && facts.peers == Peers::Loopback && !facts.has_name();
+        (
+            ip,
+            if is_enough { Known } else { Unverified },
+            Rule::Nothing,
+        )
+    };
+    let status = if facts.has_lost_bound() {
+        Unverified
+    } else {
+        status
+    };
+    Choice { ip, status, rule }
+}
+
+// The lines of the rule.
+impl Facts {
+    /// Returns the present address if it stays. `has_answer` is true if the name has an address
+    /// that leads to this node.
+    fn working_address(&self, has_answer: bool) -> Option<IpAddr> {
+        let current = self.current.filter(|it| self.is_usable(it.ip))?;
+        let ip = current.ip;
+        let is_reached = self.has_datagrams || self.is_accepted;
+        let stays = if self.current_forward().is_some() {
+            // The host does not notice the end of a forward, so an earlier acceptance is no proof.
+            self.has_datagrams || !has_answer && self.forwarded.contains(&ip)
+        } else if !self.local.contains(&ip) {
+            false
+        } else if self.local_answer == Some(ip) {
+            is_reached || !has_answer
+        } else {
+            // An address from a route only stands in for the name, or for a network that was down.
+            let mut routes = self.peer_routes.iter();
+            let is_on_route = routes.len() == 0 || routes.any(|it| shares_prefix(*it, ip, SUBNET));
+            let was_reached = self.has_name() && current.rule == Rule::Kept;
+            !has_answer && is_on_route && (is_reached || was_reached)
+        };
+        stays.then_some(ip)
+    }
+
+    /// Returns an address of the name that leads to this node.
+    fn verified_answer(&self) -> Option<IpAddr> {
+        let among = |ips: &[IpAddr]| self.best(self.usable_answers().filter(|ip| ips.contains(ip)));
+        among(&[self.bound])
+            .or_else(|| among(&self.local))
+            .or_else(|| among(&self.forwarded))
+    }
+
+    /// Returns an address of another host that may be a port forward.
+    fn guess(&self) -> Option<(IpAddr, AddressStatus)> {
+        if self.local_answer.is_some_and(|ip| !ip.is_loopback()) {
+            return None;
+        }
+        let previous = self.current_forward();
+        // A failed lookup says nothing about the previous answer.
+        let ip = self
+            .best(self.usable_answers())
+            .or_else(|| previous.map(|it| it.ip))?;
+        let is_refused = self.refused == Some(ip);
+        let was_trusted = previous.is_some_and(|it| (it.ip, it.status) == (ip, Forwarded));
+        let is_trusted = !is_refused && (was_trusted || !self.is_starting);
+        // An answer from the host's own network is more likely the previous address of a pod. If a
+        // contact point refuses one of the two addresses, the node tries the other.
+        let near = self.near_answer();
+        if near.is_some() && near != self.refused && !is_trusted {
+            return None;
+        }
+        Some((ip, if is_trusted { Forwarded } else { Unverified }))
+    }
+
+    /// Returns the address of this host from which it reaches the others.
+    fn routed_address(&self) -> Option<IpAddr> {
+        let routes = self.peer_routes.iter().chain(&self.contact_routes);
+        self.near_answer()
+            .or_else(|| self.best(routes.copied()))
+            .or_else(|| self.current_local())
+            .or_else(|| self.default.filter(|ip| self.is_usable(*ip)))
+    }
+}
+
+impl Facts {
+    /// Returns whether the node listens on one address, which the host no longer has.
+    pub(super) fn has_lost_bound(&self) -> bool {
+        !self.bound.is_unspecified() && !self.local.contains(&self.bound)
+    }
+
+    /// Returns whether the node waits for a name. One that has only unusable addresses counts as no
+    /// name. Debian, for example, gives the machine's name the address `127.0.1.1`.
+    pub(super) fn has_name(&self) -> bool {
+        let is_empty = self.answers.as_ref().is_some_and(Vec::is_empty);
+        is_empty || self.usable_answers().next().is_some()
+    }
+
+    pub(super) fn usable_answers(&self) -> impl Iterator<Item = IpAddr> {
+        let answers = self.answers.iter().flatten().copied();
+        answers.filter(|ip| self.is_usable(*ip))
+    }
+
+    /// Returns the present choice if it is an address of another host from the name.
+    pub(super) fn current_forward(&self) -> Option<Choice> {
+        let is_forward = |it: &Choice| match it.rule {
+            Rule::Guess => true,
+            Rule::Kept | Rule::Name => it.status == Forwarded,
+            Rule::Literal | Rule::Route | Rule::Nothing => false,
+        };
+        self.current
+            .filter(|it| is_forward(it) && !self.local.contains(&it.ip))
+    }
+
+    /// Returns the present address if the host has it, and it is not loopback.
+    pub(super) fn current_local(&self) -> Option<IpAddr> {
+        self.current_ip()
+            .filter(|ip| self.local.contains(ip) && !ip.is_loopback())
+    }
+
+    fn current_ip(&self) -> Option<IpAddr> {
+        self.current.map(|it| it.ip)
+    }
+
+    /// Returns the address of this host that is in the same network as the first answer.
+    fn near_answer(&self) -> Option<IpAddr> {
+        let answer = self.usable_answers().next()?;
+        self.answer_route
+            .filter(|ip| shares_prefix(*ip, answer, NETWORK))
+    }
+
+    /// Returns the address from which both peers and contact points are reached, or else one of
+    /// them. The present address wins a tie, so that the order of an answer does not matter.
+    fn best(&self, candidates: impl Iterator<Item = IpAddr>) -> Option<IpAddr> {
+        candidates.min_by_key(|ip| {
+            let routes = [&self.peer_routes, &self.contact_routes];
+            let misses = routes.iter().filter(|it| !it.contains(ip)).count();
+            (misses, Some(*ip) != self.current_ip())
+        })
+    }
+
+    fn is_usable(&self, ip: IpAddr) -> bool {
+        let listens_on_loopback = self.bound.is_unspecified() || self.bound.is_loopback();
+        !ip.is_loopback() || listens_on_loopback && self.peers != Peers::Remote
+    }
+
+    /// A permanent refusal of a `Known` address ends the node, but the routes may have changed
+    /// since the last check. So the address is `Known` only if it stays the same after a refusal.
+    fn status_of_route(&self, ip: IpAddr) -> AddressStatus {
+        if self.has_name() {
+            Unverified
+        } else if self.refused == Some(ip) || ip == self.bound {
+            Known
+        } else {
+            Forwarded
+        }
+    }
+
+    fn status_of(&self, ip: IpAddr) -> AddressStatus {
+        if self.local.contains(&ip) {
+            Known
+        } else {
+            Forwarded
+        }
+    }
+}
+
+/// Returns whether two addresses have the same prefix, with these lengths for IPv4 and IPv6.
+pub(super) const fn shares_prefix(one: IpAddr, other: IpAddr, (v4, v6): (u32, u32)) -> bool {
+    match (one, other) {
+        (IpAddr::V4(one), IpAddr::V4(other)) => {
+            (one.to_bits() ^ other.to_bits()).leading_zeros() >= v4
+        }
+        (IpAddr::V6(one), IpAddr::V6(other)) => {
+            (one.to_bits() ^ other.to_bits()).leading_zeros() >= v6
+        }
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Rule::{Guess, Kept, Literal, Name, Nothing, Route};
+    use super::*;
+
+    const fn v4(a: u8, b: u8, c: u8, d: u8) -> IpAddr {
+        IpAddr::V4(Ipv4Addr::new(a, b, c, d))
+    }
+
+    // The host has these addresses.
+    const OWN: IpAddr = v4(10, 0, 0, 1);
+    const SECOND: IpAddr = v4(10, 0, 0, 100);
+    const PUBLIC: IpAddr = v4(198, 51, 100, 1);
+    const LOOPBACK: IpAddr = v4(127, 0, 0, 1);
+    const DEBIAN: IpAddr = v4(127, 0, 1, 1);
+    // It does not have these.
+    const STALE: IpAddr = v4(10, 1, 0, 9);
+    const FAR: IpAddr = v4(203, 0, 113, 1);
+    const INGRESS: IpAddr = v4(203, 0, 113, 7);
+
+    /// One difference from a node that starts without settings, with a contact point next to `OWN`.
+    #[derive(Clone, Copy, Debug)]
+    enum Given {
+        Accepted,
+        Answers(&'static [IpAddr]),
+        Bound(IpAddr),
+        Configured(IpAddr),
+        Contacts(&'static [IpAddr]),
+        Current(IpAddr, AddressStatus, Rule),
+        Datagrams,
+        Hairpin(IpAddr),
+        Late,
+        Lost(IpAddr),
+        Members(&'static [IpAddr]),
+        /// The present address is a local one from the name.
+        Named(IpAddr),
+        /// The host has no route and no default address.
+        Offline,
+        Others(Peers),
+        Refused(IpAddr),
+    }
+    use Given::*;
+
+    fn facts(given: &[Given]) -> Facts {
+        let mut facts = Facts {
+            bound: Ipv4Addr::UNSPECIFIED.into(),
+            literal: None,
+            answers: None,
+            local: vec![OWN, SECOND, PUBLIC, LOOPBACK, DEBIAN],
+            forwarded: Vec::new(),
+            peer_routes: Vec::new(),
+            contact_routes: vec![OWN],
+            answer_route: Some(OWN),
+            default: Some(PUBLIC),
+            peers: Peers::Remote,
+            current: None,
+            local_answer: None,
+            has_datagrams: false,
+            is_accepted: false,
+            refused: None,
+            is_starting: true,
+        };
+        for given in given {
+            match *given {
+                Accepted => facts.is_accepted = true,
+                Answers(ips) => facts.answers = Some(ips.to_vec()),
+                Bound(ip) => facts.bound = ip,
+                Configured(ip) => facts.literal = Some(ip),
+                Contacts(routes) => facts.contact_routes = routes.to_vec(),
+                Current(ip, status, rule) => facts.current = Some(Choice { ip, status, rule }),
+                Datagrams => facts.has_datagrams = true,
+                Hairpin(ip) => facts.forwarded.push(ip),
+                Late => facts.is_starting = false,
+                Lost(ip) => facts.local.retain(|it| *it != ip),
+                Members(routes) => facts.peer_routes = routes.to_vec(),
+                Named(ip) => {
+                    let (status, rule) = (Known, Name);
+                    facts.current = Some(Choice { ip, status, rule });
+                    facts.local_answer = Some(ip);
+                }
+                Offline => {
+                    facts.contact_routes.clear();
+                    (facts.answer_route, facts.default) = (None, None);
+                }
+                Others(peers) => facts.peers = peers,
+                Refused(ip) => facts.refused = Some(ip),
+            }
+        }
+        facts
+    }
+
+    fn assert_rows(rows: &[(&[Given], IpAddr, AddressStatus, Rule)]) {
+        for &(given, ip, status, rule) in rows {
+            let expected = Choice { ip, status, rule };
+            assert_eq!(choose(&facts(given)), expected, "{given:?}");
+        }
+    }
+
+    #[test]
+    #[rustfmt::skip]
+    fn literal_address_needs_no_verification() {
+        assert_rows(&[
+            (&[Configured(FAR)], FAR, Known, Literal),
+            (&[Configured(LOOPBACK), Bound(LOOPBACK)], LOOPBACK, Known, Literal),
+            (&[Configured(OWN), Bound(OWN), Lost(OWN)], OWN, Unverified, Literal),
+        ]);
+    }
+
+    #[test]
+    #[rustfmt::skip]
+    fn dns_takes_no_working_address() {
+        const ROUTED: Given = Current(OWN, Unverified, Route);
+        const FORWARD: Given = Current(FAR, Forwarded, Kept);
+        assert_rows(&[
+            (&[Named(OWN), Answers(&[INGRESS]), Late], OWN, Known, Kept),
+            (&[Named(OWN), Answers(&[]), Late], OWN, Known, Kept),
+            (&[Named(OWN), Answers(&[LOOPBACK])], OWN, Known, Kept),
+            (&[Named(OWN), Answers(&[PUBLIC]), Datagrams], OWN, Known, Kept),
+            (&[Named(OWN), Answers(&[FAR]), Hairpin(FAR), Accepted], OWN, Known, Kept),
+            (&[ROUTED, Answers(&[STALE]), Accepted, Late], OWN, Known, Kept),
+            (&[Current(OWN, Known, Kept), Answers(&[INGRESS]), Late], OWN, Known, Kept),
+            (&[ROUTED, Contacts(&[PUBLIC]), Members(&[OWN]), Datagrams], OWN, Known, Kept),
+            (&[ROUTED, Contacts(&[PUBLIC]), Members(&[OWN])], OWN, Forwarded, Route),
+            (&[FORWARD, Answers(&[INGRESS]), Datagrams], FAR, Forwarded, Kept),
+            (&[FORWARD, Answers(&[INGRESS]), Hairpin(FAR)], FAR, Forwarded, Kept),
+            (&[FORWARD, Answers(&[])], FAR, Forwarded, Guess),
+        ]);
+    }
+
+    #[test]
+    #[rustfmt::skip]
+    fn name_counts_if_it_leads_here() {
+        const ROUTED: Given = Current(OWN, Known, Kept);
+        assert_rows(&[
+            (&[Answers(&[FAR, PUBLIC])], PUBLIC, Known, Name),
+            (&[Answers(&[PUBLIC, OWN])], OWN, Known, Name),
+            (&[Answers(&[OWN, PUBLIC]), Bound(PUBLIC)], PUBLIC, Known, Name),
+            (&[Answers(&[SECOND, PUBLIC]), Named(PUBLIC)], PUBLIC, Known, Name),
+            (&[Answers(&[STALE]), Hairpin(STALE)], STALE, Forwarded, Name),
+            (&[Answers(&[PUBLIC]), Named(OWN)], PUBLIC, Known, Name),
+            (&[Answers(&[PUBLIC]), ROUTED, Accepted], PUBLIC, Known, Name),
+            (&[Answers(&[FAR]), Hairpin(FAR), ROUTED, Accepted], FAR, Forwarded, Name),
+            (&[Answers(&[OWN]), Current(FAR, Forwarded, Guess), Accepted], OWN, Known, Name),
+        ]);
+    }
+
+    #[test]
+    #[rustfmt::skip]
+    fn loopback_counts_only_among_loopback_peers() {
+        assert_rows(&[
+            (&[Answers(&[DEBIAN]), Others(Peers::Loopback)], DEBIAN, Known, Name),
+            (&[Answers(&[DEBIAN])], OWN, Forwarded, Route),
+            (&[Answers(&[DEBIAN, PUBLIC])], PUBLIC, Known, Name),
+            (&[Answers(&[DEBIAN]), Named(DEBIAN), Datagrams], OWN, Forwarded, Route),
+            (&[Answers(&[DEBIAN]), Bound(OWN), Others(Peers::Unknown)], OWN, Known, Route),
+            (&[Answers(&[DEBIAN]), Bound(DEBIAN), Offline], DEBIAN, Unverified, Nothing),
+            (&[Offline, Others(Peers::Loopback)], LOOPBACK, Known, Nothing),
+            (&[Offline, Others(Peers::Unknown)], LOOPBACK, Unverified, Nothing),
+            (&[Offline], LOOPBACK, Unverified, Nothing),
+        ]);
+    }
+
+    #[test]
+    #[rustfmt::skip]
+    fn foreign_answer_is_only_a_guess() {
+        const FORWARD: Given = Current(FAR, Forwarded, Kept);
+        assert_rows(&[
+            (&[Answers(&[FAR])], FAR, Unverified, Guess),
+            (&[Answers(&[FAR]), Late], FAR, Forwarded, Guess),
+            (&[Answers(&[FAR]), Late, Refused(FAR)], FAR, Unverified, Guess),
+            (&[Answers(&[INGRESS, FAR]), FORWARD], FAR, Forwarded, Guess),
+            (&[Answers(&[INGRESS]), FORWARD, Accepted], INGRESS, Unverified, Guess),
+            (&[Answers(&[STALE])], OWN, Unverified, Route),
+            (&[Answers(&[STALE]), Refused(OWN)], STALE, Unverified, Guess),
+            (&[Answers(&[STALE]), Late], STALE, Forwarded, Guess),
+            (&[Answers(&[STALE]), Late, Refused(STALE)], OWN, Unverified, Route),
+            (&[Answers(&[FAR]), Named(PUBLIC), Lost(PUBLIC), Late], OWN, Unverified, Route),
+            (&[Answers(&[OWN]), Named(OWN), Lost(OWN), Offline, Late], OWN, Unverified, Nothing),
+        ]);
+    }
+
+    #[test]
+    #[rustfmt::skip]
+    fn routes_decide_without_a_name() {
+        const AT_OWN: Given = Current(OWN, Known, Kept);
+        const AT_PUBLIC: Given = Current(PUBLIC, Known, Kept);
+        assert_rows(&[
+            (&[], OWN, Forwarded, Route),
+            (&[Refused(OWN)], OWN, Known, Route),
+            (&[Current(OWN, Forwarded, Route), Lost(OWN), Offline], OWN, Unverified, Nothing),
+            (&[Answers(&[])], OWN, Unverified, Route),
+            (&[Contacts(&[])], PUBLIC, Forwarded, Route),
+            (&[Contacts(&[]), AT_OWN], OWN, Forwarded, Route),
+            (&[AT_PUBLIC], OWN, Forwarded, Route),
+            (&[AT_PUBLIC, Members(&[OWN]), Accepted, Datagrams], OWN, Forwarded, Route),
+            (&[AT_PUBLIC, Contacts(&[OWN, PUBLIC])], PUBLIC, Forwarded, Route),
+            (&[AT_PUBLIC, Contacts(&[PUBLIC, OWN]), Members(&[OWN])], OWN, Forwarded, Route),
+            (&[AT_OWN, Contacts(&[SECOND]), Members(&[SECOND]), Datagrams], OWN, Known, Kept),
+            (&[AT_OWN, Lost(OWN), Contacts(&[SECOND]), Datagrams], SECOND, Forwarded, Route),
+            (&[AT_OWN, Lost(OWN), Offline, Datagrams], OWN, Unverified, Nothing),
+        ]);
+    }
+}

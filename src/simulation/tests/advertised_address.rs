@@ -1,0 +1,293 @@
+//! Whole nodes choose their advertised addresses while DNS and their interfaces change.
+//!
+//! The host of member N has the address 10.0.0.N, and its name is `nN`.
+
+use std::error::Error;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::secs;
+use crate::{Testbed, for_each_seed};
+use phalanx_node::{DEFAULT_PORT, Node};
+use phalanx_test_support::seeds;
+
+type TestResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
+
+/// The time within which the cluster is whole after DNS and interfaces are right.
+const RECOVERY_TIMEOUT: Duration = secs(15);
+/// It is longer than the minute for which a node distrusts an answer.
+const LONG_FAULT: Duration = secs(75);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const PRIVATE: [&str; 2] = ["10.0.0.1", "10.0.0.2"];
+const PUBLIC: [&str; 2] = ["198.51.100.1", "198.51.100.2"];
+const NAMES: [&str; 2] = ["n1", "n2"];
+/// An address in a network that no host has.
+const INGRESS: &str = "203.0.113.7";
+
+fn ip(text: &str) -> IpAddr {
+    text.parse().unwrap()
+}
+
+/// The hosts of the members n1 and n2.
+struct Site {
+    network: Testbed,
+    has_tls: bool,
+}
+
+/// Runs a test with and without TLS, because the dial-back of a plaintext node is stricter.
+fn for_each_site(test: impl AsyncFn(Site) -> TestResult<()>) {
+    for has_tls in [true, false] {
+        println!("TLS: {has_tls}");
+        for_each_seed(seeds(1..=10), async |network| {
+            drop(NAMES.map(|id| network.node(id)));
+            test(Site { network, has_tls }).await
+        });
+    }
+}
+
+impl Site {
+    /// Starts a node on the wildcard address, which advertises `name` if there is one.
+    async fn start(&self, id: &str, name: Option<&str>, contacts: &[&str]) -> TestResult<Node> {
+        let builder = self.network.node(id);
+        let mut config = builder.bind(format!("0.0.0.0:{DEFAULT_PORT}")).config()?;
+        config.security.take_if(|_| !self.has_tls);
+        config.advertised_host = name.map(str::to_owned);
+        let contact = |host| format!("{host}:{DEFAULT_PORT}").parse();
+        config.contact_points = contacts.iter().map(contact).collect::<Result<_, _>>()?;
+        Ok(Node::start(config).await?)
+    }
+
+    async fn start_pair(&self, has_names: bool, contacts: &[&str]) -> TestResult<[Node; 2]> {
+        let start = |id| self.start(id, has_names.then_some(id), contacts);
+        Ok([start("n1").await?, start("n2").await?])
+    }
+
+    fn set_dns(&self, name: &str, answer: &str) {
+        self.network.set_dns(name, Some(&[ip(answer)]));
+    }
+
+    fn add_public_network(&self) {
+        for (id, public) in NAMES.into_iter().zip(PUBLIC) {
+            self.network.add_address(id, ip(public));
+        }
+    }
+}
+
+/// Returns whether both nodes are ready, and both see both at these addresses.
+fn is_whole(nodes: &[Node; 2], ips: [&str; 2]) -> bool {
+    let is_seen = |node: &Node, subject: &Node, at| {
+        let local = subject.local();
+        let seen = node
+            .live()
+            .get(local.id())
+            .map(|member| member.generation());
+        seen == Some(local.record().generation) && subject.addr().ip() == ip(at)
+    };
+    let sees_all = |node| nodes.iter().zip(ips).all(|(it, at)| is_seen(node, it, at));
+    nodes.iter().all(|node| node.is_ready() && sees_all(node))
+}
+
+async fn wait_until_whole(nodes: &[Node; 2], ips: [&str; 2]) -> TestResult<()> {
+    for _ in 0..RECOVERY_TIMEOUT.div_duration_f64(POLL_INTERVAL) as u32 {
+        if is_whole(nodes, ips) {
+            return Ok(());
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    let found = nodes.each_ref().map(|node| (node.addr(), node.is_ready()));
+    Err(format!("no cluster at {ips:?}; addresses and readiness: {found:?}").into())
+}
+
+async fn assert_stays_whole(nodes: &[Node; 2], ips: [&str; 2], time: Duration) {
+    for _ in 0..time.div_duration_f64(POLL_INTERVAL) as u32 {
+        let found = nodes.each_ref().map(|node| (node.addr(), node.is_ready()));
+        assert!(is_whole(nodes, ips), "addresses and readiness: {found:?}");
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+#[test]
+fn wildcard_dns_takes_no_working_address() {
+    // The record can also lead to one of the hosts, or to loopback.
+    for (has_names, answer) in [
+        (true, INGRESS),
+        (true, PUBLIC[0]),
+        (true, "127.0.0.1"),
+        (false, INGRESS),
+    ] {
+        for_each_site(async |site| {
+            site.add_public_network();
+            let nodes = site.start_pair(has_names, &NAMES).await?;
+            wait_until_whole(&nodes, PRIVATE).await?;
+            site.set_dns("*", answer);
+            assert_stays_whole(&nodes, PRIVATE, LONG_FAULT).await;
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn cluster_forms_after_wildcard_dns_ends() {
+    for_each_site(async |site| {
+        site.set_dns("*", INGRESS);
+        let nodes = site.start_pair(true, &NAMES).await?;
+        sleep(secs(30)).await;
+        assert!(!nodes.iter().any(Node::is_ready));
+        sleep(LONG_FAULT).await;
+        site.network.set_dns("*", None);
+        wait_until_whole(&nodes, PRIVATE).await
+    });
+}
+
+#[test]
+fn pods_outlast_stale_and_missing_answers() {
+    for answer in [&[ip("10.0.3.9")][..], &[]] {
+        for_each_site(async |site| {
+            for name in NAMES {
+                site.network.set_dns(name, Some(answer));
+            }
+            let nodes = site.start_pair(true, &PRIVATE[..1]).await?;
+            wait_until_whole(&nodes, PRIVATE).await?;
+            assert_stays_whole(&nodes, PRIVATE, LONG_FAULT).await;
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn node_returns_to_regained_private_address() {
+    for (member, gap) in [(0, 7), (1, 7), (1, 40)] {
+        for_each_site(async |site| {
+            site.add_public_network();
+            let nodes = site.start_pair(false, &PRIVATE).await?;
+            wait_until_whole(&nodes, PRIVATE).await?;
+            let (id, private) = (NAMES[member], ip(PRIVATE[member]));
+            site.network.remove_address(id, private);
+            sleep(secs(gap)).await;
+            site.network.add_address(id, private);
+            wait_until_whole(&nodes, PRIVATE).await
+        });
+    }
+}
+
+#[test]
+fn node_takes_late_private_address() {
+    for (id, private) in NAMES.into_iter().zip(PRIVATE) {
+        for_each_site(async |site| {
+            site.add_public_network();
+            site.network.remove_address(id, ip(private));
+            let nodes = site.start_pair(false, &PRIVATE[..1]).await?;
+            sleep(secs(3)).await;
+            site.network.add_address(id, ip(private));
+            wait_until_whole(&nodes, PRIVATE).await
+        });
+    }
+}
+
+#[test]
+fn node_without_its_address_is_not_ready() {
+    for name in [None, Some("n2")] {
+        for_each_site(async |site| {
+            // The first node is bound to its address.
+            let mut config = site.network.node("n1").config()?;
+            config.security.take_if(|_| !site.has_tls);
+            let one = Node::start(config).await?;
+            let nodes = [one, site.start("n2", name, &PRIVATE).await?];
+            wait_until_whole(&nodes, PRIVATE).await?;
+            for (id, private) in NAMES.into_iter().zip(PRIVATE) {
+                site.network.remove_address(id, ip(private));
+            }
+            for time in [secs(7), LONG_FAULT] {
+                sleep(time).await;
+                assert!(!nodes.iter().any(Node::is_ready));
+            }
+            for (id, private) in NAMES.into_iter().zip(PRIVATE) {
+                site.network.add_address(id, ip(private));
+            }
+            wait_until_whole(&nodes, PRIVATE).await
+        });
+    }
+}
+
+#[test]
+fn new_contact_points_decide_address() {
+    let gone = "198.51.100.9";
+    for (first, later) in [
+        (&[][..], &[PRIVATE[0]][..]),
+        (&[gone], &[PRIVATE[0]]),
+        (&[gone], &[gone, PRIVATE[0]]),
+    ] {
+        for_each_site(async |site| {
+            site.network.add_address("n2", ip(PUBLIC[1]));
+            let one = site.start("n1", None, &[]).await?;
+            let two = site.start("n2", None, first).await?;
+            two.joined().await?;
+            let later = later.iter().map(|host| format!("{host}:{DEFAULT_PORT}"));
+            two.set_contact_points(later).await?;
+            wait_until_whole(&[one, two], PRIVATE).await
+        });
+    }
+}
+
+#[test]
+fn first_node_follows_network_of_joiner() {
+    for_each_site(async |site| {
+        site.network.add_address("n1", ip(PUBLIC[0]));
+        let one = site.start("n1", None, &[]).await?;
+        assert_eq!(one.addr().ip(), ip(PUBLIC[0]));
+        let two = site.start("n2", None, &PRIVATE[..1]).await?;
+        wait_until_whole(&[one, two], PRIVATE).await
+    });
+}
+
+#[test]
+fn loopback_name_is_not_advertised_to_other_hosts() {
+    for_each_site(async |site| {
+        site.set_dns("own", "127.0.1.1");
+        let one = site.start("n1", Some("own"), &["own", "n2"]).await?;
+        let two = site.start("n2", Some("own"), &["n1", "own"]).await?;
+        wait_until_whole(&[one, two], PRIVATE).await
+    });
+}
+
+#[test]
+fn virtual_ip_is_never_advertised() {
+    let shared = "10.0.0.100";
+    for_each_site(async |site| {
+        site.network.add_address("n1", ip(shared));
+        let nodes = site.start_pair(false, &[shared]).await?;
+        assert_eq!(nodes[0].addr().ip(), ip(PRIVATE[0]));
+        wait_until_whole(&nodes, PRIVATE).await?;
+        site.network.remove_address("n1", ip(shared));
+        site.network.add_address("n2", ip(shared));
+        assert_stays_whole(&nodes, PRIVATE, secs(20)).await;
+        Ok(())
+    });
+}
+
+#[test]
+fn forwarded_address_follows_only_true_answers() {
+    // The contact point of a plaintext node refuses a forwarded address by default.
+    for has_hairpin in [true, false] {
+        for_each_seed(seeds(1..=10), async |network| {
+            let site = Site {
+                network,
+                has_tls: true,
+            };
+            let one = site.start("n1", None, &[]).await?;
+            let forward = |outer| {
+                site.network.forward(ip(outer), "n2", has_hairpin);
+                site.set_dns("n2", outer);
+                [PRIVATE[0], outer]
+            };
+            let ips = forward("10.200.0.1");
+            let nodes = [one, site.start("n2", Some("n2"), &PRIVATE[..1]).await?];
+            wait_until_whole(&nodes, ips).await?;
+            site.set_dns("n2", INGRESS);
+            assert_stays_whole(&nodes, ips, LONG_FAULT).await;
+            wait_until_whole(&nodes, forward("10.200.0.2")).await
+        });
+    }
+}
