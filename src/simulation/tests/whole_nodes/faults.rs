@@ -29,11 +29,16 @@ pub(super) struct Faults {
     rules: Vec<(Window, FaultRule)>,
     pauses: Vec<(Window, NodeId)>,
     blackholes: Vec<(Window, NodeId)>,
+    /// The times in which a member may have no address that others reach.
+    outages: Vec<(Window, NodeId)>,
 }
 
 impl Faults {
-    pub(super) fn new(steps: Vec<PlanStep>) -> Self {
-        let mut faults = Self::default();
+    pub(super) fn new(steps: Vec<PlanStep>, outages: Vec<(Window, NodeId)>) -> Self {
+        let mut faults = Self {
+            outages,
+            ..Self::default()
+        };
         let (mut rules, mut pauses) = (BTreeMap::new(), BTreeMap::new());
         for PlanStep { at, action, .. } in steps {
             match action {
@@ -62,7 +67,11 @@ impl Faults {
         let on_link = self.rules.iter().filter(|(_, rule)| {
             one != other && (rule.links.contains(one, other) || rule.links.contains(other, one))
         });
-        let of_members = self.pauses.iter().chain(&self.blackholes);
+        let of_members = self
+            .pauses
+            .iter()
+            .chain(&self.blackholes)
+            .chain(&self.outages);
         let of_members = of_members.filter(|(_, node)| [one, other].contains(node));
         let mut spans = on_link.map(|it| &it.0).chain(of_members.map(|it| &it.0));
         !spans.any(|span| overlaps(span, window))

@@ -125,6 +125,10 @@ impl Member {
         config
             .security
             .take_if(|_| setup.security == Security::Plaintext);
+        if !setup.addresses.is_empty() {
+            // A node that is bound to one address has no choice.
+            "0.0.0.0".clone_into(&mut config.bind_host);
+        }
         config.advertised_host = setup.has_names.then(|| name(id));
         let contacts = setup.draw_contacts(&mut random);
         config.contact_points = contacts

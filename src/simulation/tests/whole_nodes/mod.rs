@@ -9,6 +9,7 @@
 //! | `certificates` | the certificates of the members, and their renewals |
 //! | `payload` | bytes that their reader can verify |
 //! | `history` | what the members have done and seen |
+//! | `addresses` | the faults of addresses and of DNS |
 //! | `faults` | the true state of the network |
 //! | `promises` | the checks of the history, and the promises that are known to be broken |
 //! | `recovery` | the check that the cluster is whole after the faults |
@@ -16,6 +17,7 @@
 //! `PHALANX_SEEDS=1000 cargo test --lib whole_nodes` runs more seeds. With `-- --ignored`, it lists
 //! all promises that each seed breaks, including the known ones, and does not stop to shrink.
 
+mod addresses;
 mod certificates;
 mod faults;
 mod history;
@@ -86,6 +88,12 @@ enum Phase {
 impl Cluster {
     fn phase(&self) -> Phase {
         *self.phase.lock()
+    }
+
+    /// Returns the time at which the last fault ends.
+    fn healed_at(&self) -> Duration {
+        let addresses = self.setup.addresses.healed_at();
+        self.network.chaos_healed_at().max(addresses)
     }
 
     fn count(&self, work: Work) {
@@ -163,11 +171,17 @@ async fn run(network: Testbed, seed: u64) -> TestResult<Report> {
         open: Arc::default(),
     });
     let start = |id, builder| Program::start(Arc::clone(&cluster), id, builder);
-    chaos.run_with_shutdown(start, Program::shut_down).await?;
+    let chaos = async {
+        let programs = chaos.run_with_shutdown(start, Program::shut_down).await;
+        *cluster.phase.lock() = Phase::Recovery;
+        programs
+    };
+    let addresses = &cluster.setup.addresses;
+    let address_faults = addresses.run(&network, cluster.setup.members);
+    tokio::join!(biased; address_faults, chaos).1?;
 
     let mut verdicts = Verdicts::default();
     let violation = |checked: TestResult<()>| checked.err().map(|error| error.to_string());
-    *cluster.phase.lock() = Phase::Recovery;
     let recovered = recovery::check(&cluster).await;
     verdicts.record(Promise::ClusterRecovers, violation(recovered));
     *cluster.phase.lock() = Phase::Completion;
@@ -177,7 +191,7 @@ async fn run(network: Testbed, seed: u64) -> TestResult<Report> {
     let run = Run {
         setup: &cluster.setup,
         history: &history,
-        faults: Faults::new(network.chaos_steps()),
+        faults: Faults::new(network.chaos_steps(), addresses.outages(&history.lives)),
         transcript: network.transcript(),
         ended_at: network.elapsed(),
     };

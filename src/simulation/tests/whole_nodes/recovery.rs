@@ -32,17 +32,17 @@ pub(super) fn serve(messenger: &Messenger) {
     messenger.handle_streams(PING, finish).forever();
 }
 
-/// Waits until all members agree on the view and the metadata, have quorum, and have completed a
-/// new request and a new stream with each other.
+/// Waits until all members agree on the view and the metadata, have quorum, advertise addresses
+/// that all reach, and have completed a new request and a new stream with each other.
 pub(super) async fn check(cluster: &Cluster) -> TestResult<()> {
     let network = &cluster.network;
-    let healed_at = network.chaos_healed_at();
+    let healed_at = cluster.healed_at();
     let deadline = (healed_at + RECOVERY_TIMEOUT).max(network.elapsed() + RESTART_TIMEOUT);
     let has_all = || {
         let is_missing = cluster.nodes.lock().len() < cluster.setup.nodes().count();
         is_missing.then(|| "a member still restarts".to_owned())
     };
-    wait_until_none(network, deadline, has_all).await?;
+    wait_until_none(cluster, deadline, has_all).await?;
     let nodes = cluster.nodes.lock().clone();
     let mut pings = Vec::new();
     for (from, node) in &nodes {
@@ -55,19 +55,21 @@ pub(super) async fn check(cluster: &Cluster) -> TestResult<()> {
         let unanswered = pings.iter().find(|(.., ping)| !ping.is_finished());
         let unanswered = unanswered
             .map(|(from, to, _)| format!("a request or stream from {from} to {to} fails"));
-        disagreement(&nodes).or(unanswered)
+        disagreement(&nodes)
+            .or_else(|| wrong_address(network, &nodes))
+            .or(unanswered)
     };
-    wait_until_none(network, deadline, defect).await
+    wait_until_none(cluster, deadline, defect).await
 }
 
 async fn wait_until_none(
-    network: &Testbed,
+    cluster: &Cluster,
     deadline: Duration,
     defect: impl Fn() -> Option<String>,
 ) -> TestResult<()> {
     while let Some(defect) = defect() {
-        if network.elapsed() >= deadline {
-            let waited = deadline - network.chaos_healed_at();
+        if cluster.network.elapsed() >= deadline {
+            let waited = deadline - cluster.healed_at();
             return Err(format!("{defect}, {waited:?} after the last fault").into());
         }
         sleep(POLL_INTERVAL).await;
@@ -87,6 +89,18 @@ async fn ping(node: Node, to: MemberId) {
     while timeout(PING_TIMEOUT, attempt()).await != Ok(Some(None)) {
         sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Returns the first member that is not ready at an address that all others reach. Requests do not
+/// show that, because they can use a connection that the member has dialed.
+fn wrong_address(network: &Testbed, nodes: &BTreeMap<String, Node>) -> Option<String> {
+    nodes.iter().find_map(|(id, node)| {
+        let ip = node.addr().ip();
+        match nodes.keys().find(|from| !network.leads_to(from, ip, id)) {
+            Some(from) => Some(format!("{id} advertises {ip}, which {from} does not reach")),
+            None => (!node.is_ready()).then(|| format!("{id} is not ready")),
+        }
+    })
 }
 
 /// Returns the first thing that a member does not know yet.

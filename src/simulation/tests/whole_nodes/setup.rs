@@ -7,6 +7,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use super::addresses::AddressFaults;
 use super::{name, secs};
 use crate::model::rng::SimRng;
 use crate::scenario::{FaultKind, FaultMix};
@@ -43,6 +44,7 @@ pub(super) struct Setup {
     pub(super) workload: Vec<Activity>,
     pub(super) faults: FaultMix,
     pub(super) faults_at_once: u32,
+    pub(super) addresses: AddressFaults,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,7 +111,7 @@ impl Setup {
         workload.retain(|kind| *kind != Activity::Renewal || security != Security::Plaintext);
         let percent = pick(rng, &[15, 30, 60]);
         let kinds: Vec<_> = FaultKind::ALL.iter().map(|kind| (*kind, percent)).collect();
-        Self {
+        let mut setup = Self {
             transport,
             members,
             voters: pick(rng, &[voters_max, some_voters]),
@@ -124,7 +126,10 @@ impl Setup {
                 durations: FAULT_DURATIONS[rng.below(FAULT_DURATIONS.len())].clone(),
             },
             faults_at_once: pick(rng, &[1, 2, 2, 3]),
-        }
+            addresses: AddressFaults::default(),
+        };
+        setup.addresses = AddressFaults::draw(seed, members, setup.has_names);
+        setup
     }
 
     /// Draws the contact points of a node. All lists have the first members, because members find

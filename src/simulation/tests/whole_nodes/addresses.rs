@@ -1,0 +1,151 @@
+//! [`AddressFaults`]: wrong and late DNS answers, and hosts that lose, regain or add an address.
+//!
+//! They have a random generator of their own, and run beside the faults of the chaos test. So the
+//! seed repeats them, but shrinking does not remove them.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::time::sleep;
+
+use super::faults::Window;
+use super::history::Life;
+use super::setup::pick;
+use super::{CHAOS_DURATION, name, secs};
+use crate::model::rng::SimRng;
+use crate::{NodeId, Testbed};
+
+/// One of this many seeds has these faults. Their runs are long, because DNS caches are.
+const SEED_PERIOD: u64 = 6;
+/// The longest lengths of faults. The last one outlasts the time for which a node distrusts DNS.
+const DURATIONS_MAX: [Duration; 3] = [secs(5), secs(20), secs(100)];
+/// The time in which a node notices that its address is right again, and joins there.
+const REJOIN_TIME: Duration = secs(10);
+/// The address of a wildcard record. It is in a network that no host has.
+const INGRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 7));
+
+/// The hosts with two networks, and the faults of a seed. Most seeds have neither.
+#[derive(Debug, Default)]
+pub(super) struct AddressFaults {
+    /// The hosts that also have a public address, with the default route.
+    public: Vec<NodeId>,
+    faults: Vec<(Window, NodeId, Kind)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    /// The host gets a further address in the network of the cluster, and loses it again.
+    ExtraAddress,
+    /// The host loses its address in the network of the cluster, and regains it.
+    LostAddress,
+    /// The member's name has no address.
+    MissingAnswer,
+    /// The member's name has an unused address in the network of the cluster.
+    StaleAnswer,
+    /// All names have the address [`INGRESS`].
+    WildcardAnswer,
+}
+
+impl AddressFaults {
+    pub(super) fn draw(seed: u64, members: u32, has_names: bool) -> Self {
+        let mut drawn = Self::default();
+        if seed % SEED_PERIOD != 1 {
+            return drawn;
+        }
+        let rng = &mut SimRng::new(seed, "addresses");
+        let kinds = [
+            Kind::ExtraAddress,
+            Kind::LostAddress,
+            Kind::MissingAnswer,
+            Kind::StaleAnswer,
+            Kind::WildcardAnswer,
+        ];
+        let kinds = if has_names { &kinds } else { &kinds[..2] };
+        drawn.public = NodeId::first(members)
+            .filter(|_| rng.below(2) == 0)
+            .collect();
+        for &kind in kinds {
+            if rng.below(3) > 0 {
+                // A third of the faults begin before the nodes start.
+                let start = rng.up_to(CHAOS_DURATION).saturating_sub(CHAOS_DURATION / 3);
+                let max = pick(rng, &DURATIONS_MAX);
+                let end = start + max / 2 + rng.up_to(max / 2);
+                let node = NodeId(rng.below(members as usize) as u32);
+                drawn.faults.push((start..=end, node, kind));
+            }
+        }
+        drawn
+    }
+
+    /// Returns whether the seed has none of these faults.
+    pub(super) const fn is_empty(&self) -> bool {
+        self.faults.is_empty()
+    }
+
+    /// Returns the time at which the last fault ends.
+    pub(super) fn healed_at(&self) -> Duration {
+        let ends = self.faults.iter().map(|(window, ..)| *window.end());
+        ends.max().unwrap_or_default()
+    }
+
+    /// Returns the times in which a member may be unreachable. A wrong answer excuses only the
+    /// nodes that start while it lasts, because it must not harm a running one.
+    pub(super) fn outages(&self, lives: &[Life]) -> Vec<(Window, NodeId)> {
+        let mut outages = Vec::new();
+        for (window, node, kind) in &self.faults {
+            let end = *window.end() + REJOIN_TIME;
+            match kind {
+                Kind::LostAddress => outages.push((*window.start()..=end, *node)),
+                Kind::WildcardAnswer => {
+                    let started = lives.iter().filter(|it| window.contains(&it.started_at));
+                    outages.extend(started.map(|life| (life.started_at..=end, life.id.member)));
+                }
+                Kind::ExtraAddress | Kind::MissingAnswer | Kind::StaleAnswer => {}
+            }
+        }
+        outages
+    }
+
+    /// Sets up the hosts, and returns after the last fault.
+    pub(super) async fn run(&self, network: &Testbed, members: u32) {
+        for node in NodeId::first(members).filter(|_| !self.is_empty()) {
+            // The hosts must be created in the order of their numbers.
+            drop(network.node(name(node)));
+            if self.public.contains(&node) {
+                network.add_address(&name(node), ip([198, 51, 100], node));
+            }
+        }
+        let faults = self.faults.iter().map(async |(window, node, kind)| {
+            for (at, is_active) in [(window.start(), true), (window.end(), false)] {
+                if *at > network.elapsed() {
+                    sleep(*at - network.elapsed()).await;
+                }
+                kind.set(network, *node, is_active);
+            }
+        });
+        join_all(faults).await;
+    }
+}
+
+impl Kind {
+    /// Begins or ends a fault.
+    fn set(self, network: &Testbed, node: NodeId, is_active: bool) {
+        let id = &name(node);
+        let answer = |name: &str, ips: &[IpAddr]| network.set_dns(name, is_active.then_some(ips));
+        match (self, is_active) {
+            (Self::ExtraAddress, true) => network.add_address(id, ip([10, 0, 2], node)),
+            (Self::ExtraAddress, false) => network.remove_address(id, ip([10, 0, 2], node)),
+            (Self::LostAddress, true) => network.remove_address(id, ip([10, 0, 0], node)),
+            (Self::LostAddress, false) => network.add_address(id, ip([10, 0, 0], node)),
+            (Self::MissingAnswer, _) => answer(id, &[]),
+            (Self::StaleAnswer, _) => answer(id, &[ip([10, 0, 3], node)]),
+            (Self::WildcardAnswer, _) => answer("*", &[INGRESS]),
+        }
+    }
+}
+
+/// Returns the address of a host in a subnet.
+fn ip([a, b, c]: [u8; 3], node: NodeId) -> IpAddr {
+    IpAddr::from([a, b, c, node.0 as u8 + 1])
+}
