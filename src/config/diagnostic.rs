@@ -1,7 +1,8 @@
 //! [`Diagnostic`]: an error or a warning about a setting.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::{fmt, io};
 
 use super::schema::SettingKey;
@@ -97,7 +98,9 @@ fn lines(problems: &[Diagnostic]) -> String {
 pub(super) struct Diagnostics {
     pub(super) errors: Vec<Diagnostic>,
     pub(super) warnings: Vec<Diagnostic>,
-    /// Unknown keys that seem to enable TLS.
+    /// The configuration file and its imports.
+    pub(super) files_read: Vec<Arc<Path>>,
+    /// Keys and sources that are not read, and may enable TLS.
     pub(super) tls_typos: Vec<MisspelledTlsKey>,
     /// The value of each name of the TLS switch, by the index of the name.
     pub(super) tls_switches: BTreeMap<usize, (bool, SettingSource)>,
@@ -112,7 +115,7 @@ pub(super) struct Diagnostics {
     pub(super) other_access_control: BTreeMap<&'static str, Diagnostic>,
 }
 
-/// An unknown key that seems to enable TLS.
+/// A key that seems to enable TLS, or a source that may do so. Phalanx does not read it.
 #[derive(Debug)]
 pub(crate) struct MisspelledTlsKey {
     pub(crate) diagnostic: Diagnostic,

@@ -174,6 +174,7 @@ fn read_file(
 ) -> Result<Vec<RawSettingValue>, ConfigError> {
     let mut files = Vec::new();
     spring::read(file, variables, &mut files)?;
+    diagnostics.files_read = files.iter().map(|(file, _)| Arc::clone(file)).collect();
     let read: Vec<_> = files.iter().map(|(file, root)| (file, root)).collect();
     let leaves = flatten::leaves(&files[0].1);
     let source = SettingSource::file(&files[0].0, FilePosition { line: 1, column: 1 });

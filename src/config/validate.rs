@@ -6,7 +6,7 @@ use super::settings::Settings;
 use crate::admin::{AdminConfig, AdminTlsConfig};
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::value::contact_point::ContactScheme;
-use crate::value::kind::is_wildcard;
+use crate::value::kind::{is_loopback, is_wildcard};
 use phalanx_gossip::member::{MemberId, Role};
 use phalanx_node::transport::Transport;
 use phalanx_node::{JoinTokenSource, NodeConfig, NodeSecurity};
@@ -100,6 +100,7 @@ pub(super) fn build_config(
     validator.metadata(&mut node);
     validator.intervals(&mut node);
     validator.security(&node);
+    validator.unintended_plaintext(&node);
     validator.quic_port(&node);
     node.cluster_size = node.cluster_size.max(node.ready_members);
     node.explicit_plaintext = !switch.bool() && !switch.source.is_default();
@@ -374,6 +375,20 @@ impl<'a> ConfigValidator<'a> {
                     self.error(switch, text, "set it to a PEM file, or switch TLS off");
                 }
             }
+        }
+    }
+
+    /// Warns if other machines can reach the node in plaintext, and nobody has decided that. There
+    /// are more wrong ways to ask for TLS than any list can have, so this checks the result.
+    fn unintended_plaintext(&mut self, node: &NodeConfig) {
+        let switch = self.setting(".security.enabled");
+        if switch.source.is_default() && !is_loopback(&node.bind_host) {
+            let text = format!(
+                "is not set, so the node listens on {} without TLS, and anybody who reaches it can join",
+                node.bind_host
+            );
+            let remedy = "set it to true, or to false if you do not want TLS";
+            self.warning(switch, text, remedy);
         }
     }
 

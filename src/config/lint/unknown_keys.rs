@@ -49,12 +49,6 @@ impl Diagnostics {
             let rest = rest.strip_prefix("cluster").unwrap_or(rest);
             word = normalize(schema::security(section)) + rest;
         }
-        if spring::is_unsupported_feature(&word, value, source) {
-            let text = format!("{name}: Phalanx does not support this feature of Spring");
-            let remedy = "put all settings into the file of --config";
-            let warning = Diagnostic::new(None, source, text, remedy);
-            return self.warnings.push(warning);
-        }
         // Kubernetes has set it for a service.
         if name.ends_with("_PORT") && value.contains("://") {
             return;
@@ -129,6 +123,12 @@ impl Diagnostics {
         section: Role,
     ) {
         let word = normalize(name);
+        // Only the variable of this name is read, not an option of Java.
+        let is_json = word == "springapplicationjson" && !name_prefix(source, name).is_empty();
+        if is_json || word.starts_with("springconfig") {
+            let is_source = is_json || spring::names_sources(&word);
+            return self.check_spring_key(name, value, source, section, is_source);
+        }
         let access_control = misplaced_access_control(&word, section);
         if let Some(typo) = MisspelledTlsKey::detect(name, value, source, section) {
             let is_always_reported = typo.is_for_phalanx;
@@ -150,6 +150,36 @@ impl Diagnostics {
             let remedy = "remove it, or look up the right name with `phalanx config env`";
             self.warnings
                 .push(Diagnostic::new(None, source, text, remedy));
+        }
+    }
+
+    /// Reports a key that tells Spring how to load settings. If it names a source that is not read,
+    /// the TLS switch may be in there, so the node starts only if the switch is set elsewhere.
+    fn check_spring_key(
+        &mut self,
+        name: &str,
+        value: &str,
+        source: &SettingSource,
+        section: Role,
+        is_source: bool,
+    ) {
+        let name = name_prefix(source, name);
+        if is_source && !spring::are_read(value, source, &self.files_read) {
+            let text = format!(
+                "{name}names settings that Phalanx does not read, and they may switch TLS on"
+            );
+            let switch = schema::security_key(section, "enabled");
+            let remedy = format!("give the file to --config, or set {switch} to true or false");
+            self.tls_typos.push(MisspelledTlsKey {
+                diagnostic: Diagnostic::new(None, source, text, remedy),
+                is_fatal: true,
+                is_for_phalanx: true,
+            });
+        } else if !is_source && !value.is_empty() {
+            let text = format!("{name}is a feature of Spring that Phalanx does not support");
+            let remedy = "put all settings into the file of --config";
+            let warning = Diagnostic::new(None, source, text, remedy);
+            self.warnings.push(warning);
         }
     }
 }

@@ -73,18 +73,35 @@ fn import_of(import: &str, importer: &Path) -> Option<(PathBuf, bool)> {
     is_yaml.then_some((file, is_optional))
 }
 
-/// Returns whether a name asks Spring for further files or profiles that [`read`] does not support.
-pub(crate) fn is_unsupported_feature(word: &str, value: &str, source: &SettingSource) -> bool {
-    let mut imports = value.split(',');
-    let is_read = source.is_file()
-        && is_import(word)
-        && imports.all(|import| import_of(import, Path::new("")).is_some());
-    word.starts_with("springconfig") && !value.is_empty() && !is_read
+/// Returns whether `word` is a setting with which Spring finds further sources of settings.
+pub(crate) fn names_sources(word: &str) -> bool {
+    let word = word.trim_end_matches(|c: char| c.is_ascii_digit());
+    let ends = ["import", "location", "name"];
+    word.starts_with("springconfig") && ends.iter().any(|end| word.ends_with(end))
+}
+
+/// Returns whether each source in the list `sources` is one of `files_read`, or is optional and
+/// does not exist. `origin` is the place of the list.
+pub(crate) fn are_read(sources: &str, origin: &SettingSource, files_read: &[Arc<Path>]) -> bool {
+    let importer = match origin {
+        SettingSource::File { file, .. } => file,
+        _ => Path::new(""),
+    };
+    let is_read = |(file, is_optional): (PathBuf, bool)| match fs::canonicalize(file) {
+        Ok(file) => {
+            let mut read = files_read.iter().flat_map(fs::canonicalize);
+            read.any(|read| read == file)
+        }
+        Err(_) => is_optional,
+    };
+    let mut sources = sources.split(',').filter(|it| !it.trim().is_empty());
+    sources.all(|source| import_of(source, importer).is_some_and(is_read))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tests::specific_warnings;
     use crate::{ConfigError, LoadedConfig, load};
     use phalanx_gossip::member::Role;
 
@@ -116,7 +133,8 @@ mod tests {
             "beside.yml",
             "zeebe.broker.cluster.clusterSize: 5\nmy.name: orders\n",
         );
-        let variables = [("DIRECTORY", directory.path().to_str().unwrap())];
+        let directory = ("DIRECTORY", directory.path().to_str().unwrap());
+        let variables = [directory, (SWITCH, "false")];
         let loaded = load_with(Some(&at("main.yaml")), &variables).unwrap();
         assert_eq!(loaded.node.id.unwrap().as_str(), "2");
         assert_eq!(loaded.node.cluster, "orders");
@@ -125,11 +143,11 @@ mod tests {
             .warnings
             .iter()
             .map(ToString::to_string)
-            .filter(|text| text.contains("Spring"))
+            .filter(|text| text.contains("does not read"))
             .collect();
         assert_eq!(warnings.len(), 1, "{warnings:?}");
         write("fixed.yaml", &format!("{SWITCH}: true\n"));
-        let error = load_with(Some(&at("main.yaml")), &variables).unwrap_err();
+        let error = load_with(Some(&at("main.yaml")), &[directory]).unwrap_err();
         assert!(
             error.to_string().starts_with(&format!("{fixed}:1:40: ")),
             "{error}"
@@ -137,6 +155,40 @@ mod tests {
         write("main.yaml", "spring.config.import: missing.yaml\n");
         let error = load_with(Some(&at("main.yaml")), &[]).unwrap_err();
         assert!(error.to_string().contains("missing.yaml"), "{error}");
+    }
+
+    #[test]
+    fn unread_source_stops_node_unless_switch_is_set() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("tls.yaml");
+        fs::write(&file, "zeebe.broker.cluster.nodeId: 1").unwrap();
+        let location = format!("optional:file:{}", file.display());
+        let option = format!("-Xmx1g -Dspring.config.location={location}");
+        for variable in [
+            ("SPRING_CONFIG_ADDITIONAL_LOCATION", location.as_str()),
+            ("SPRING_CONFIG_IMPORT_0_", "configtree:/etc/secrets/"),
+            ("SPRING_CONFIG_LOCATION", "/etc/zeebe/"),
+            ("SPRING_CONFIG_NAME", "zeebe"),
+            ("JAVA_OPTS", &option),
+            ("JAVA_OPTS", "-Dspring.application.json={}"),
+            (
+                "SPRING_APPLICATION_JSON",
+                r#"{"spring.config.import": "a.yaml"}"#,
+            ),
+        ] {
+            let error = load_with(None, &[variable]).unwrap_err().to_string();
+            assert!(error.contains("does not read"), "{variable:?}: {error}");
+            let loaded = load_with(None, &[variable, (SWITCH, "false")]).unwrap();
+            assert!(specific_warnings(&loaded).contains("does not read"));
+        }
+        // This source is read, because it is the configuration file too.
+        let loaded = load_with(Some(&file), &[("SPRING_CONFIG_LOCATION", &location)]).unwrap();
+        assert_eq!(specific_warnings(&loaded), "");
+        for import in ["tls.properties", "${UNSET}/tls.yaml"] {
+            fs::write(&file, format!("spring.config.import: {import}")).unwrap();
+            let error = load_with(Some(&file), &[]).unwrap_err().to_string();
+            assert!(error.contains("does not read"), "{import}: {error}");
+        }
     }
 
     #[test]
@@ -163,12 +215,8 @@ mod tests {
             }
         }
         let other = "-Dserver.ssl.enabled=true -Djavax.net.ssl.trustStore=/a -Xss1m";
-        assert!(
-            load_with(None, &[("JAVA_OPTS", other)])
-                .unwrap()
-                .warnings
-                .is_empty()
-        );
+        let loaded = load_with(None, &[("JAVA_OPTS", other)]).unwrap();
+        assert_eq!(specific_warnings(&loaded), "");
         let options = "-Dzeebe.broker.cluster.nodeId=2";
         let loaded = load_with(None, &[("JAVA_OPTS", options)]).unwrap();
         assert!(

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use super::specific_warnings;
 use crate::source::yaml;
 use crate::value::parse;
 use crate::*;
@@ -25,8 +26,7 @@ pub(super) fn load_values(
         other => format!("{}={other:?}", entry.key),
     };
     let set = loaded.settings.entries().filter(is_set).map(shown);
-    let warnings: Vec<String> = loaded.warnings.iter().map(Diagnostic::to_string).collect();
-    Ok((set.collect(), warnings.join("\n")))
+    Ok((set.collect(), specific_warnings(&loaded)))
 }
 
 #[test]
@@ -381,10 +381,11 @@ fn spring_config_sources_load_or_warn_as_unsupported() {
         ("", Some(("SPRING_CONFIG_LOCATION", "/etc/zeebe/"))),
         ("", Some(("spring.config.additional-location", "/etc/"))),
     ] {
-        let variables: Vec<_> = variable.into_iter().collect();
+        let switch = ("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "false");
+        let variables: Vec<_> = variable.into_iter().chain([switch]).collect();
         let (_, warnings) = load_values(Role::Broker, yaml, &variables).unwrap();
         assert!(
-            warnings.contains("does not support this"),
+            warnings.contains("that Phalanx does not"),
             "{yaml}{variable:?}: {warnings}"
         );
     }
@@ -440,7 +441,7 @@ fn camunda_udp_switch_disables_udp() {
             )
             .unwrap();
             assert!(!loaded.node.udp, "{section} {yaml} {variable:?}");
-            assert!(loaded.warnings.is_empty(), "{:?}", loaded.warnings);
+            assert_eq!(specific_warnings(&loaded), "");
         }
     }
 }

@@ -28,6 +28,8 @@ const TABLE: &str = concat!(
     "/../../docs/reference/configuration.md"
 );
 const SECTIONS: [Role; 2] = [Role::Broker, Role::Gateway];
+/// A part of the warning about plaintext that nobody has chosen.
+const PLAINTEXT: &str = "without TLS, and anybody who reaches it can join";
 
 /// Loads variables. Each is written as `NAME=value`, and there are spaces between them.
 fn load_with(section: Role, variables: &str) -> Result<LoadedConfig, ConfigError> {
@@ -36,15 +38,50 @@ fn load_with(section: Role, variables: &str) -> Result<LoadedConfig, ConfigError
     load(section, None, variables.map(owned))
 }
 
-/// Returns the warnings or the errors, one per line.
+/// Returns the warnings, one per line. It omits the warning about plaintext, because every node
+/// with default settings gets it.
+pub(crate) fn specific_warnings(loaded: &LoadedConfig) -> String {
+    let lines = loaded.warnings.iter().map(ToString::to_string);
+    let lines: Vec<_> = lines.filter(|line| !line.contains(PLAINTEXT)).collect();
+    lines.join("\n")
+}
+
+/// Returns the specific warnings or the errors, one per line.
 fn diagnostics_for(variables: &str) -> String {
     let problems = match load_with(Role::Broker, variables) {
-        Ok(loaded) => loaded.warnings,
+        Ok(loaded) => return specific_warnings(&loaded),
         Err(ConfigError::Settings { problems, .. }) => problems,
         Err(error) => panic!("{error}"),
     };
     let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
     lines.join("\n")
+}
+
+#[test]
+fn unset_tls_switch_warns_off_loopback() {
+    for (section, prefix) in [
+        (Role::Broker, "ZEEBE_BROKER_NETWORK"),
+        (Role::Gateway, "ZEEBE_GATEWAY_CLUSTER"),
+    ] {
+        for (setting, is_warned) in [
+            ("UDPENABLED=true", true),
+            ("HOST=10.0.0.1", true),
+            ("HOST=[::]", true),
+            ("HOST=node-1", true),
+            ("SECURITY_ENABLED=", true),
+            ("SECURITY_ENABLED=false", false),
+            ("HOST=127.0.0.2", false),
+            ("HOST=[::1]", false),
+            ("HOST=localhost", false),
+        ] {
+            let loaded = load_with(section, &format!("{prefix}_{setting}")).unwrap();
+            let mut lines = loaded.warnings.iter().map(ToString::to_string);
+            let warning = lines.find(|line| line.contains(PLAINTEXT));
+            assert_eq!(warning.is_some(), is_warned, "{section} {setting}");
+            let switch = format!("{prefix}_SECURITY_ENABLED");
+            assert!(warning.is_none_or(|line| line.contains(&switch)));
+        }
+    }
 }
 
 #[test]

@@ -75,7 +75,7 @@ fn load(section: Role, yaml: &str, variables: &[(&str, &str)]) -> Result<String,
     let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
     let variables = variables.iter().map(owned);
     match load_mappings(section, Path::new("c.yaml"), &[&root], variables) {
-        Ok(LoadedConfig { warnings, .. }) => Ok(lines(&warnings)),
+        Ok(loaded) => Ok(super::specific_warnings(&loaded)),
         Err(ConfigError::Settings { problems, .. }) => Err(lines(&problems)),
         Err(error) => panic!("{error}"),
     }

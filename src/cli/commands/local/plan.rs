@@ -161,7 +161,8 @@ fn certificates(directory: &Path) -> PathBuf {
 /// Returns whether a variable of this process could change the nodes.
 fn is_setting(name: &str) -> bool {
     let name = name.to_ascii_uppercase();
-    name.starts_with("ZEEBE_") || name.starts_with("MANAGEMENT_")
+    let prefixes = ["CAMUNDA", "MANAGEMENT", "SPRING", "ZEEBE"];
+    prefixes.iter().any(|prefix| name.starts_with(prefix))
 }
 
 fn cannot_start(text: String) -> CommandError {

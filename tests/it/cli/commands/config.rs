@@ -7,9 +7,21 @@ use std::process::{Command, Output};
 
 use serde_json::{Value, json};
 
+/// A part of the warning about plaintext that nobody has chosen.
+pub(crate) const PLAINTEXT: &str = "without TLS, and anybody who reaches it can join";
+
+/// Like `run`, but without the warning about plaintext, because every node with default settings
+/// gets it.
+fn phalanx(arguments: &[&str], variables: &[&str]) -> ConfigOutput {
+    let output = run(arguments, variables);
+    let lines = output.stderr.split_inclusive('\n');
+    let stderr = lines.filter(|line| !line.contains(PLAINTEXT)).collect();
+    ConfigOutput { stderr, ..output }
+}
+
 /// Runs `phalanx config` with `arguments`. The environment has only `variables`, each written as
 /// `NAME=value`.
-fn phalanx(arguments: &[&str], variables: &[&str]) -> ConfigOutput {
+fn run(arguments: &[&str], variables: &[&str]) -> ConfigOutput {
     let variables = variables
         .iter()
         .map(|variable| variable.split_once('=').unwrap());
@@ -368,6 +380,24 @@ fn config_check_succeeds_despite_warnings() {
         let run = phalanx(&["check"], &[variable]);
         assert_eq!((run.code, run.stderr.as_str()), (0, ""), "{variable}");
     }
+}
+
+#[test]
+fn config_check_warns_of_unintended_plaintext() {
+    let (_directory, empty) = file("");
+    let arguments = [
+        "check",
+        "--settings-only",
+        "--config",
+        empty.to_str().unwrap(),
+    ];
+    run(&arguments, &[]).expect_line(
+        0,
+        "warning: zeebe.broker.network.security.enabled",
+        PLAINTEXT,
+    );
+    let decided = run(&arguments, &["ZEEBE_BROKER_NETWORK_SECURITY_ENABLED=false"]);
+    assert_eq!((decided.code, decided.stderr.as_str()), (0, ""));
 }
 
 #[test]

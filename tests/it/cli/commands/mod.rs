@@ -1,7 +1,7 @@
 //! Tests of the subcommands of `phalanx`.
 
 mod certs;
-mod config;
+pub(crate) mod config;
 mod connectivity;
 mod control_characters;
 mod doctor;

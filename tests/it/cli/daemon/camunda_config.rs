@@ -6,6 +6,7 @@ use std::process::Command;
 use phalanx_test_support::repository;
 use serde_json::Value;
 
+use crate::cli::commands::config::PLAINTEXT;
 use crate::cli::fixture::{
     BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, phalanx, wait_for_view,
 };
@@ -121,11 +122,12 @@ fn camunda_configs_load_without_false_warnings() {
     }
 }
 
-/// Checks that all warnings are about settings of Zeebe that have no meaning for Phalanx.
+/// Checks that all warnings are about settings of Zeebe that have no meaning for Phalanx, or
+/// about the TLS switch, which most of these files do not set.
 fn assert_only_ignored_settings(config: Option<&str>, warnings: &str) {
     for warning in warnings.lines() {
         assert!(
-            warning.ends_with("Phalanx ignores it"),
+            warning.ends_with("Phalanx ignores it") || warning.contains(PLAINTEXT),
             "{config:?}: {warning}"
         );
     }
