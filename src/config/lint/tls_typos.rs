@@ -1,9 +1,9 @@
 //! Detects misspelled or misplaced keys that were meant to enable TLS between nodes.
 //!
 //! All nodes of a cluster often have the same file. Therefore, if they run without TLS by mistake,
-//! none of them notices. If the switch is not set, such a name is an error for this reason. A key
-//! is such a typo if it belongs to one of our sections, possibly misspelled, if it has a word for
-//! security, and if its value does not mean "no".
+//! none of them notices. So such a name is an error if the switch is not set. A key is such a
+//! typo if it belongs to one of our sections, possibly misspelled, if it has a word for security,
+//! and if its value does not mean "no".
 
 use super::foreign_names::{self, SettingEquivalent};
 use super::wording::{name_prefix, suggestion};
@@ -48,6 +48,12 @@ const CLIENT_TLS_SECTIONS: [&str; 3] = [
     "zeebegatewaysecurity",
     "zeebebrokergatewaysecurity",
     "camundasecurityssl",
+];
+/// Camunda's sections for the authentication of users and clients.
+const USER_SECURITY_SECTIONS: [&str; 3] = [
+    "zeebegatewaysecurity",
+    "zeebebrokergatewaysecurity",
+    "camundasecurity",
 ];
 /// Sections of Camunda's other programs in the same file.
 const APPLICATION_SECTIONS: [&str; 14] = [
@@ -106,7 +112,7 @@ impl MisspelledTlsKey {
         if is_for_others && setting != "enabled" {
             return None;
         }
-        let has_brand = is_own || word.contains("zeebe") || word.contains("camunda");
+        let has_brand = is_own || has_brand(&word);
         // Zeebe's gateway has both kinds of TLS, so the setting for nodes is next to the other.
         let section = if word.starts_with(CLIENT_TLS_SECTIONS[0]) {
             Role::Gateway
@@ -144,27 +150,36 @@ fn setting_in_own_section(parts: &[String], mentions_tls: bool) -> Option<&'stat
 }
 
 /// Returns the setting that a name with a word for security means, if it can only be for nodes. In
-/// a file, the block for TLS of another cluster's software counts too.
+/// a file, every key in the block for TLS of an unknown program counts too.
 fn setting_in_other_section(
     parts: &[String],
     name: &str,
     source: &SettingSource,
 ) -> Option<&'static str> {
     let (setting, start) = setting_at_end(parts);
-    let others = || parts[..start].iter().map(String::as_str);
-    let is_node = |part| has_affix(part, &NODE_WORDS);
-    let mut without_switch = others().filter(|part| !SWITCH_WORDS.contains(part));
-    let is_plain = without_switch
-        .clone()
-        .all(|part| is_node(part) || has_affix(part, &SECURITY_WORDS));
-    let is_of_node = is_plain && (setting == "enabled" || others().any(is_node));
+    let is_node = |part: &String| has_affix(part, &NODE_WORDS);
+    let is_security = |part: &String| has_affix(part, &SECURITY_WORDS);
+    let is_plain = |parts: &[String]| {
+        let is_switch = |part: &String| SWITCH_WORDS.contains(&part.as_str());
+        let mut parts = parts.iter();
+        parts.all(|part| is_node(part) || is_security(part) || is_switch(part))
+    };
+    let before = &parts[..start];
+    let is_of_node = is_plain(before) && (setting == "enabled" || before.iter().any(is_node));
     let top = normalize(name.split('.').next().unwrap_or_default());
-    let is_block = !source.is_variable()
-        && !APPLICATION_SECTIONS.contains(&&*top)
-        && without_switch
-            .next_back()
-            .is_some_and(|part| has_affix(part, &SECURITY_WORDS));
-    (is_of_node || is_block).then_some(setting)
+    let is_in_block = parts.iter().position(is_security).is_some_and(|end| {
+        let block = &parts[..=end];
+        let word = block.concat();
+        let is_unknown = !source.is_variable() && !APPLICATION_SECTIONS.contains(&&*top);
+        let is_ours = !source.is_variable() || has_brand(&word);
+        let is_for_nodes = is_plain(block) && block.iter().any(is_node);
+        is_unknown || (is_ours && is_for_nodes && !USER_SECURITY_SECTIONS.contains(&&*word))
+    });
+    (is_of_node || is_in_block).then_some(setting)
+}
+
+fn has_brand(word: &str) -> bool {
+    word.contains("zeebe") || word.contains("camunda")
 }
 
 /// Returns the setting that the suffix of a name means, and the number of words before it.

@@ -177,6 +177,26 @@ fn unknown_tls_config_key_prevents_startup() {
 }
 
 #[test]
+fn tls_settings_of_any_product_prevent_startup() {
+    let files = "cert_file peer-cert-file certificate certs-dir certChainPath key_file key \
+        certificate-private-key-path ca_file trusted-ca-file certificate_authorities ca-cert-file \
+        truststore.path trustStore keystore.location key.password key-file-pass";
+    let checks = "verify_incoming client-cert-auth require_client_auth mutualAuthentication \
+        verification_mode endpoint.identification.algorithm allowed-cn timeout";
+    for (names, sections) in [
+        (files, "zeebe.broker camunda.security"),
+        (checks, "zeebe.security zeebe.tls other.ssl other.security"),
+    ] {
+        for name in names.split(' ') {
+            for section in sections.split(' ') {
+                let yaml = format!("{section}.{name}: a");
+                expect_tls_typo(Role::Broker, &yaml, &[], "");
+            }
+        }
+    }
+}
+
+#[test]
 fn unknown_tls_like_env_var_suggests_real_setting() {
     for (name, suggestion) in [
         ("BROKER_USE_TLS", SWITCH),
