@@ -39,7 +39,7 @@ impl LoadedConfig {
         let has_tls = self.node.security.is_some();
         let missing = |setting: &Setting| {
             let key = setting.key;
-            let is_effective = has_tls || !key.path.contains(".security.");
+            let is_effective = has_tls || !key.needs_tls();
             if key.spec.kind != ValueKind::Path || !is_effective || !setting.is_set() {
                 return None;
             }

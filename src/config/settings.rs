@@ -6,7 +6,7 @@ use super::schema::{self, Setting, SettingKey};
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::lint::inline_secrets;
 use crate::source::origin::SettingSource;
-use crate::source::reader::{RawSettingValue, ValueSyntax};
+use crate::source::reader::RawSettingValue;
 use crate::value::kind::{SettingValue, ValueKind, is_wildcard};
 use crate::value::parse::boolean;
 use crate::value::{MASK, contact_point};
@@ -20,7 +20,7 @@ const SHOWN_LEN_MAX: usize = 80;
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
     settings: Vec<Setting>,
-    /// The keys that reject empty texts and are written without a value, each with its source.
+    /// The keys that guard access and are written without a value, each with its source.
     bare_keys: Vec<(&'static SettingKey, SettingSource)>,
 }
 
@@ -66,9 +66,9 @@ impl Settings {
                 validate_override(variable, in_file, diagnostics);
             }
             match variable.or(in_file) {
-                Some(blank) if blank.is_blank() && key.rejects_blank() => {
+                Some(blank) if blank.is_blank() && key.guards_access() => {
                     // An empty variable has its own warning.
-                    if key.is_access_control() && variable.is_none() {
+                    if variable.is_none() {
                         let remedy = format!("give it a value. {}", removal_hint(key));
                         let text = "is empty, so it has no effect";
                         let warning = Diagnostic::new(Some(key), &blank.source, text, remedy);
@@ -174,7 +174,7 @@ impl Setting {
     fn new(raw: &RawSettingValue, diagnostics: &mut Diagnostics) -> Self {
         let RawSettingValue { key, source, .. } = raw;
         if let Some(text) = &raw.unset {
-            let remedy = if key.rejects_blank() {
+            let remedy = if key.guards_access() {
                 format!("give it a value. {}", removal_hint(key))
             } else {
                 "set this environment variable, or write the value into the file".to_owned()
@@ -288,7 +288,7 @@ fn validate_override(
     };
     let in_file = in_file.filter(|raw| raw.has_value() && !is_default(raw));
     let is_lost = |raw: &&RawSettingValue| {
-        key.rejects_blank() || (has_contact_token(raw) && !variable.has_value())
+        key.guards_access() || (has_contact_token(raw) && !variable.has_value())
     };
     if let Some(in_file) = in_file.filter(is_lost) {
         let text = format!("is empty, but overrides the value at {}", in_file.source);
@@ -298,7 +298,7 @@ fn validate_override(
         );
         let error = Diagnostic::new(Some(key), source, text, remedy);
         diagnostics.errors.push(error);
-    } else if key.rejects_blank() {
+    } else if key.guards_access() {
         let text = "is empty, so it has no effect";
         let remedy = "give the variable a value, or unset it";
         let warning = Diagnostic::new(Some(key), source, text, remedy);
@@ -308,8 +308,7 @@ fn validate_override(
 
 /// Returns whether the value is the default of its key.
 fn is_default(raw: &RawSettingValue) -> bool {
-    let default = raw.key.spec.default;
-    !default.is_empty() && matches!(raw.texts()[..], [(text, _)] if text.trim() == default)
+    matches!(raw.texts()[..], [(text, _)] if raw.key.is_default(text))
 }
 
 /// Returns whether one of the contact points has the join token.
@@ -328,7 +327,7 @@ const fn removal_hint(key: &SettingKey) -> &'static str {
 }
 
 /// Adds a warning or a problem, because an empty value brings back the default instead of the value
-/// `in_file` it in the file.
+/// `in_file`.
 fn check_blank(
     blank: &RawSettingValue,
     in_file: Option<&RawSettingValue>,
@@ -351,9 +350,6 @@ fn check_blank(
         diagnostics.errors.push(error);
     } else if in_file.is_some()
         || key.requires_placeholder_value()
-        || (blank.syntax == ValueSyntax::Placeholder
-            && key.is_security()
-            && !key.spec.default.is_empty())
         || (source.is_variable() && !key.spec.default.is_empty())
     {
         let value = match key.spec.default {

@@ -154,7 +154,7 @@ impl<'a> ConfigValidator<'a> {
         let has_tls = self.setting(".security.enabled").bool();
         for pair in EXCLUSIVE {
             let [one, other] = pair.map(|suffix| self.setting(suffix));
-            let is_unused = !has_tls && one.key.path.contains(".security.");
+            let is_unused = !has_tls && one.key.needs_tls();
             if one.is_set() && other.is_set() && !is_unused {
                 let text = format!("{} is set too", other.key);
                 self.error(one, text, "remove one of them");
@@ -336,13 +336,13 @@ impl<'a> ConfigValidator<'a> {
         params.suspicion_floor = params.suspicion_floor.min(params.failure_timeout);
         if params.probe_timeout * 3 > params.probe_interval {
             let text = "more than a third of the probe interval, \
-                which is lengthened to three times the time-out";
+                which is lengthened to three times the timeout";
             self.warning(self.setting(".probeTimeout"), text, "");
         }
     }
 
     /// Checks TLS. With it, a node needs a certificate and its key. Without it, no setting may
-    /// require it.
+    /// require it, and a setting that it makes void causes a warning.
     fn security(&mut self, node: &NodeConfig) {
         let switch = self.setting(".security.enabled");
         if !switch.bool() {
@@ -355,8 +355,8 @@ impl<'a> ConfigValidator<'a> {
                 );
             }
             for setting in self.settings.iter() {
-                let is_explicit = setting.is_set() && setting.key.spec.default.is_empty();
-                if is_explicit && setting.key.path.contains(".security.") {
+                let key = setting.key;
+                if key.needs_tls() && setting.is_set() && !key.is_default(&setting.text()) {
                     let text = format!("has no effect, because {} is false", switch.key);
                     self.warning(setting, text, "set it to true if you want TLS");
                 }

@@ -9,7 +9,6 @@ use crate::source::origin::SettingSource;
 use crate::source::placeholder::EnvVars;
 use crate::source::spring;
 use crate::value::kind::ValueKind;
-use crate::value::parse;
 use phalanx_gossip::member::Role;
 
 /// The sections in which each name must be known, without separators. Inner sections come first.
@@ -84,7 +83,7 @@ impl Diagnostics {
         self.errors.push(problem);
     }
 
-    /// Records a key of the other kind of node, if it restricts access or switches UDP off.
+    /// Records a key of the other kind of node, if it guards access and differs from the default.
     pub(crate) fn check_other_role_key(
         &mut self,
         other: &SettingKey,
@@ -96,9 +95,8 @@ impl Diagnostics {
         let value = value.trim();
         let has_token = other.spec.kind == ValueKind::ContactPoint && value.contains('@');
         let own_name = if has_token { "token" } else { other.spec.name };
-        let is_restriction = has_token
-            || (other.is_access_control() && !["", "[]"].contains(&value))
-            || (other.is_udp_switch() && parse::boolean(value) == Some(false));
+        let has_value = !["", "[]"].contains(&value) && !other.is_default(value);
+        let is_restriction = has_token || (other.guards_access() && has_value);
         let is_own = |key: &&SettingKey| key.section.is_some() && key.spec.name == own_name;
         let own = schema::keys_of(section).find(is_own);
         let Some(key) = own.filter(|_| is_restriction) else {
@@ -250,7 +248,7 @@ fn nearest(word: &str, section: &str) -> &'static SettingKey {
     nearest.expect("every checked section has keys").key
 }
 
-/// Returns the access control key or the UDP switch that `word` names in a wrong section.
+/// Returns the key that guards access and that `word` names in a wrong section.
 fn misplaced_access_control(word: &str, section: Role) -> Option<&'static SettingKey> {
     let is_nearby = RELATED_SECTIONS.iter().any(|start| word.starts_with(start));
     if !is_nearby || OTHER_SERVICES.iter().any(|part| word.contains(part)) {
@@ -265,7 +263,8 @@ fn misplaced_access_control(word: &str, section: Role) -> Option<&'static Settin
         if key.is_identity_rule() {
             word.contains("peeridentity")
         } else {
-            (key.is_access_control() || key.is_udp_switch()) && has_same_suffix(key)
+            // Spring's names below `ssl`, such as `enabled`, are too common to be a hint.
+            key.guards_access() && !key.spec.name.starts_with("ssl.") && has_same_suffix(key)
         }
     };
     let is_management = word.starts_with("management");

@@ -103,38 +103,39 @@ impl SettingKey {
         matches!(self.spec.kind, ValueKind::IdentityRule(_))
     }
 
-    /// Returns whether the key is a token, an identity rule or the revocation file.
-    pub(crate) fn is_access_control(&self) -> bool {
-        let suffixes = [".token", ".tokenFile", ".revokedCertificatesPath"];
-        self.is_identity_rule() || suffixes.iter().any(|suffix| self.path.ends_with(suffix))
+    /// Returns whether a node may be less secure if the value of the key is lost. Such a value must
+    /// not get lost silently, through an empty text, a wrong section or the section of the other
+    /// kind of node.
+    ///
+    /// All settings for TLS count, so that a new one does too. The exceptions cannot get lost
+    /// silently: the switch has its own checks, and a node does not start without its credentials.
+    pub(crate) fn guards_access(&self) -> bool {
+        if let Some(name) = self.security_name() {
+            let exceptions = ["enabled", "certificateChain", "keyStore", "privateKey"];
+            return !exceptions.iter().any(|start| name.starts_with(start));
+        }
+        let name = self.spec.name;
+        (name.starts_with("ssl.") && !self.spec.is_secret)
+            || name.starts_with("token")
+            || self.is_udp_switch()
     }
 
-    /// Returns whether the default of the key can be less secure than a value. A missing secret
-    /// often arrives as an empty text, so an empty text never resets such a setting.
-    pub(crate) fn rejects_blank(&self) -> bool {
-        let suffixes = [
-            ".clientAuth",
-            ".dialBack",
-            ".filePermissions",
-            ".hostnameVerification",
-            ".onCertificateExpiry",
-            ".requirePostQuantum",
-            ".ssl.certificate",
-            ".ssl.certificatePrivateKey",
-            ".ssl.enabled",
-            ".ssl.keyStore",
-            ".ssl.trustCertificate",
-            ".systemRoots",
-            ".trustedCertificatesPath",
-            ".udpEnabled",
-        ];
-        self.is_access_control() || suffixes.iter().any(|suffix| self.path.ends_with(suffix))
+    /// Returns whether the key has an effect only with TLS between nodes.
+    pub(crate) fn needs_tls(&self) -> bool {
+        let without_tls = ["enabled", "dialBack", "handshakeTimeout", "reloadInterval"];
+        let name = self.security_name();
+        name.is_some_and(|name| !without_tls.contains(&name))
     }
 
-    /// Returns whether the key is about authentication or encryption.
-    pub(crate) fn is_security(&self) -> bool {
-        let parts = [".security.", ".ssl."];
-        parts.iter().any(|part| self.path.contains(part))
+    /// Returns whether `text` means the same as the default of the key.
+    pub(crate) fn is_default(&self, text: &str) -> bool {
+        let SettingSpec { kind, default, .. } = self.spec;
+        !default.is_empty() && kind.parse(text.trim()) == kind.parse(default)
+    }
+
+    /// Returns the path below `security`, if the key is in that section.
+    fn security_name(&self) -> Option<&str> {
+        Some(self.path.split_once(".security.")?.1)
     }
 
     /// Returns whether a node must not start with the default because a placeholder is empty.

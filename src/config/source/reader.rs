@@ -22,7 +22,7 @@ use phalanx_trust::is_inline_pem_or_der;
 #[derive(Clone, Debug)]
 pub(crate) struct RawSettingValue {
     pub(crate) key: &'static SettingKey,
-    /// See [`schema::Name::rank`].
+    /// See [`schema::SettingKeySpelling::rank`].
     rank: usize,
     pub(crate) source: SettingSource,
     /// The whole text under `None`, or the elements of a list by their numbers, each with its
@@ -41,9 +41,7 @@ pub(crate) enum ValueSyntax {
     EmptyList,
     /// A key of YAML or JSON without a value.
     Null,
-    /// A scalar of YAML or JSON with a placeholder.
-    Placeholder,
-    /// Any other scalar of YAML or JSON.
+    /// A scalar of YAML or JSON.
     Scalar,
     /// An environment variable.
     Variable,
@@ -234,8 +232,6 @@ impl<'a> ConfigSourceReader<'a> {
                     ValueSyntax::EmptyList
                 } else if leaf.is_null {
                     ValueSyntax::Null
-                } else if leaf.text.contains("${") {
-                    ValueSyntax::Placeholder
                 } else {
                     ValueSyntax::Scalar
                 };
@@ -266,9 +262,9 @@ impl<'a> ConfigSourceReader<'a> {
         name_source: &SettingSource,
     ) {
         let found = schema::find(name, self.section);
-        let rejects_blank = found.is_some_and(|found| found.key.rejects_blank());
+        let guards_access = found.is_some_and(|found| found.key.guards_access());
         let expanded = match self.placeholders {
-            Some(placeholders) if rejects_blank => placeholders.expand_non_empty(text),
+            Some(placeholders) if guards_access => placeholders.expand_non_empty(text),
             Some(placeholders) => placeholders.expand(text),
             None => Ok(text.to_owned()),
         };
@@ -332,7 +328,7 @@ impl<'a> ConfigSourceReader<'a> {
         let mut unset = unset.map(|missing| format!("{missing} has no value"));
         let is_intended =
             syntax == ValueSyntax::Null || (syntax == ValueSyntax::EmptyList && key.spec.is_list);
-        if rejects_blank && source.is_file() && !is_intended && text.trim().is_empty() {
+        if guards_access && source.is_file() && !is_intended && text.trim().is_empty() {
             unset.get_or_insert_with(|| "is empty".to_owned());
         }
         if key.is_tls_switch()
@@ -376,7 +372,7 @@ impl<'a> ConfigSourceReader<'a> {
         if rank(&loser) < rank(existing) {
             std::mem::swap(existing, &mut loser);
         }
-        let is_reported = key.is_access_control() && loser.syntax == ValueSyntax::Variable;
+        let is_reported = key.guards_access() && loser.syntax == ValueSyntax::Variable;
         if loser.is_blank() && !is_reported {
             return;
         }

@@ -35,6 +35,11 @@ fn names() -> Vec<(Role, &'static SettingKey, &'static str)> {
         ".dialBack",
         ".filePermissions",
         ".onCertificateExpiry",
+        ".trustAgeMax",
+        ".trustOverlap",
+        ".keyRotationInterval",
+        ".handshakeTimeout",
+        ".reloadInterval",
     ];
     let mut names = Vec::new();
     for section in [Role::Broker, Role::Gateway] {
@@ -57,6 +62,7 @@ fn valid_value(key: &SettingKey) -> &'static str {
             .iter()
             .rfind(|word| **word != key.spec.default)
             .unwrap(),
+        ValueKind::Duration { .. } => "5m",
         ValueKind::Path => "/etc/phalanx/file",
         ValueKind::IdentityRule(IdentityRuleKind::Ip) => "10.0.0.1",
         ValueKind::IdentityRule(IdentityRuleKind::Uri) => "spiffe://example.org/node",
@@ -200,11 +206,44 @@ fn empty_env_var_cannot_remove_join_token() {
 }
 
 #[test]
-fn empty_placeholder_warns_that_security_default_applies() {
+fn empty_placeholder_cannot_reset_security_duration() {
     for end in ["security.trustAgeMax", "security.trustOverlap"] {
         let yaml = format!("zeebe.broker.network.{end}: ${{X:}}");
-        let (_, warnings) = load_values(Role::Broker, &yaml, &[]).unwrap();
-        assert!(warnings.contains("has its default"), "{end}: {warnings}");
+        let error = load_values(Role::Broker, &yaml, &[]).unwrap_err();
+        assert!(error.contains("has no value"), "{end}: {error}");
+    }
+}
+
+#[test]
+fn every_guard_of_other_role_warns() {
+    for (section, key, _) in names().into_iter().filter(|it| it.1.section.is_some()) {
+        let other = match section {
+            Role::Broker => Role::Gateway,
+            Role::Gateway => Role::Broker,
+        };
+        let warns = |value: &str| {
+            let (_, warnings) = load_values(other, "", &[(&key.variable, value)]).unwrap();
+            warnings.contains(&format!("so this {other} ignores it"))
+        };
+        assert!(warns(valid_value(key)), "{}", key.path);
+        assert!(!warns(key.spec.default), "{}", key.path);
+    }
+}
+
+#[test]
+fn every_tls_guard_warns_without_tls() {
+    let work_without_tls = ["dialBack", "handshakeTimeout", "reloadInterval"];
+    for (section, key, name) in names() {
+        if !key.path.contains(".security.") {
+            continue;
+        }
+        let warns = |value: &str| {
+            let (_, warnings) = load_values(section, "", &[(name, value)]).unwrap();
+            warnings.contains("has no effect, because")
+        };
+        let needs_tls = !work_without_tls.contains(&key.spec.name);
+        assert_eq!(warns(valid_value(key)), needs_tls, "{name}");
+        assert!(!warns(key.spec.default), "{name}");
     }
 }
 
@@ -222,9 +261,11 @@ fn empty_security_setting_in_file_is_rejected() {
             }
         }
         let (_, warnings) = load_values(section, &format!("{name}:"), &[]).unwrap();
-        let is_warned = warnings.contains("is empty, so it has no effect");
-        assert_eq!(is_warned, key.is_access_control(), "{name}: {warnings}");
-        assert_eq!(warnings.lines().count(), usize::from(is_warned), "{name}");
+        assert!(
+            warnings.contains("is empty, so it has no effect"),
+            "{name}: {warnings}"
+        );
+        assert_eq!(warnings.lines().count(), 1, "{name}");
     }
 }
 
