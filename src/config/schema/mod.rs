@@ -1,8 +1,8 @@
 //! The table of settings, with every name that Phalanx reads, and every name of Zeebe that it
 //! ignores.
 //!
-//! Variables, suggestions, `phalanx config env`, the options of a node and the checks of the
-//! example file come from it. A row can belong to several sections. Names and defaults are Zeebe's.
+//! Variables, suggestions, `phalanx config env`, the options of a node and the tables of the
+//! reference come from it. A row can belong to several sections. Names and defaults are Zeebe's.
 
 mod key;
 #[rustfmt::skip]

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use super::schema::{self, SettingKey};
 use super::*;
-use crate::source::{flatten, yaml};
+use crate::source::yaml;
 use crate::value::parse;
 use phalanx_gossip::member::Role;
 use phalanx_messages::Compression;
@@ -234,17 +234,16 @@ fn example_config_equals_defaults() {
     for section in SECTIONS {
         let defaults = load(section, None, std::iter::empty()).unwrap();
         let example = load(section, Some(Path::new(EXAMPLE)), std::iter::empty()).unwrap();
-        // The example explicitly switches TLS off, and sets the size of the cluster. The defaults
-        // do not.
-        let [ours, expected] = [&example, &defaults].map(|loaded| {
-            let mut node = loaded.node.clone();
-            node.explicit_plaintext = false;
-            node.voters.clear();
-            format!("{node:?}")
-        });
-        assert_eq!(ours, expected);
+        assert_eq!(
+            format!("{:?}", example.node),
+            format!("{:?}", defaults.node)
+        );
         assert_eq!(example.admin, defaults.admin);
-        assert!(example.warnings.is_empty(), "{:?}", example.warnings);
+        // The TLS switch is not set, so a copy warns until somebody has decided.
+        let [warning] = &example.warnings[..] else {
+            panic!("{:?}", example.warnings);
+        };
+        assert!(warning.to_string().contains(PLAINTEXT), "{warning}");
         for (ours, expected) in example.settings.entries().zip(defaults.settings.entries()) {
             assert_eq!((ours.key, ours.value), (expected.key, expected.value));
         }
@@ -252,29 +251,43 @@ fn example_config_equals_defaults() {
 }
 
 #[test]
-fn example_config_lists_every_key_and_env_var() {
-    let mut text = fs::read_to_string(EXAMPLE).unwrap();
-    // These keys are comments, because they cause a warning if they have no value.
-    for name in ["token:", "tokenFile:", "revokedCertificatesPath:"] {
-        text = text.replace(&format!("# {name}"), name);
-    }
-    let root = yaml::parse(&text).unwrap();
-    let lines: Vec<&str> = text.lines().map(str::trim).collect();
+fn example_config_is_valid_when_uncommented() {
+    let uncomment = |line: &str| {
+        let comment = line.trim_start().strip_prefix("# ").unwrap_or_default();
+        let key = comment.split_once(": ").map(|(key, _)| key);
+        match key {
+            Some(key) if key.chars().all(|c| c.is_ascii_alphabetic()) => line.replacen("# ", "", 1),
+            _ => line.to_owned(),
+        }
+    };
+    let text = fs::read_to_string(EXAMPLE).unwrap();
+    let lines: Vec<_> = text.lines().map(uncomment).collect();
+    assert!(lines.len() <= 110, "the reference is the place for more");
+    let root = yaml::parse(&lines.join("\n")).unwrap();
     for section in SECTIONS {
-        let leaves = flatten::leaves(&root);
+        let file = Path::new(EXAMPLE);
+        let loaded = load_mappings(section, file, &[&root], std::iter::empty()).unwrap();
+        assert!(loaded.warnings.is_empty(), "{:?}", loaded.warnings);
+        assert!(loaded.node.security.is_some() && loaded.node.token.is_some());
+    }
+}
+
+#[test]
+fn reference_and_config_show_have_every_setting() {
+    let reference = fs::read_to_string(TABLE).unwrap();
+    for section in SECTIONS {
+        let loaded = load(section, None, std::iter::empty()).unwrap();
+        let shown: Vec<_> = loaded.settings.entries().map(|entry| entry.key).collect();
         for key in schema::keys_of(section) {
-            let is_present = leaves.iter().any(|leaf| leaf.path.starts_with(&key.path));
-            assert!(is_present, "{} is missing", key.path);
-            let comment = format!("# {}", key.variable);
-            let at = lines
-                .iter()
-                .position(|line| *line == comment)
-                .unwrap_or_else(|| panic!("{} is missing", key.variable));
-            let name = key.path.rsplit('.').next().unwrap();
+            let is_shown = shown.contains(&key.path) || shown.contains(&format!("{}[0]", key.path));
+            assert!(is_shown, "config show lacks {}", key.path);
+            // The reference shortens the variables that gateways share with brokers.
+            let short = key.variable.trim_start_matches("ZEEBE_GATEWAY_CLUSTER_");
+            let is_listed = |name: &str| reference.contains(&format!("`{name}`"));
             assert!(
-                lines[at + 1].starts_with(&format!("{name}:")),
-                "{}",
-                lines[at + 1]
+                is_listed(&key.variable) || is_listed(short),
+                "the reference lacks {}",
+                key.variable
             );
         }
     }
