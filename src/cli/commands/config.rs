@@ -6,7 +6,7 @@ use clap::{Subcommand, ValueEnum};
 use serde::Serialize;
 
 use crate::client::block_on;
-use crate::daemon::log;
+use crate::daemon::log::{self, WarningCollector};
 use crate::daemon::start_failure::{from_admin_error, from_start_error};
 use crate::settings::SettingArgs;
 use crate::term::exit::ExitStatus;
@@ -125,49 +125,61 @@ pub(crate) fn check(
         settings_only,
     }: &ConfigCheckArgs,
 ) -> ExitStatus {
-    let (exit, report) = match input.load() {
-        Ok(mut loaded) => {
-            let errors = if *settings_only {
-                Vec::new()
-            } else {
-                loaded.warnings.extend(unresolved_advertised_host(&loaded));
-                block_on(start_errors(input.section.into(), &loaded))
-            };
-            // An error names only the first file that is missing.
-            let is_reported = |key: &SettingKey| errors.iter().any(|it| it.contains(&key.path));
-            let mut missing = loaded.missing_files();
-            missing.retain(|file| !file.setting.is_some_and(is_reported));
-            loaded.warnings.extend(missing);
-            report_warnings(&loaded.warnings);
-            for error in &errors {
-                eprintln!("error: {error}");
-            }
-            let report = ConfigCheckReport::new(errors, &loaded.warnings);
-            let exit = if report.ok {
-                ExitStatus::Success
-            } else {
-                ExitStatus::Usage
-            };
-            (exit, report)
-        }
-        Err(error) => {
-            let exit = report_error(&error);
-            (
-                exit,
-                ConfigCheckReport::new(error_lines(&error), warnings(&error)),
-            )
-        }
+    let (errors, warnings) = match input.load() {
+        Ok(loaded) => findings(input.section.into(), loaded, *settings_only),
+        Err(error) => (error_lines(&error), lines(warnings(&error))),
+    };
+    for warning in &warnings {
+        eprintln!("warning: {warning}");
+    }
+    for error in &errors {
+        eprintln!("error: {error}");
+    }
+    let ok = errors.is_empty();
+    let report = ConfigCheckReport {
+        ok,
+        errors,
+        warnings,
     };
     let printed = match input.format {
         OutputFormat::Json => print_json(&report),
         OutputFormat::Human if report.ok => print("the configuration is valid"),
         OutputFormat::Human => ExitStatus::Success,
     };
-    if printed == ExitStatus::Success {
-        exit
-    } else {
-        printed
+    match printed {
+        ExitStatus::Success if !ok => ExitStatus::Usage,
+        printed => printed,
     }
+}
+
+/// Returns the errors and the warnings for valid settings. Unless `settings_only` is true, it runs
+/// the code of a start and collects its log, so that it misses no warning of a start.
+fn findings(
+    role: Role,
+    mut loaded: LoadedConfig,
+    settings_only: bool,
+) -> (Vec<String>, Vec<String>) {
+    let log = WarningCollector::install();
+    let mut errors = Vec::new();
+    if !settings_only {
+        loaded.warnings.extend(unresolved_advertised_host(&loaded));
+        errors = block_on(start_errors(role, &loaded));
+    }
+    // An error names only the first file that is missing.
+    let is_reported = |key: &SettingKey| errors.iter().any(|it| it.contains(&key.path));
+    let mut missing = loaded.missing_files();
+    missing.retain(|file| !file.setting.is_some_and(is_reported));
+    let warnings = [
+        lines(&loaded.warnings),
+        lines(&missing),
+        log.lines().clone(),
+    ]
+    .concat();
+    (errors, warnings)
+}
+
+fn lines(diagnostics: &[Diagnostic]) -> Vec<String> {
+    diagnostics.iter().map(Diagnostic::to_string).collect()
 }
 
 /// Returns the errors with which the log, the node and its management port would fail to start.
@@ -223,16 +235,6 @@ impl From<ConfigSection> for Role {
         match section {
             ConfigSection::Broker => Self::Broker,
             ConfigSection::Gateway => Self::Gateway,
-        }
-    }
-}
-
-impl ConfigCheckReport {
-    fn new(errors: Vec<String>, warnings: &[Diagnostic]) -> Self {
-        Self {
-            ok: errors.is_empty(),
-            errors,
-            warnings: warnings.iter().map(Diagnostic::to_string).collect(),
         }
     }
 }

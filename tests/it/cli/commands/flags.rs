@@ -182,6 +182,31 @@ fn config_check_finds_start_failures() {
 }
 
 #[test]
+fn config_check_prints_warnings_of_start() {
+    let fixture = BrokerFixture::new(1);
+    let mut variables = fixture.variables(0, &fixture.certificates()[0], &[0]);
+    variables.extend([
+        (
+            "ZEEBE_BROKER_NETWORK_SECURITY_PEERIDENTITY_COMMONNAME",
+            "CN=node0".to_owned(),
+        ),
+        ("MANAGEMENT_SERVER_TOKEN", "changeme".to_owned()),
+    ]);
+    let (code, out, err) = run(phalanx(&variables).args(["config", "check", "-o", "json"]));
+    assert_eq!(code, Some(0), "{err}");
+    for words in [
+        "matches no identity rule",
+        "made for development",
+        "easy to guess",
+    ] {
+        assert!(
+            out.contains(words) && err.contains(words),
+            "{words}: {out}{err}"
+        );
+    }
+}
+
+#[test]
 fn certs_inspect_config_reads_environment() {
     let fixture = BrokerFixture::new(1);
     let variables = fixture.variables(0, &fixture.certificates()[0], &[0]);
