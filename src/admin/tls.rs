@@ -40,6 +40,7 @@ impl AdminCertificate {
         let options = tls.trust.clone();
         let now = wall_clock();
         let clients = tls.clients.clone();
+        watched_files(&options, clients.as_ref()).check_no_pipes()?;
         let (trust, warnings) = TlsContext::load(&options, now)?;
         let server_config = build_server_config(&trust, clients.as_ref())?;
         for warning in warnings.iter().filter(|warning| !warning.is_about_peers()) {
@@ -122,9 +123,13 @@ fn build_server_config(
 
 /// Returns a hash of the files, which shows changes.
 fn hash_files(options: &TlsConfig, clients: Option<&ClientCertConfig>) -> [u8; 32] {
-    let options = TlsConfig {
+    watched_files(options, clients).contents_sha256()
+}
+
+/// Returns the files of the certificate together with the CAs of the clients.
+fn watched_files(options: &TlsConfig, clients: Option<&ClientCertConfig>) -> TlsConfig {
+    TlsConfig {
         trusted_certificates: clients.map(|clients| clients.authorities.clone()),
         ..options.clone()
-    };
-    options.contents_sha256()
+    }
 }

@@ -5,6 +5,7 @@ use super::schema::{self, Setting};
 use super::settings::Settings;
 use crate::admin::{AdminConfig, AdminTlsConfig};
 use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::source::origin::SettingSource;
 use crate::value::contact_point::ContactScheme;
 use crate::value::kind::{is_loopback, is_wildcard};
 use phalanx_gossip::member::{MemberId, Role};
@@ -209,7 +210,8 @@ impl<'a> ConfigValidator<'a> {
         }
     }
 
-    /// Adds ten times the offset to each port. 0 stands for a free port and stays 0.
+    /// Adds ten times the offset to each port. 0 stands for a free port and stays 0. The port of a
+    /// flag stays too, because flags override all other settings.
     fn shift_ports(&mut self, node: &mut NodeConfig) {
         let offset = self.setting(".portOffset");
         for (suffix, port) in [
@@ -217,7 +219,8 @@ impl<'a> ConfigValidator<'a> {
             (".advertisedPort", node.advertised_port.as_mut()),
             (".quic.port", node.quic_port.as_mut()),
         ] {
-            let Some(port) = port.filter(|port| **port != 0) else {
+            let is_flag = matches!(self.setting(suffix).source, SettingSource::Flag { .. });
+            let Some(port) = port.filter(|port| **port != 0 && !is_flag) else {
                 continue;
             };
             match u16::try_from(i64::from(*port) + 10 * offset.int()) {

@@ -1,7 +1,7 @@
 //! Connects to a management port, which may require a token.
 
+use std::env;
 use std::sync::Arc;
-use std::{env, fs};
 
 use http_body_util::Full;
 use hyper::Uri;
@@ -19,6 +19,7 @@ use tokio_rustls::TlsConnector;
 use zeroize::Zeroizing;
 
 use super::ClientErrorKind;
+use phalanx_config::source::read_text;
 use phalanx_trust::read_certificates;
 
 const TOKEN_VAR: &str = "PHALANX_ADMIN_TOKEN";
@@ -71,7 +72,7 @@ pub(super) fn token() -> Result<Option<(&'static str, HeaderValue)>, ClientError
                     file.display()
                 ))
             };
-            (TOKEN_FILE_VAR, fs::read_to_string(&file).map_err(failed)?)
+            (TOKEN_FILE_VAR, read_text(file.as_ref()).map_err(failed)?)
         }
         (Err(_), None) => return Ok(None),
     };

@@ -49,7 +49,7 @@ pub(crate) struct RunArgs {
     #[command(flatten)]
     settings: SettingArgs,
     /// The level of the log: error, warn, info, debug or trace, or a list such as
-    /// info,phalanx_node=debug (default: PHALANX_LOG, RUST_LOG or info).
+    /// info,phalanx_node=debug (default: PHALANX_LOG, ZEEBE_LOG_LEVEL, RUST_LOG or info).
     #[arg(long, value_name = "LEVEL")]
     log_level: Option<String>,
     /// The format of the log on standard error.

@@ -179,33 +179,66 @@ impl Visit for LogFieldVisitor<'_> {
     }
 }
 
-/// Reads which events are logged: a level, or `target=level`, with commas between.
+/// Reads which events are logged: a level, or `target=level`, with commas between. Targets that the
+/// filter does not name keep the level info, because `RUST_LOG` may be meant for another program.
 pub(crate) fn filter(flag: Option<&str>) -> Result<Targets, String> {
     let set = |variable| env::var(variable).ok().filter(|filter| !filter.is_empty());
-    let found = flag
+    let (variable, filter) = flag
         .map(|filter| ("--log-level", filter.to_owned()))
         .or_else(|| {
             FILTER_VARS
                 .into_iter()
                 .find_map(|variable| Some((variable, set(variable)?)))
-        });
-    let Some((variable, filter)) = found else {
-        return Ok(Targets::new().with_default(LevelFilter::INFO));
-    };
+        })
+        .unwrap_or_default();
     let mut parts = filter
         .split(',')
         .map(str::trim)
         .filter(|part| !part.is_empty());
-    let add = |targets: Targets, part: &str| {
-        // Every target begins with an empty text.
-        let (target, level) = part.split_once('=').unwrap_or(("", part));
-        Some(targets.with_target(target, level.parse::<LevelFilter>().ok()?))
+    let add = |targets: Targets, part: &str| match part.split_once('=') {
+        Some((target, level)) => Some(targets.with_target(target, parse_level(level)?)),
+        None => Some(targets.with_default(parse_level(part)?)),
     };
-    parts.try_fold(Targets::new(), add).ok_or_else(|| {
+    let default = Targets::new().with_default(LevelFilter::INFO);
+    parts.try_fold(default, add).ok_or_else(|| {
         format!(
             "{variable}: {filter:?} is not a log filter; write a level such as info, or a list such as info,phalanx=debug"
         )
     })
 }
 
-const FILTER_VARS: [&str; 2] = ["PHALANX_LOG", "RUST_LOG"];
+/// Parses a level. Zeebe has two more than `tracing`.
+fn parse_level(text: &str) -> Option<LevelFilter> {
+    match text.to_ascii_lowercase().as_str() {
+        "all" => Some(LevelFilter::TRACE),
+        "fatal" => Some(LevelFilter::ERROR),
+        level => level.parse().ok(),
+    }
+}
+
+const FILTER_VARS: [&str; 3] = ["PHALANX_LOG", "ZEEBE_LOG_LEVEL", "RUST_LOG"];
+
+#[cfg(test)]
+mod tests {
+    use tracing::Level;
+
+    use super::*;
+
+    #[test]
+    fn log_filter_keeps_info_for_unnamed_targets() {
+        for (text, level, is_enabled) in [
+            ("myapp=debug", Level::INFO, true),
+            ("myapp=debug", Level::DEBUG, false),
+            ("myapp=debug,error", Level::WARN, false),
+            ("phalanx=debug", Level::DEBUG, true),
+            ("FATAL", Level::WARN, false),
+        ] {
+            let filter = filter(Some(text)).unwrap();
+            assert_eq!(
+                filter.would_enable("phalanx_node", &level),
+                is_enabled,
+                "{text}"
+            );
+        }
+    }
+}

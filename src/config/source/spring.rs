@@ -23,7 +23,7 @@ pub(crate) fn read(
     variables: &EnvVars,
     files: &mut Vec<ParsedConfigFile>,
 ) -> Result<(), ConfigError> {
-    let text = fs::read_to_string(file).map_err(|cause| ConfigError::Read {
+    let text = super::read_text(file).map_err(|cause| ConfigError::Read {
         file: path::absolute(file).unwrap_or_else(|_| file.to_owned()),
         cause,
     })?;

@@ -114,9 +114,11 @@ impl ValueKind {
             Self::Choice(choices) => {
                 parse::choice(text, choices).map(|word| SettingValue::Text(word.to_owned()))
             }
-            Self::ContactPoint => Some(SettingValue::ContactPoint(
-                text.parse().map_err(ValueError::new)?,
-            )),
+            Self::ContactPoint => {
+                let contact: ContactUrl = text.parse().map_err(ValueError::new)?;
+                check_numeric_host(&contact.point.host)?;
+                Some(SettingValue::ContactPoint(contact))
+            }
             Self::Duration { min, max } => {
                 let value = parse::duration(text);
                 if let Some(number @ 1..) = parse::integer(text)
@@ -131,6 +133,7 @@ impl ValueKind {
             }
             Self::Host => {
                 let host = contact_point::parse_host(text).map_err(ValueError::new)?;
+                check_numeric_host(host)?;
                 Some(SettingValue::Text(host.to_owned()))
             }
             Self::Int { .. } if text.contains("://") => {
@@ -242,6 +245,18 @@ impl Serialize for SettingValue {
 
 /// The longest [`ValueKind::ClusterName`], in bytes.
 const NAME_LEN_MAX: usize = 128;
+
+/// Refuses a host that has only digits and dots, unless it is an IPv4 address in the usual form.
+/// The system would take the port `26502` for the address 0.0.103.134.
+fn check_numeric_host(host: &str) -> Result<(), ValueError> {
+    let is_numeric = host.chars().all(|c| c.is_ascii_digit() || c == '.');
+    if is_numeric && host.parse::<IpAddr>().is_err() {
+        return Err(ValueError::new(
+            "it is neither a name nor an IP address. In a flag, a port alone is written as :PORT",
+        ));
+    }
+    Ok(())
+}
 
 /// Returns whether only this machine can reach `host`. Names other than `localhost` may resolve to
 /// any address.

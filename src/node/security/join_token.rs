@@ -1,10 +1,11 @@
 //! The configured join token. This module reads and checks it, and never prints it.
 
 use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, Read};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fs, io};
 
 use serde::Deserialize;
 use tokio::sync::Notify;
@@ -12,12 +13,11 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use zeroize::Zeroizing;
 
-use phalanx_gossip::wire::codec::truncate_str;
 use phalanx_protocol::crypto::{JoinToken, TOKEN_LEN_MAX, TokenError};
 use phalanx_time::ErrorChain;
 use phalanx_trust::Secret;
 
-/// The maximum number of bytes that are kept from a file. This is enough for two tokens and some
+/// The maximum number of bytes that are read from a file. This is enough for two tokens and some
 /// comments.
 const FILE_LEN_MAX: usize = 4 * TOKEN_LEN_MAX;
 /// The shortest token that causes no warning, in bytes.
@@ -98,7 +98,8 @@ impl JoinTokenSource {
     }
 
     /// Reads the file again at intervals, and on each signal of `signal`. Passes on each new token.
-    /// If the file has no valid token, the old one stays.
+    /// If the file has no valid token, the old one stays. A pipe is not read again, because it has
+    /// its content only once.
     #[doc(hidden)]
     pub async fn watch(
         self,
@@ -109,7 +110,11 @@ impl JoinTokenSource {
         apply: impl Fn(JoinToken),
     ) {
         let mut last = Ok(current);
-        while let Self::File(_) = self {
+        let is_regular = matches!(&self, Self::File(file) if file.is_file());
+        if !is_regular {
+            return;
+        }
+        loop {
             // Both the interval and the signal are reasons to read the file.
             let _ = timeout(interval, signal.notified()).await;
             let source = self.clone();
@@ -140,11 +145,20 @@ fn read(file: &PathBuf) -> Result<Zeroizing<String>, TokenLoadError> {
         file: file.clone(),
         source,
     };
-    let bytes = Zeroizing::new(fs::read(file).map_err(failed)?);
-    let text = std::str::from_utf8(&bytes)
-        .map_err(|error| failed(io::Error::new(io::ErrorKind::InvalidData, error)))?;
-    // If the file is something else, it may be long. Only its start is kept.
-    Ok(Zeroizing::new(truncate_str(text, FILE_LEN_MAX).to_owned()))
+    // The path may lead to something without an end. The buffer never grows, because that would
+    // leave a copy of the token in memory.
+    let mut bytes = Zeroizing::new(Vec::with_capacity(FILE_LEN_MAX + 1));
+    let mut start = File::open(file).map_err(failed)?.take(FILE_LEN_MAX as u64);
+    let len = start.read_to_end(&mut bytes).map_err(failed)?;
+    let text = match std::str::from_utf8(&bytes) {
+        // The limit has cut a character in two.
+        Err(error) if len == FILE_LEN_MAX && error.error_len().is_none() => {
+            std::str::from_utf8(&bytes[..error.valid_up_to()])
+        }
+        text => text,
+    };
+    let text = text.map_err(|error| failed(io::Error::new(io::ErrorKind::InvalidData, error)))?;
+    Ok(Zeroizing::new(text.to_owned()))
 }
 
 /// Returns why a token is easy to guess, or `None`.
@@ -207,7 +221,7 @@ mod tests {
     fn token_is_first_line_of_file() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("token");
-        fs::write(&file, "8d6bff1b2c0e4a7f93\r\n# a note\n").unwrap();
+        std::fs::write(&file, "8d6bff1b2c0e4a7f93\r\n# a note\n").unwrap();
         let token = JoinTokenSource::File(file).read().unwrap();
         assert_eq!(token, JoinToken::new("8d6bff1b2c0e4a7f93").unwrap());
     }

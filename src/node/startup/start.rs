@@ -318,6 +318,7 @@ async fn load_tls(
         Some(NodeSecurity::Loaded(tls)) => return Ok((Some(clock.with_runtime(tls)), None)),
         Some(NodeSecurity::Files(files)) => files,
     };
+    files.check_no_pipes()?;
     let (tls, warnings, contents) = loop {
         let contents = files.contents_sha256();
         match TlsContext::load(files, clock.wall()) {

@@ -27,7 +27,7 @@ mod spec;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use std::{fmt, fs, io};
+use std::{fmt, io};
 
 use serde_json::{Value as Json, json};
 use serde_saphyr::{Error as YamlError, UserMessageFormatter};
@@ -66,6 +66,7 @@ pub(crate) use spec::chaos::FaultMix;
 
 use crate::NodeId;
 use phalanx_config::ConfigError;
+use phalanx_config::source::read_text;
 use spec::selector::NodeTable;
 
 /// The reason why a scenario cannot run.
@@ -279,7 +280,7 @@ impl LoadedScenario {
     ///
     /// [`ScenarioError`] names the first mistake.
     pub fn load(file: &Path) -> Result<Self, ScenarioError> {
-        let text = fs::read_to_string(file).map_err(|cause| ScenarioError::Read {
+        let text = read_text(file).map_err(|cause| ScenarioError::Read {
             file: file.to_owned(),
             cause,
         })?;

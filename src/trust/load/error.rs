@@ -125,6 +125,11 @@ pub enum CertLoadErrorKind {
         "it is a directory, not a file. Docker makes an empty directory if the source of a mount does not exist"
     )]
     IsDirectory,
+    /// The path belongs to a pipe.
+    #[error(
+        "it is a pipe, but the node reads its files again to find changes. Use a regular file, on tmpfs if it must not be on a disk"
+    )]
+    IsPipe,
     /// The private key does not belong to the first certificate of the chain file.
     #[error("it does not belong to the first certificate of {chain}, {subject}{}", KeyMismatchSuffix(.owner))]
     KeyMismatch {
@@ -328,7 +333,7 @@ impl CertLoadErrorKind {
             Self::NoKey { .. } => "no-key",
             Self::NoSystemRoots { .. } => "no-system-roots",
             Self::SystemRootsWithoutContactPoints => "system-roots-without-contact-points",
-            Self::IsDirectory | Self::UnreadableFile(_) => "unreadable-file",
+            Self::IsDirectory | Self::IsPipe | Self::UnreadableFile(_) => "unreadable-file",
             Self::Unusable(cause) => cause.reason(),
             Self::UnsupportedEncryption { .. } => "unsupported-encryption",
             Self::UnsupportedKey { .. } => "unsupported-key",

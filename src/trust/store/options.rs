@@ -194,23 +194,54 @@ impl TlsConfig {
     /// file that cannot be read counts as empty.
     #[must_use]
     pub fn contents_sha256(&self) -> [u8; 32] {
+        let digests = self.files().map(|(source, file)| {
+            let read = CertInput::read(source, file);
+            read.map_or([0; 32], |input| certificate::sha256(input.bytes()))
+        });
+        certificate::sha256(&digests.collect::<Vec<_>>().concat())
+    }
+
+    /// Checks that no file is a pipe. A node reads its files again to find changes, but a pipe has
+    /// its content only once.
+    ///
+    /// # Errors
+    ///
+    /// [`CertLoadError`] for the first pipe.
+    #[doc(hidden)]
+    pub fn check_no_pipes(&self) -> Result<(), CertLoadError> {
+        match self.files().find(|(_, file)| is_pipe(file)) {
+            Some((cert_source, file)) => Err(CertLoadError {
+                cert_source,
+                file: Some(file.clone()),
+                kind: CertLoadErrorKind::IsPipe,
+            }),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns all files, each with its purpose.
+    fn files(&self) -> impl Iterator<Item = (CertSource, &PathBuf)> {
         let passphrase = match &self.passphrase {
             Some(Passphrase::File(file)) => Some(file),
             _ => None,
         };
         let store = self.key_store.as_ref().map(|store| &store.file);
-        let files = [&self.certificate_chain, &self.private_key];
-        let digests = files
-            .into_iter()
-            .chain(store)
-            .chain(passphrase)
-            .chain(&self.trusted_certificates)
-            .chain(&self.revoked_certificates)
-            .map(|file| {
-                let read = CertInput::read(CertSource::CertificateChain, file);
-                read.map_or([0; 32], |input| certificate::sha256(input.bytes()))
-            });
-        certificate::sha256(&digests.collect::<Vec<_>>().concat())
+        [
+            (CertSource::CertificateChain, Some(&self.certificate_chain)),
+            (CertSource::PrivateKey, Some(&self.private_key)),
+            (CertSource::KeyStore, store),
+            (CertSource::Passphrase, passphrase),
+            (
+                CertSource::TrustedCertificates,
+                self.trusted_certificates.as_ref(),
+            ),
+            (
+                CertSource::RevokedCertificates,
+                self.revoked_certificates.as_ref(),
+            ),
+        ]
+        .into_iter()
+        .filter_map(|(source, file)| Some((source, file?)))
     }
 
     /// Returns the file in which an operator lists CAs.
@@ -257,6 +288,17 @@ impl TlsConfig {
             KeyPermissionPolicy::Warn => Ok(Some(TlsWarning::ExposedKey { file, mode })),
         }
     }
+}
+
+#[cfg(unix)]
+fn is_pipe(file: &Path) -> bool {
+    use std::os::unix::fs::FileTypeExt;
+    file.metadata().is_ok_and(|it| it.file_type().is_fifo())
+}
+
+#[cfg(not(unix))]
+const fn is_pipe(_: &Path) -> bool {
+    false
 }
 
 /// The serialized form of [`Passphrase`]. It is untagged, because the error of a tagged enum would

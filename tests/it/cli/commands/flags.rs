@@ -89,6 +89,78 @@ fn bind_flag_keeps_advertised_host() {
 }
 
 #[test]
+fn port_offset_does_not_move_flags() {
+    let fixture = BrokerFixture::new(1);
+    let address = format!("127.0.0.1:{}", fixture.port(0));
+    let offset = [("ZEEBE_BROKER_NETWORK_PORTOFFSET", "2".to_owned())];
+    let (_, out, err) =
+        run(phalanx(&offset).args(["doctor", "--bind", &address, "--advertise", &address]));
+    let expected = format!("bound to {address}, advertises {address}");
+    assert!(out.contains(&expected), "{out}{err}");
+}
+
+#[test]
+fn bare_number_is_not_a_host() {
+    for flag in [
+        "--advertise=26502",
+        "--bind=26502",
+        "--bind=10.1:1",
+        "--join=26502:1",
+    ] {
+        let (code, _, err) = run(phalanx(&[]).args(["config", "show", flag]));
+        assert_eq!(code, Some(2), "{flag}: {err}");
+        assert!(err.contains("neither a name nor an IP address"), "{err}");
+    }
+}
+
+#[cfg(unix)]
+#[test]
+fn endless_files_are_refused() {
+    let too_long = "it is longer than";
+    for (variable, line, words) in [
+        ("UNUSED", "config check --config /dev/zero", too_long),
+        ("UNUSED", "simulate /dev/zero", too_long),
+        (
+            "ZEEBE_BROKER_CLUSTER_TOKENFILE",
+            "config check",
+            "the token cannot be used",
+        ),
+        (
+            "MANAGEMENT_SERVER_TOKENFILE",
+            "config check",
+            "the token cannot be used",
+        ),
+    ] {
+        let (code, _, err) = run(phalanx(&[])
+            .env(variable, "/dev/zero")
+            .args(line.split(' ')));
+        assert_eq!(code, Some(2), "{variable} {line}: {err}");
+        assert!(err.contains(words), "{variable} {line}: {err}");
+    }
+}
+
+#[cfg(unix)]
+#[test]
+fn certificate_files_cannot_be_pipes() {
+    let fixture = BrokerFixture::new(1);
+    let variables = fixture.variables(0, &fixture.certificates()[0], &[0]);
+    for variable in [
+        CHAIN,
+        KEY,
+        "ZEEBE_BROKER_NETWORK_SECURITY_REVOKEDCERTIFICATESPATH",
+    ] {
+        let mut command = phalanx(&variables);
+        command.env(variable, "/dev/stdin").arg("broker");
+        let (code, _, err) = run(command.stdin(std::process::Stdio::piped()));
+        assert_eq!(code, Some(3), "{err}");
+        assert!(
+            err.contains("it is a pipe") && err.contains(variable),
+            "{err}"
+        );
+    }
+}
+
+#[test]
 fn empty_flag_does_not_select_default() {
     for flag in [
         "--id=",

@@ -145,6 +145,18 @@ fn plaintext_node_logs_unauthenticated_gossip() {
 }
 
 #[test]
+fn zeebe_log_level_overrides_rust_log() {
+    let fixture = BrokerFixture::new(1);
+    let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[0]);
+    variables.extend([
+        ("ZEEBE_LOG_LEVEL", "INFO".to_owned()),
+        ("RUST_LOG", "off".to_owned()),
+    ]);
+    let broker = fixture.start_with_env(0, &variables);
+    broker.process.wait_for_stderr("broker started");
+}
+
+#[test]
 fn info_lines_are_short_and_have_no_spans() {
     let fixture = BrokerFixture::new(2);
     for mut broker in fixture.start_cluster(&fixture.certificates()) {
