@@ -24,7 +24,7 @@ pub(super) async fn list(State(context): State<Arc<AdminState>>) -> Json<Vec<Mem
     let mut members = MemberView::all(&context.node.members());
     if let Some(own) = members.first_mut() {
         own.cluster = Some(admin.cluster().into());
-        own.quorum = admin.quorum_count().map(QuorumView::from);
+        own.quorum = quorum(&admin);
         for mismatch in admin.voter_mismatches() {
             let voters = mismatch.voters.iter().map(ToString::to_string).collect();
             own.voter_mismatches
@@ -32,6 +32,10 @@ pub(super) async fn list(State(context): State<Arc<AdminState>>) -> Json<Vec<Mem
         }
     }
     Json(members)
+}
+
+fn quorum(admin: &AdminHandle<'_>) -> Option<QuorumView> {
+    Some(QuorumView::new(admin.quorum_count()?, admin.live_voters()))
 }
 
 /// The parameters of a path with a member.
@@ -77,7 +81,7 @@ pub(super) async fn topology(State(context): State<Arc<AdminState>>) -> Json<Top
     Json(TopologyView {
         observer: node.local().id().to_string(),
         cluster: admin.cluster().into(),
-        quorum: admin.quorum_count().map(QuorumView::from),
+        quorum: quorum(&admin),
         cluster_size: context.config.settings().cluster_size(),
         links: links.collect(),
         suspicions: suspicions.map(SuspicionView::from).collect(),

@@ -12,7 +12,7 @@ use phalanx_gossip::swim::Member;
 use phalanx_node::ConnectionInfo;
 use phalanx_node::transport::tls::session::TlsSession;
 use phalanx_protocol::membership::{PeerProbeStats, QuorumCount, QuorumStatus};
-use phalanx_time::UtcDateTime;
+use phalanx_time::{Timestamp, UtcDateTime};
 
 /// A member, as the responding node sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,7 +62,7 @@ pub struct MemberView {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct QuorumView {
-    /// `majority`, `minority`, or `unknown` if the node has not probed the voters yet.
+    /// `majority`, `minority`, or `unknown` until the next probe of the voters has ended.
     #[cfg_attr(test, schemars(with = "String"))]
     pub status: QuorumStatus,
     /// The number of voters that respond.
@@ -175,13 +175,20 @@ pub struct TlsSessionView {
 impl MemberView {
     pub(crate) fn new(member: &Member, is_self: bool) -> Self {
         let record = member.record();
+        // The node itself is alive since its generation began, whichever records it has issued.
+        let since = match member.state() {
+            MemberState::Alive if is_self => member
+                .since()
+                .min(Timestamp::from_millis(record.generation.get())),
+            _ => member.since(),
+        };
         Self {
             id: record.id.as_str().to_owned(),
             is_self,
             role: record.role,
             state: member.state(),
             flapping: member.is_flapping(),
-            since: UtcDateTime(member.since()).to_string(),
+            since: UtcDateTime(since).to_string(),
             address: record.addr,
             generation: record.generation.get(),
             incarnation: record.incarnation.get(),
@@ -200,11 +207,19 @@ impl MemberView {
     }
 }
 
-impl From<QuorumCount> for QuorumView {
-    fn from(count: QuorumCount) -> Self {
+impl QuorumView {
+    /// The count is from the last probe, and voters may have died since. They are left out, so that
+    /// the count agrees with the members beside it. If the majority depends on them, only the next
+    /// probe can tell the status.
+    pub(crate) fn new(count: QuorumCount, live_voters: usize) -> Self {
+        let responding = count.responding.min(live_voters);
+        let status = match count.status {
+            QuorumStatus::Majority if responding <= count.voters / 2 => QuorumStatus::Unknown,
+            status => status,
+        };
         Self {
-            status: count.status,
-            responding: count.responding,
+            status,
+            responding,
             voters: count.voters,
         }
     }
@@ -213,12 +228,20 @@ impl From<QuorumCount> for QuorumView {
 impl fmt::Display for QuorumView {
     /// Prints text like `with the majority: 3 of 3 voters respond`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let count = QuorumCount {
-            status: self.status,
-            responding: self.responding,
-            voters: self.voters,
+        let Self {
+            responding, voters, ..
+        } = self;
+        let status = match self.status {
+            QuorumStatus::Majority => "with the majority",
+            QuorumStatus::Minority => "without a majority",
+            _ => {
+                return write!(
+                    f,
+                    "quorum not known yet: the node is probing {voters} voters"
+                );
+            }
         };
-        count.fmt(f)
+        write!(f, "{status}: {responding} of {voters} voters respond")
     }
 }
 
@@ -233,12 +256,12 @@ impl From<ClusterInfo> for ClusterView {
 }
 
 impl fmt::Display for ClusterView {
-    /// Prints text like `zeebe-cluster, formed 2026-12-18 15:38:14Z (3f9c02a1)`.
+    /// Prints text like `zeebe-cluster, formed 2026-12-18 15:38:14Z (origin id 3f9c02a1)`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.origin, &self.formed) {
             (Some(origin), Some(formed)) => {
                 let formed = formed.replace('T', " ");
-                write!(f, "{}, formed {formed} ({origin})", self.name)
+                write!(f, "{}, formed {formed} (origin id {origin})", self.name)
             }
             _ => write!(
                 f,
@@ -290,5 +313,26 @@ impl From<&TlsSession> for TlsSessionView {
             key_exchange: session.key_exchange().to_owned(),
             post_quantum: session.is_post_quantum(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quorum_view_does_not_count_dead_voters() {
+        let count = QuorumCount {
+            status: QuorumStatus::Majority,
+            responding: 3,
+            voters: 3,
+        };
+        let texts = [3, 2, 1].map(|live| QuorumView::new(count, live).to_string());
+        let expected = [
+            "with the majority: 3 of 3 voters respond",
+            "with the majority: 2 of 3 voters respond",
+            "quorum not known yet: the node is probing 3 voters",
+        ];
+        assert_eq!(texts, expected);
     }
 }

@@ -41,11 +41,16 @@ fn human(keys: &GossipKeysView) -> String {
         newest_epoch,
         key_count,
     } = keys;
-    if active_epoch == newest_epoch {
-        format!("epoch {active_epoch} is in use; keys: {key_count}")
-    } else {
-        format!(
-            "epoch {active_epoch} is in use, and {newest_epoch} replaces it when all members have it; keys: {key_count}"
-        )
+    let mut text = format!(
+        "the gossip key of epoch {active_epoch} is in use; each rotation begins a new epoch"
+    );
+    if active_epoch != newest_epoch {
+        text += &format!("\nthe key of epoch {newest_epoch} replaces it when all members have it");
     }
+    if *key_count > 1 {
+        text += &format!(
+            "\nthe node accepts {key_count} keys, because members may not all use the same one yet"
+        );
+    }
+    text
 }

@@ -13,13 +13,13 @@ use crate::client::{self, ClientArgs, ClientError};
 use crate::term::exit::ExitStatus;
 use crate::term::output::{OutputFormat, columns, print, print_json};
 use crate::term::terminal::{ProgressLine, clip, colour_by_state};
-use phalanx_admin::{MemberView, MetadataView, QuorumView, TopologyView};
+use phalanx_admin::{MemberView, MetadataView, TopologyView};
 use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_protocol::membership::QuorumStatus;
 
 /// The interval at which the node is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The number of polls for which a command waits until a new node knows its quorum status. A node
+/// The number of polls for which a command waits until a node knows its quorum status. A node
 /// probes the voters about once a second.
 const QUORUM_POLLS: u32 = 10;
 /// The maximum number of characters of a member's metadata in the table.
@@ -38,7 +38,7 @@ pub(crate) struct MembersArgs {
     /// Show only members in one of these states: alive, suspect, dead or left.
     #[arg(long, value_name = "STATE", value_delimiter = ',', visible_alias = "status", value_parser = parse_state)]
     state: Vec<MemberState>,
-    /// Show only live members with this value in their metadata. May be repeated, and all must
+    /// Show only members with this value in their metadata. May be repeated, and all must
     /// match.
     #[arg(long, value_name = "KEY=VALUE", visible_alias = "tag", value_parser = parse_entry)]
     metadata: Vec<(String, String)>,
@@ -219,24 +219,12 @@ impl FromStr for MemberWaitCondition {
     }
 }
 
-/// Describes the quorum status. While it is unknown, the count is of a probe that is older than the
-/// members beside it, so it is left out.
-pub(super) fn quorum_text(quorum: &QuorumView) -> String {
-    match quorum.status {
-        QuorumStatus::Unknown => format!(
-            "quorum not known yet: the node is probing {} voters",
-            quorum.voters
-        ),
-        _ => quorum.to_string(),
-    }
-}
-
 /// Returns a line with the quorum status. It is empty if the node tracks no quorum.
 pub(crate) fn quorum_line(topology: &TopologyView) -> String {
     topology
         .quorum
         .iter()
-        .map(|quorum| quorum_text(quorum) + "\n")
+        .map(|quorum| format!("{quorum}\n"))
         .collect()
 }
 

@@ -123,7 +123,7 @@ async fn show_all(
         all.retain(|one| one.member == id.as_str());
         if all.is_empty() {
             eprintln!(
-                "error: the node sees no live member with the id {id}. `phalanx members` shows all members"
+                "error: member {id} is dead, has left or is unknown. `phalanx members` shows all members"
             );
             return Ok(ExitStatus::CheckFailed);
         }

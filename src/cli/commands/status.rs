@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::members::{quorum_text, settled_topology};
+use super::members::settled_topology;
 use crate::client::{self, ClientArgs};
 use crate::term::exit::ExitStatus;
 use crate::term::output::print_result;
@@ -103,12 +103,21 @@ fn members(topology: &TopologyView) -> StatusCheck {
         };
         Some(format!("; member {} is {problem}", member.id))
     });
-    let problems: Vec<_> = problems.collect();
+    let mut problems: Vec<_> = problems.collect();
+    // A broker that has never joined is in no view, but it is expected.
+    let brokers = current.clone().filter(|it| it.role == Role::Broker).count();
+    let expected = topology.cluster_size.unwrap_or_default() as usize;
+    let missing = expected.saturating_sub(brokers);
+    match missing {
+        0 => {}
+        1 => problems.insert(0, "; 1 broker is missing".to_owned()),
+        _ => problems.insert(0, format!("; {missing} brokers are missing")),
+    }
     let alive = current
         .clone()
         .filter(|member| member.state == MemberState::Alive)
         .count();
-    let mut text = format!("{alive} of {} alive", current.count());
+    let mut text = format!("{alive} of {} alive", current.count() + missing);
     text.extend(problems.iter().take(IDS_SHOWN).map(String::as_str));
     if problems.len() > IDS_SHOWN {
         text += &format!("; {} more have problems", problems.len() - IDS_SHOWN);
@@ -122,7 +131,7 @@ fn members(topology: &TopologyView) -> StatusCheck {
 
 fn quorum(topology: &TopologyView) -> StatusCheck {
     let (ok, text) = match &topology.quorum {
-        Some(quorum) => (quorum.status == QuorumStatus::Majority, quorum_text(quorum)),
+        Some(quorum) => (quorum.status == QuorumStatus::Majority, quorum.to_string()),
         None => (true, "not tracked".to_owned()),
     };
     StatusCheck {

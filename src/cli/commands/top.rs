@@ -14,6 +14,7 @@ use crate::term::exit::ExitStatus;
 use crate::term::output::OutputFormat;
 use crate::term::terminal::{self, KeyboardReader, wrap};
 use phalanx_admin::{EventView, RecentEventsView, TopologyView};
+use phalanx_gossip::member::MemberState;
 use phalanx_node::wall_clock;
 use phalanx_time::UtcDateTime;
 
@@ -115,11 +116,15 @@ async fn fetch_page(target: &ClientArgs) -> Result<String, ClientError> {
         return Ok(escape::json(&json));
     }
     let recent: RecentEventsView = client::get(&target.admin, "/events/recent").await?;
-    let live = topology
-        .members
-        .iter()
-        .filter(|member| member.state.is_live())
-        .count();
+    let count = |state| {
+        topology
+            .members
+            .iter()
+            .filter(|it| it.state == state)
+            .count()
+    };
+    let alive = count(MemberState::Alive);
+    let all = topology.members.len() - count(MemberState::Left);
     // With whole dates, the table does not fit 80 columns.
     let today = UtcDateTime(wall_clock()).to_string();
     for member in &mut topology.members {
@@ -133,8 +138,7 @@ async fn fetch_page(target: &ClientArgs) -> Result<String, ClientError> {
         .map(|line| wrap(line, width))
         .collect();
     Ok(format!(
-        "{live} of {} members are live, as member {} sees them\n{}\n{}\n\n{}",
-        topology.members.len(),
+        "{alive} of {all} members are alive, as member {} sees them\n{}\n{}\n\n{}",
         topology.observer,
         members::quorum_line(&topology),
         members::table(&topology, &BTreeMap::new(), width),

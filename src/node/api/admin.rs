@@ -146,6 +146,17 @@ impl<'a> AdminHandle<'a> {
         shared.core().quorum().count(shared.clock.now())
     }
 
+    /// Returns the number of voters that are alive or suspect in this node's view.
+    #[must_use]
+    pub fn live_voters(&self) -> usize {
+        let core = self.0.shared.core();
+        let is_live = |id: &&MemberId| {
+            let member = core.swim().member(id.as_str());
+            *id == core.local().id() || member.is_some_and(|member| member.state().is_live())
+        };
+        core.quorum().voters().filter(is_live).count()
+    }
+
     /// Returns the members that are known to have other voters than this node, by id.
     #[must_use]
     pub fn voter_mismatches(&self) -> Vec<VoterMismatch> {

@@ -72,7 +72,7 @@ fn assert_commands_show_cluster(fixture: &BrokerFixture) {
         (&["members"], "this node"),
         (
             &["top", "--count", "1"],
-            "3 of 3 members are live, as member 0 sees them",
+            "3 of 3 members are alive, as member 0 sees them",
         ),
         (&["events"], "2 joined"),
     ] {

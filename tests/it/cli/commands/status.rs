@@ -41,11 +41,37 @@ fn status_fails_while_member_is_dead() {
         out.contains("FAIL  zeebe-cluster has 2 of 3 brokers"),
         "{out}"
     );
+    assert!(!out.contains("3 of 3 voters"), "{out}");
     drop(brokers.pop());
     wait_for_status(&fixture, 1, "quorum       FAIL");
     let (code, out) = ask(&fixture, 0, "status -o json");
     let report: Value = serde_json::from_str(&out).unwrap();
     assert_eq!((code, &report["ok"]), (Some(1), &json!(false)));
+}
+
+#[test]
+fn status_counts_broker_that_never_joined() {
+    let fixture = BrokerFixture::new(2);
+    let _broker = fixture.start(0, &BrokerSecurity::Plain);
+    let out = wait_for_status(&fixture, 1, "without a majority: 1 of 2 voters respond");
+    assert!(
+        out.contains("FAIL  1 of 2 alive; 1 broker is missing"),
+        "{out}"
+    );
+}
+
+#[test]
+fn metadata_change_keeps_own_since() {
+    let fixture = BrokerFixture::new(1);
+    let brokers = fixture.start_cluster(&[BrokerSecurity::Plain]);
+    let since = || brokers[0].get("/members").unwrap()[0]["since"].clone();
+    let before = since();
+    wait_until("the next second has begun", TIMEOUT, || {
+        let now = phalanx_time::UtcDateTime(now()).to_string();
+        (before != now).then_some(()).ok_or(now)
+    });
+    assert_eq!(ask(&fixture, 0, "metadata set zone a").0, Some(0));
+    assert_eq!(since(), before);
 }
 
 #[test]

@@ -72,7 +72,7 @@ fn top_command_survives_node_restart() {
     let pages = || {
         String::from_utf8(top.stdout())
             .unwrap()
-            .matches("1 of 1 members are live")
+            .matches("1 of 1 members are alive")
             .count()
     };
     let more_than = |seen: usize| {
