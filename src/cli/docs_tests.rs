@@ -84,9 +84,13 @@ fn arguments(command: &clap::Command) -> impl Iterator<Item = &Arg> {
 /// Adds a section for a command, and one for each of its subcommands.
 fn describe(command: &mut clap::Command, common: &BTreeMap<String, usize>, text: &mut String) {
     let name = command.get_bin_name().unwrap();
-    let about = command.get_about().unwrap();
-    write!(text, "\n## {name}\n\n{about}.").unwrap();
-    for alias in command.get_visible_aliases() {
+    let about = command
+        .get_long_about()
+        .or_else(|| command.get_about())
+        .unwrap();
+    let about = about.to_string().replace("\n\n", " ");
+    write!(text, "\n## {name}\n\n{}.", about.trim_end_matches('.')).unwrap();
+    for alias in command.get_all_aliases() {
         write!(text, " Alias: `{alias}`.").unwrap();
     }
     if let Some(before) = command.get_before_help() {
@@ -131,7 +135,7 @@ fn line(argument: &Arg) -> String {
     if argument.is_required_set() && !argument.is_positional() {
         notes.push("required".to_owned());
     }
-    let aliases = argument.get_visible_aliases().unwrap_or_default();
+    let aliases = argument.get_all_aliases().unwrap_or_default();
     notes.extend(aliases.iter().map(|alias| format!("also `--{alias}`")));
     notes.extend(argument.get_short().map(|short| format!("also `-{short}`")));
     let defaults = argument.get_default_values().iter();

@@ -12,6 +12,7 @@ mod commands;
 mod daemon;
 #[cfg(test)]
 mod docs_tests;
+mod help;
 mod settings;
 mod term;
 
@@ -37,63 +38,80 @@ fn main() -> ExitCode {
     exit.into()
 }
 
-/// Runs and watches cluster nodes. The settings have Zeebe's names.
+/// Cluster membership and failure detection, with optional TLS between the nodes.
 #[derive(Debug, Parser)]
-#[command(name = "phalanx", version, propagate_version = true, after_long_help = term::exit::exit_codes_help())]
+#[command(name = "phalanx", version, propagate_version = true)]
+#[command(help_template = help::template(), after_long_help = term::exit::exit_codes_help())]
 struct Cli {
     #[command(subcommand)]
     command: CliCommand,
 }
 
-// The help has this order, so the everyday commands come first.
+// The first paragraph of each comment is the line in `phalanx --help`, so it must be short.
 #[derive(Debug, Subcommand)]
 enum CliCommand {
-    /// Run a cluster on this machine, and show how its nodes see each other.
+    /// Run a cluster on this machine, to try Phalanx out.
+    ///
+    /// It shows how the nodes see each other, and the address of each dashboard.
     Local(commands::local::LocalClusterArgs),
-    /// Run a broker. Its settings are in `zeebe.broker`.
-    #[command(before_help = commands::run::ZEEBE_NOTICE)]
-    #[command(visible_alias = "agent")]
+    /// Run a member with a fixed number.
+    ///
+    /// Its settings are in `zeebe.broker`.
+    #[command(before_help = commands::run::ZEEBE_NOTICE, alias = "agent")]
     Broker(commands::run::RunArgs),
-    /// Run a gateway. It is a member like a broker, but its settings are in `zeebe.gateway`.
+    /// Run a member without a number, such as one of many replicas.
+    ///
+    /// Its settings are in `zeebe.gateway`.
     Gateway(commands::run::RunArgs),
-    /// Show the health of a running node and its cluster. Exit with 1 if something is wrong.
-    #[command(visible_alias = "health")]
+    /// Show whether a node and its cluster are healthy.
+    ///
+    /// Exit with 1 if something is wrong.
+    #[command(alias = "health")]
     Status(client::ClientArgs),
-    /// Show the members that a running node sees.
+    /// List the members that a node sees.
+    ///
+    /// The first line has the name of the cluster and its origin, which tells it from other
+    /// clusters of that name. The second says whether the node reaches a majority of the voters.
     Members(commands::members::MembersArgs),
-    /// Watch the members and events of a running node. Press q to quit.
-    Top(commands::top::TopArgs),
-    /// Show the events of a cluster. With --follow: stream new ones.
+    /// Show what has happened, or follow new events.
     Events(commands::events::EventsArgs),
-    /// Find out why a node cannot join. With --admin: test the connections between running members.
+    /// Find out why a node cannot join or reach another.
+    ///
+    /// With settings, it tests a join. With --admin, it tests the connections between running
+    /// members.
     Doctor(commands::doctor::DoctorArgs),
-    /// Show or check the configuration without starting a node.
+    /// Make a node leave its cluster and exit.
+    Leave(client::ClientArgs),
+    /// Remove a dead member from all nodes.
+    ///
+    /// They stop looking for it, and a new node can take its id.
+    #[command(alias = "force-leave")]
+    Forget(commands::forget::ForgetArgs),
+    /// Show the metadata of all members, or change that of one.
+    Metadata(commands::metadata::MetadataArgs),
+    /// Show or check the settings without starting a node.
     Config(commands::config::ConfigArgs),
     /// Make, check and revoke certificates.
     Certs(commands::certs::CertsArgs),
-    /// Make a running node leave its cluster and end.
-    Leave(client::ClientArgs),
-    /// Remove a dead member from all nodes. They stop looking for it, and a new node can take its
-    /// id.
-    #[command(visible_alias = "force-leave")]
-    Forget(commands::forget::ForgetArgs),
-    /// Show the metadata of all members, or change that of one node.
-    Metadata(commands::metadata::MetadataArgs),
+    /// Test a simulated cluster under the failures in a file.
+    Simulate(commands::simulate::SimulateArgs),
+    /// Watch the members and events of a running node. Press q to quit.
+    Top(commands::top::TopArgs),
     /// Show or rotate the gossip keys of a running cluster.
     Keys(commands::keys::KeysArgs),
-    /// Show connections and suspicions between members, as a running node sees them.
-    Topology(client::ClientArgs),
     /// Exit with 0 if a running node is ready. For health checks.
     Ready(client::ClientArgs),
-    /// Simulate failures that a file describes, and check that the cluster survives them.
-    Simulate(commands::simulate::SimulateArgs),
     /// The same as `config check`.
+    #[command(hide = true)]
     Validate(commands::config::ConfigCheckArgs),
     /// Print a script that completes commands in a shell.
+    #[command(hide = true)]
     Completions(commands::completions::CompletionsArgs),
     /// Print the manual page. With --dir: write one for each command.
+    #[command(hide = true)]
     Man(commands::man::ManArgs),
     /// Print the version.
+    #[command(hide = true)]
     Version,
 }
 
@@ -118,7 +136,6 @@ impl CliCommand {
             Self::Simulate(args) => commands::simulate::run(&args),
             Self::Status(target) => commands::status::run(&target),
             Self::Top(args) => commands::top::run(&args),
-            Self::Topology(target) => commands::topology::run(&target),
             Self::Validate(args) => commands::config::check(&args),
             Self::Version => term::output::print(Cli::command().render_version().trim_end()),
         }

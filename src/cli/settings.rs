@@ -12,7 +12,7 @@ pub(crate) struct SettingArgs {
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
     /// The member id: `nodeId` of a broker, which is a number, or `memberId` of a gateway.
-    #[arg(long, value_name = "ID", visible_alias = "node", value_parser = not_empty)]
+    #[arg(long, value_name = "ID", alias = "node", value_parser = not_empty)]
     id: Option<String>,
     /// The address on which the node listens for other nodes: HOST, HOST:PORT or :PORT.
     #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
@@ -21,7 +21,7 @@ pub(crate) struct SettingArgs {
     #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
     advertise: Option<String>,
     /// A contact point. May be repeated, or be a list with commas.
-    #[arg(long, value_name = "HOST:PORT", visible_alias = "contact")]
+    #[arg(long, value_name = "HOST:PORT", alias = "contact")]
     join: Vec<String>,
     /// The management port: -1 for none, 0 for a free one.
     #[arg(long, value_name = "PORT", allow_negative_numbers = true, value_parser = not_empty)]

@@ -112,7 +112,7 @@ groups:
         annotations:
           summary: "datagrams between {{ $labels.instance }} and {{ $value }} members are lost"
           description: "The members respond over TCP, but not over UDP. So failures are found later."
-          action: "Allow UDP on the cluster port in both directions. phalanx topology shows which members are affected."
+          action: "Allow UDP on the cluster port in both directions. phalanx members shows which members are affected."
       - alert: PhalanxProbesFail
         expr: >-
           rate(phalanx_probe_failures_total[10m]) / (rate(phalanx_probes_total[10m]) > 0) > 0.05
@@ -122,7 +122,7 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the probes of {{ $labels.instance }} get no ack"
           description: "The members responded neither directly, nor through other members, nor over TCP."
-          action: "phalanx topology shows round trip and loss for each member. If all are bad, check this node and its network. If one is bad, check that member."
+          action: "phalanx members shows round trip and loss for each member. If all are bad, check this node and its network. If one is bad, check that member."
       - alert: PhalanxFalseAlarms
         expr: >-
           increase(phalanx_false_alarms_total[30m]) > 3

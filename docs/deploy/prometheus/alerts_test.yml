@@ -194,7 +194,7 @@ tests:
             exp_annotations:
               summary: "datagrams between a:9600 and 2 members are lost"
               description: "The members respond over TCP, but not over UDP. So failures are found later."
-              action: "Allow UDP on the cluster port in both directions. phalanx topology shows which members are affected."
+              action: "Allow UDP on the cluster port in both directions. phalanx members shows which members are affected."
   - name: PhalanxProbesFail
     interval: 1m
     input_series:
@@ -216,7 +216,7 @@ tests:
             exp_annotations:
               summary: "10% of the probes of a:9600 get no ack"
               description: "The members responded neither directly, nor through other members, nor over TCP."
-              action: "phalanx topology shows round trip and loss for each member. If all are bad, check this node and its network. If one is bad, check that member."
+              action: "phalanx members shows round trip and loss for each member. If all are bad, check this node and its network. If one is bad, check that member."
   - name: PhalanxFalseAlarms
     interval: 1m
     input_series:

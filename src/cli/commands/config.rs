@@ -31,7 +31,7 @@ enum ConfigCommand {
     Show(ConfigInputArgs),
     /// Check the settings, and the files and hosts that they name. Exit with 2 if a node would not
     /// start.
-    #[command(visible_alias = "validate")]
+    #[command(alias = "validate")]
     Check(ConfigCheckArgs),
     /// Print all environment variables with their defaults.
     Env {

@@ -8,12 +8,11 @@ use hyper::Method;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
-use super::topology::{loss, round_trip};
 use crate::client::{self, ClientArgs, ClientError};
 use crate::term::exit::ExitStatus;
 use crate::term::output::{OutputFormat, columns, print, print_json};
 use crate::term::terminal::{ProgressLine, clip, colour_by_state};
-use phalanx_admin::{MemberView, MetadataView, TopologyView};
+use phalanx_admin::{LinkView, MemberView, MetadataView, TopologyView};
 use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_protocol::membership::QuorumStatus;
 
@@ -33,14 +32,14 @@ pub(crate) struct MembersArgs {
     #[arg(long, value_name = "ID=STATE", value_delimiter = ',')]
     until: Vec<MemberWaitCondition>,
     /// The longest time to wait. After it, the exit code is 1.
-    #[arg(long, value_name = "DURATION", default_value = "60s", visible_alias = "timeout", value_parser = client::parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "60s", alias = "timeout", value_parser = client::parse_duration)]
     within: Duration,
     /// Show only members in one of these states: alive, suspect, dead or left.
-    #[arg(long, value_name = "STATE", value_delimiter = ',', visible_alias = "status", value_parser = parse_state)]
+    #[arg(long, value_name = "STATE", value_delimiter = ',', alias = "status", value_parser = parse_state)]
     state: Vec<MemberState>,
     /// Show only members with this value in their metadata. May be repeated, and all must
     /// match.
-    #[arg(long, value_name = "KEY=VALUE", visible_alias = "tag", value_parser = parse_entry)]
+    #[arg(long, value_name = "KEY=VALUE", alias = "tag", value_parser = parse_entry)]
     metadata: Vec<(String, String)>,
     #[command(flatten)]
     target: ClientArgs,
@@ -246,8 +245,8 @@ pub(super) fn table(topology: &TopologyView, metadata: &MetadataByMember, width:
             member.state.to_string(),
             member.since.clone(),
             member.address.to_string(),
-            link.map_or_else(|| "-".to_owned(), round_trip),
-            link.map_or_else(|| "-".to_owned(), loss),
+            link.and_then(round_trip).unwrap_or_else(|| "-".to_owned()),
+            link.and_then(loss).unwrap_or_else(|| "-".to_owned()),
         ];
         row.extend(has_metadata.then(|| metadata_of(member)));
         row.push(note(topology, member));
@@ -267,6 +266,18 @@ pub(super) fn table(topology: &TopologyView, metadata: &MetadataByMember, width:
     let table = columns(header, rows);
     let lines: Vec<_> = table.lines().map(|line| clip(line, width)).collect();
     colour_by_state(&lines.join("\n"), members.map(|member| member.state))
+}
+
+/// Returns the last round trip in milliseconds, if a probe was acked.
+fn round_trip(link: &LinkView) -> Option<String> {
+    let micros = link.probes.as_ref()?.round_trip_micros?;
+    Some(format!("{}.{} ms", micros / 1_000, micros % 1_000 / 100))
+}
+
+/// Returns the number of lost probes, if a probe has ended.
+fn loss(link: &LinkView) -> Option<String> {
+    let stats = link.probes.as_ref()?;
+    Some(format!("{} of {}", stats.lost, stats.probes))
 }
 
 /// Returns the metadata of a member as `key=value,key=value`.

@@ -17,4 +17,3 @@ pub(super) mod run;
 pub(super) mod simulate;
 pub(super) mod status;
 pub(super) mod top;
-pub(super) mod topology;

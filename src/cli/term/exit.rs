@@ -2,6 +2,8 @@
 
 use std::process::ExitCode;
 
+use super::terminal::wrap;
+
 /// An exit code. The numbers are part of the interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ExitStatus {
@@ -62,15 +64,15 @@ pub(crate) const EXIT_CODES: [(u8, &str); 6] = [
     ),
     (
         4,
-        "the cluster refused the node; standard error has the code and the remedy",
+        "a refusal keeps the node out of its cluster; standard error has the code and the remedy",
     ),
     (130, "a second signal stopped the node before it had left"),
 ];
 
 /// Returns the exit codes as the end of the help.
 pub(crate) fn exit_codes_help() -> String {
-    let lines = EXIT_CODES.map(|(number, meaning)| format!("  {number:<5}{meaning}\n"));
-    format!("Exit codes:\n{}", lines.concat().trim_end())
+    let lines = EXIT_CODES.map(|(number, meaning)| wrap(&format!("{number:<4}{meaning}"), 78));
+    format!("Exit codes:\n{}", lines.join("\n")).replace('\n', "\n  ")
 }
 
 /// Prints the output of clap. Help and version succeed, and everything else is a usage error.

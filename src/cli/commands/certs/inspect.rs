@@ -30,7 +30,7 @@ pub(super) struct InspectArgs {
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
     /// The file whose first line is the password of the private key or the PKCS#12 file.
-    #[arg(long, value_name = "FILE", visible_alias = "key-password-file")]
+    #[arg(long, value_name = "FILE", alias = "key-password-file")]
     password_file: Option<PathBuf>,
     /// Ask a node with this certificateChainPath whether it accepts FILE. The default is a node
     /// with FILE itself.

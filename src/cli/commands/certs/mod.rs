@@ -34,7 +34,7 @@ enum CertsCommand {
     /// Make certificates for a development cluster.
     Dev(dev::DevCertsArgs),
     /// Show the certificates of a file, and whether nodes accept them. Exit with 1 if they do not.
-    #[command(visible_alias = "verify")]
+    #[command(alias = "verify")]
     Inspect(Box<inspect::InspectArgs>),
     /// Issue certificates for nodes, and write their settings.
     Node(Box<node::NodeCertArgs>),

@@ -167,7 +167,7 @@ impl LocalCluster<'_> {
             if table != drawn {
                 let nodes = self.describe();
                 let human = if is_live {
-                    format!("{CLEAR}{nodes}\n\n{table}\n\nPress Ctrl-C to stop all nodes")
+                    format!("{CLEAR}{nodes}\n{table}\n\nPress Ctrl-C to stop all nodes")
                 } else {
                     format!("{table}\n")
                 };
@@ -253,7 +253,7 @@ impl LocalCluster<'_> {
         ExitStatus::Success
     }
 
-    /// Returns a table of the nodes, with process, addresses and log.
+    /// Returns a table of the nodes with their processes and addresses, and the place of the logs.
     fn describe(&self) -> String {
         let rows = self
             .plan
@@ -266,12 +266,13 @@ impl LocalCluster<'_> {
                     child.id().unwrap_or_default().to_string(),
                     node.addr.to_string(),
                     format!("http://{}", node.admin),
-                    node.log.display().to_string(),
                 ]
             });
-        columns(
-            ["node", "pid", "address", "phalanx members --admin", "log"],
-            rows,
+        format!(
+            "{}\n\nOpen a dashboard in a browser, or run: phalanx members --admin {}\nLogs: {}\n",
+            columns(["node", "pid", "address", "dashboard"], rows),
+            self.plan.nodes[0].admin,
+            self.plan.directory.display()
         )
     }
 

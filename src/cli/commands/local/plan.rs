@@ -23,7 +23,7 @@ const TAIL_LINES_MAX: usize = 20;
 /// The settings of all nodes, and the directory of their files.
 pub(super) struct LocalClusterPlan {
     pub(super) nodes: Vec<LocalNodePlan>,
-    directory: PathBuf,
+    pub(super) directory: PathBuf,
     /// Keeps the ports reserved while the cluster runs. Otherwise, a running node could use the
     /// port of one that has not started yet.
     _reserved_ports: Vec<TcpSocket>,

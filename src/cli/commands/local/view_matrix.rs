@@ -11,6 +11,15 @@ use crate::term::output::columns;
 use phalanx_admin::MemberView;
 use phalanx_gossip::member::MemberState;
 
+/// The most members whose columns fit into 80 characters.
+const MEMBER_COLUMNS_MAX: usize = 7;
+const STATES: [MemberState; 4] = [
+    MemberState::Alive,
+    MemberState::Suspect,
+    MemberState::Dead,
+    MemberState::Left,
+];
+
 /// The states of the members, by observer and member id. `None` marks an observer that does not
 /// respond.
 pub(super) struct MemberStateMatrix(Vec<Option<BTreeMap<String, MemberState>>>);
@@ -46,24 +55,32 @@ impl MemberStateMatrix {
             .position(|seen| !seen.as_ref().is_some_and(sees_all))
     }
 
-    /// Returns a table with a row for each observer.
+    /// Returns a table with a row for each observer. It has a column for each member if these fit a
+    /// terminal, and otherwise the number of members in each state.
     pub(super) fn to_table(&self) -> String {
-        let ids = 0..self.0.len();
-        let header = ids.clone().map(|id| format!("sees {id}"));
-        let rows = self.0.iter().enumerate().map(|(observer, seen)| {
-            let states = ids.clone().map(|id| match seen {
-                Some(seen) => match seen.get(&id.to_string()) {
-                    Some(state) => state.to_string(),
-                    None => "-".to_owned(),
-                },
-                None => "no response".to_owned(),
-            });
-            std::iter::once(observer.to_string())
-                .chain(states)
-                .collect::<Vec<_>>()
+        let ids: Vec<_> = (0..self.0.len()).map(|id| id.to_string()).collect();
+        let has_member_columns = ids.len() <= MEMBER_COLUMNS_MAX;
+        let titles: Vec<_> = if has_member_columns {
+            ids.iter().map(|id| format!("sees {id}")).collect()
+        } else {
+            STATES.map(|state| format!("sees {state}")).into()
+        };
+        let cells = |seen: &BTreeMap<String, MemberState>| -> Vec<String> {
+            let state = |id| seen.get(id).map_or("-", |state| state.as_str()).to_owned();
+            let count = |state| seen.values().filter(|it| **it == state).count().to_string();
+            if has_member_columns {
+                ids.iter().map(state).collect()
+            } else {
+                STATES.map(count).into()
+            }
+        };
+        let rows = ids.iter().zip(&self.0).map(|(observer, seen)| {
+            let cells = seen
+                .as_ref()
+                .map_or_else(|| vec!["no response".to_owned()], cells);
+            [vec![observer.clone()], cells].concat()
         });
-        let header = std::iter::once("node".to_owned()).chain(header);
-        columns(header.collect::<Vec<_>>(), rows)
+        columns([vec!["node".to_owned()], titles].concat(), rows)
     }
 
     /// Returns the same as JSON, without the nodes that do not respond.
@@ -80,6 +97,17 @@ impl MemberStateMatrix {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn view_table_fits_80_columns() {
+        for nodes in [1, MEMBER_COLUMNS_MAX, MEMBER_COLUMNS_MAX + 1, 100] {
+            let seen = (0..nodes).map(|id| (id.to_string(), MemberState::Suspect));
+            let mut views = vec![Some(seen.collect()); nodes];
+            views[0] = None;
+            let table = MemberStateMatrix(views).to_table();
+            assert!(table.lines().all(|line| line.len() <= 80), "{table}");
+        }
+    }
 
     #[test]
     fn convergence_check_finds_first_disagreeing_node() {

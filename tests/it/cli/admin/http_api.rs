@@ -58,7 +58,7 @@ fn admin_commands_inspect_and_remove_members() {
 
 fn assert_commands_show_cluster(fixture: &BrokerFixture) {
     let topology = wait_until("a probe of each member is over", TIMEOUT, || {
-        let (_, out, err) = run_admin(fixture, 0, &["topology", "--format", "json"]);
+        let (_, out, err) = run_admin(fixture, 0, &["top", "--count", "1", "--format", "json"]);
         let topology: Value = serde_json::from_str(&out).map_err(|_| err)?;
         let links = topology["links"].as_array().unwrap();
         let is_measured = |link: &Value| link["probes"]["round_trip_micros"].is_u64();
@@ -68,7 +68,7 @@ fn assert_commands_show_cluster(fixture: &BrokerFixture) {
     assert_eq!(topology["observer"], "0");
     assert_eq!(topology["links"][0]["member"], "1");
     for (args, expected_text) in [
-        (&["topology"][..], "X25519MLKEM768"),
+        (&["top", "--count", "1", "-o", "json"][..], "X25519MLKEM768"),
         (&["members"], "this node"),
         (
             &["top", "--count", "1"],
@@ -487,7 +487,7 @@ fn cli_writes_completions_and_man_pages() {
     for shell in ["bash", "zsh", "fish"] {
         let (code, out, _) = run(phalanx(&[]).args(["completions", shell]));
         assert_eq!(code, Some(0));
-        assert!(out.contains("topology"), "{shell}");
+        assert!(out.contains("members"), "{shell}");
     }
     let dir = fixture.directory().join("man");
     let (code, _, err) = run(phalanx(&[]).args(["man", "--dir"]).arg(&dir));

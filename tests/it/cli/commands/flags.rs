@@ -178,7 +178,7 @@ fn empty_flag_does_not_select_default() {
 }
 
 #[test]
-fn help_lists_everyday_commands_and_aliases() {
+fn help_groups_commands_and_hides_aliases() {
     let output = |line: &str| {
         let (code, out, err) = run(phalanx(&[]).args(line.split(' ')));
         assert_eq!(code, Some(0), "{line}: {err}");
@@ -193,10 +193,18 @@ fn help_lists_everyday_commands_and_aliases() {
     let help = output("--help");
     let position = |command: &str| help.find(&format!("\n  {command} ")).unwrap();
     assert!(
-        ["broker", "status", "members", "certs", "completions"]
+        ["broker", "status", "members", "certs", "simulate"]
             .map(position)
             .is_sorted()
     );
+    assert!(
+        help.contains("membership") && help.contains("\nRun nodes:\n"),
+        "{help}"
+    );
+    assert!(help.lines().all(|line| line.len() <= 80), "{help}");
+    for hidden in ["agent", "force-leave", "validate", "completions"] {
+        assert!(!help.contains(hidden), "{hidden}: {help}");
+    }
 }
 
 #[test]

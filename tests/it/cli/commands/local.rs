@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 
 use serde_json::Value;
@@ -23,11 +23,17 @@ fn local_check_reports_join_and_leave_times() {
         let (code, text, errors) = run(command.args(["local", "--check"]).args(options));
         let took = start.elapsed().as_secs_f64();
         assert_eq!(code, Some(0), "{text}{errors}");
+        assert!(
+            text.lines().next().unwrap().ends_with("dashboard"),
+            "{text}"
+        );
+        let fits = |line: &str| line.len() <= 80 || line.starts_with("Logs: ");
+        assert!(text.lines().all(fits), "{text}");
         let figures = text.lines().last().unwrap();
         let [formed, left] = seconds(figures);
         // Both figures are parts of the run, and each is rounded to a tenth of a second.
         assert!(formed + left <= took + 0.2, "{figures}");
-        let directory = logs(&text).next().and_then(Path::parent).unwrap();
+        let directory = log_directory(&text);
         assert_eq!(directory.exists(), options.contains(&"--keep"), "{text}");
         if !directory.exists() {
             continue;
@@ -51,11 +57,17 @@ fn local_check_reports_join_and_leave_times() {
     }
 }
 
-/// Returns the paths of the logs in this text.
-fn logs(text: &str) -> impl Iterator<Item = &Path> {
-    text.split_whitespace()
-        .filter(|word| word.ends_with(".log"))
-        .map(Path::new)
+/// Returns the directory of the logs that this output names.
+fn log_directory(text: &str) -> &Path {
+    let line = text.lines().find_map(|line| line.strip_prefix("Logs: "));
+    Path::new(line.unwrap())
+}
+
+/// Returns the log of each node in the table of this output.
+fn logs(text: &str) -> impl Iterator<Item = PathBuf> {
+    let nodes = text.matches("http://").count();
+    assert!(nodes > 1, "{text}");
+    (0..nodes).map(|id| log_directory(text).join(format!("node{id}.log")))
 }
 
 /// Returns the two numbers of `formed in 0.1 s after the last start, left in 0.2 s`.
@@ -77,7 +89,7 @@ fn local_cluster_reports_node_startup_failure() {
     command.args(["local", "--check", "--nodes", "2", "--base-port"]);
     let (code, stdout, text) = run(command.arg(base.to_string()));
     assert_eq!(code, Some(1), "{text}");
-    let kept = logs(&stdout).next().and_then(Path::parent).unwrap();
+    let kept = log_directory(&stdout);
     assert!(kept.join("node1.log").exists(), "{stdout}");
     std::fs::remove_dir_all(kept).unwrap();
     for words in [
@@ -173,7 +185,7 @@ fn interrupted_local_check_leaves_gracefully() {
         let log = std::fs::read_to_string(log).unwrap();
         assert!(log.contains("left the cluster"), "{log}");
     }
-    let kept = logs(&text).next().and_then(Path::parent).unwrap();
+    let kept = log_directory(&text);
     std::fs::remove_dir_all(kept).unwrap();
 }
 
