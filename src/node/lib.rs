@@ -80,3 +80,4 @@ pub use state::command::ReloadOutcome;
 pub use state::connections::ConnectionInfo;
 pub use state::shared::EVENTS_MAX;
 pub use telemetry::handshake_stats::HandshakeCount;
+pub use telemetry::log::STOP_LOG_TARGET;

@@ -117,9 +117,9 @@ async fn run_node(log: &Logger, role: Role, args: &RunArgs) -> Result<ExitStatus
     // This comes first, because process 1 of a container ignores signals that have no handler.
     let mut signals = SignalListener::new()?;
     // The start may block on a file, so it has its own thread.
-    let (log, start_args, handle) = (log.clone(), args.clone(), Handle::current());
+    let (start_log, start_args, handle) = (log.clone(), args.clone(), Handle::current());
     let mut starting =
-        spawn_blocking(move || handle.block_on(load_and_start(&log, role, &start_args)));
+        spawn_blocking(move || handle.block_on(load_and_start(&start_log, role, &start_args)));
     let mut needs_reload = false;
     let started = loop {
         tokio::select! {
@@ -152,7 +152,7 @@ async fn run_node(log: &Logger, role: Role, args: &RunArgs) -> Result<ExitStatus
     if needs_reload {
         reload(&node, &configuration).await;
     }
-    serve(node, &configuration, args, signals).await
+    serve(log, node, &configuration, args, signals).await
 }
 
 /// A running node. Its management port is bound, but does not respond yet.
@@ -252,6 +252,7 @@ const fn gossip_protection(has_udp: bool, has_tls: bool) -> &'static str {
 }
 
 async fn serve(
+    log: &Logger,
     node: Node,
     configuration: &ReloadableConfig,
     args: &RunArgs,
@@ -262,7 +263,7 @@ async fn serve(
     let mut stdin_ended = std::pin::pin!(stdin_ended(args.leave_with_stdin));
     loop {
         tokio::select! {
-            reason = node.stopped() => return exit_status(&reason),
+            reason = node.stopped() => return exit_status(log, &reason),
             received = signals.next() => match received {
                 SignalAction::Shutdown(signal) => {
                     tracing::info!(signal, "leaving the cluster; a second signal exits at once");
@@ -279,7 +280,7 @@ async fn serve(
     #[cfg(unix)]
     systemd::stopping().await;
     tokio::select! {
-        reason = node.leave(LEAVE_TIMEOUT) => exit_status(&reason),
+        reason = node.leave(LEAVE_TIMEOUT) => exit_status(log, &reason),
         _ = signals.next_shutdown() => Ok(ExitStatus::Interrupted),
     }
 }
@@ -302,7 +303,7 @@ async fn reload(node: &Node, configuration: &ReloadableConfig) {
     }
 }
 
-fn exit_status(reason: &StopReason) -> Result<ExitStatus, CommandError> {
+fn exit_status(log: &Logger, reason: &StopReason) -> Result<ExitStatus, CommandError> {
     match reason {
         // The node has logged a timeout. A supervisor must not take it for a crash.
         StopReason::Left { .. } | StopReason::LeaveTimedOut { .. } => Ok(ExitStatus::Success),
@@ -310,8 +311,11 @@ fn exit_status(reason: &StopReason) -> Result<ExitStatus, CommandError> {
             ExitStatus::CannotStart,
             reason.to_string(),
         )),
-        StopReason::Refused { .. } => {
-            Err(CommandError::new(ExitStatus::Refused, reason.to_string()))
+        StopReason::Refused {
+            code, correlation, ..
+        } => {
+            log.refusal(&reason.to_string(), *code, *correlation);
+            Ok(ExitStatus::Refused)
         }
         _ => {
             let text = "the node has stopped by itself. Its log has the reason";

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{env, io, panic};
 
 use clap::ValueEnum;
-use serde_json::json;
+use serde_json::{Value, json};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
 use tracing_subscriber::field::{RecordFields, VisitOutput};
@@ -21,7 +21,9 @@ use tracing_subscriber::{fmt, registry};
 
 use super::nonblocking::NonBlockingWriter;
 use crate::term::terminal::has_colour;
-use phalanx_node::wall_clock;
+use phalanx_gossip::wire::correlation_id::CorrelationId;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_node::{STOP_LOG_TARGET, wall_clock};
 use phalanx_time::UtcDateTime;
 
 /// The format of log lines.
@@ -61,7 +63,9 @@ impl Logger {
     /// that is set. If the filter is wrong, this returns an explanation, and nothing is logged.
     pub(crate) fn start(&self, flag: Option<&str>) -> Result<(), String> {
         let stream = self.stream.clone();
-        let filtered = registry().with(filter(flag)?);
+        // `Self::refusal` reports the same, and no filter suppresses that.
+        let filter = filter(flag)?.with_target(STOP_LOG_TARGET, LevelFilter::OFF);
+        let filtered = registry().with(filter);
         let log = fmt::layer().with_writer(move || stream.clone());
         match self.format {
             LogFormat::Human => {
@@ -78,12 +82,27 @@ impl Logger {
 
     /// Logs the reason why the process ends. No filter suppresses it.
     pub(crate) fn error(&self, text: &str) {
-        self.write_line("error", text);
+        self.write_line("error", text, json!({}));
+    }
+
+    /// Like [`Self::error`], for a refusal. In JSON, the line has the fields of other refusals.
+    pub(crate) fn refusal(
+        &self,
+        text: &str,
+        code: RefusalCode,
+        correlation: Option<CorrelationId>,
+    ) {
+        let correlation = correlation.map(|id| id.to_string());
+        self.write_line(
+            "error",
+            text,
+            json!({ "code": code, "correlation": correlation }),
+        );
     }
 
     /// Logs a warning before the log has started.
     pub(crate) fn warning(&self, text: &str) {
-        self.write_line("warning", text);
+        self.write_line("warning", text, json!({}));
     }
 
     /// Flushes the log, with a short timeout.
@@ -91,14 +110,14 @@ impl Logger {
         self.stream.finish();
     }
 
-    fn write_line(&self, level: &str, text: &str) {
+    fn write_line(&self, level: &str, text: &str, mut fields: Value) {
         match self.format {
             LogFormat::Human => self.stream.write_line(format_args!("{level}: {text}")),
             LogFormat::Json => {
-                let level = if level == "error" { "ERROR" } else { "WARN" };
-                let at = UtcDateTime(wall_clock()).to_string();
-                self.stream
-                    .write_line(json!({ "timestamp": at, "level": level, "message": text }));
+                fields["timestamp"] = json!(UtcDateTime(wall_clock()).to_string());
+                fields["level"] = json!(if level == "error" { "ERROR" } else { "WARN" });
+                fields["message"] = json!(text);
+                self.stream.write_line(fields);
             }
         }
     }

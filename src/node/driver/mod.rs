@@ -554,6 +554,7 @@ impl Driver {
             shared.live.update_from(&core, &output);
             match output {
                 MembershipOutput::Wait(wakeup) => {
+                    self.log.flush();
                     shared.quorum.update_from(&core, &self.clock);
                     shared.update_ready(&core);
                     break self.wakeup = wakeup.map(|wakeup| wakeup.at);

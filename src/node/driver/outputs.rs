@@ -6,7 +6,7 @@ use tracing::Instrument;
 use super::Driver;
 use super::links::PendingDial;
 use crate::driver::tasks;
-use crate::error::{StopReason, unknown_issuer_detail};
+use crate::error::unknown_issuer_detail;
 use crate::runtime::traits::NodeChange;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::{Event, Membership, MembershipOutput};
@@ -142,14 +142,7 @@ impl Driver {
                 addr,
                 correlation,
             } => {
-                let refusal = self.log.refusal(correlation);
-                self.stop_reason = Some(StopReason::Refused {
-                    code,
-                    addr,
-                    by_us: refusal.by_us,
-                    detail: refusal.detail,
-                    correlation,
-                });
+                self.stop_reason = Some(self.log.stop_reason(code, addr, correlation));
             }
             _ => {}
         }

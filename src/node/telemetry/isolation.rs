@@ -100,7 +100,7 @@ impl IsolationWarning {
         match (&unresolved[..], self.refusal) {
             ([], None) => "no node of this cluster responds at initialContactPoints. `phalanx doctor` tests each of them".to_owned(),
             ([], Some((addr, code))) => {
-                format!("{addr} refuses it ({code}): {}", code.help().line())
+                format!("it cannot join through {addr} ({code}): {}", code.help().line())
             }
             (names, _) => format!(
                 "these names in initialContactPoints do not resolve: {}",

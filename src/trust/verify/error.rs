@@ -164,7 +164,7 @@ pub enum VerifyError {
     },
     /// Neither the trusted certificates nor the sent ones have a CA with the issuer's name.
     #[error(
-        "{subject} was signed by {issuer}, which is not among the {anchors} trusted certificates. Add it to the chain file or to trustedCertificatesPath, or set systemRoots to true if it is a public CA"
+        "{subject} was signed by {issuer}, which is not among the {anchors} trusted certificates"
     )]
     UnknownIssuer {
         /// The subject of the last certificate of the path. It is the peer's own, or a CA above it.

@@ -11,6 +11,7 @@ use crate::term::exit::ExitStatus;
 use crate::term::output::{OutputFormat, print, print_json, report_error, report_warnings};
 use crate::term::terminal::ProgressLine;
 use phalanx_gossip::member::Role;
+use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::startup::dry_run::{
     ClockSkew, DryRunAttempt, DryRunFailure, DryRunReport, dry_run_joins,
 };
@@ -254,8 +255,14 @@ fn describe_step(step: &str) -> &str {
 }
 
 fn describe_cause(failure: &DryRunFailure) -> String {
+    use RefusalCode::{ConnectionClosed, HandshakeFailed, HandshakeTimeout, Unreachable};
+    // With these codes, the connection has failed, and neither node has decided anything.
+    let is_lost = matches!(
+        failure.code,
+        ConnectionClosed | HandshakeFailed | HandshakeTimeout | Unreachable
+    );
     let who = match failure.by_us {
-        _ if matches!(failure.step, "resolve" | "connect") => "",
+        _ if is_lost || matches!(failure.step, "resolve" | "connect") => "",
         true => ". This node refuses the other one",
         false => ". The other node refuses this one",
     };

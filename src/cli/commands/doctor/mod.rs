@@ -1,4 +1,5 @@
 //! `phalanx doctor`: finds problems of a node that cannot join, and between running members.
+//!
 //! | input | module | test |
 //! |---|---|---|
 //! | a configuration | `join` | a dry run of the node's join |

@@ -11,6 +11,7 @@ use std::{fmt, io};
 
 use super::isolation::DNS_GRACE_PERIOD;
 use super::log_limiter::LogLimiter;
+use crate::error::StopReason;
 use crate::transport::LinkError;
 use crate::transport::tcp::resource_limit_remedy;
 use phalanx_gossip::event::{Event, EventDetails, Severity};
@@ -22,6 +23,11 @@ use tracing::field::display;
 
 /// The maximum number of stored refusals. One attempt at all contact points causes fewer.
 const REFUSALS_MAX: usize = 64;
+
+/// The target of the line with which a refused node stops. A program that prints the
+/// [`StopReason`] itself can switch it off.
+#[doc(hidden)]
+pub const STOP_LOG_TARGET: &str = "phalanx_node::stop";
 
 /// The log of one node.
 #[derive(Debug)]
@@ -36,9 +42,10 @@ pub(crate) struct NodeLog {
     pending_error: Option<String>,
     /// The latest refusals by this node and by others.
     refusals: VecDeque<LoggedRefusal>,
-    /// The codes with which contact points have refused this node, and whose remedies were already
-    /// logged.
+    /// The codes whose remedies were already logged.
     explained: BTreeSet<RefusalCode>,
+    /// A refused join that is not logged yet. If it stops the node, one line reports both.
+    refused_join: Option<Event>,
 }
 
 /// A refusal, with the data that the last line of a node needs.
@@ -60,6 +67,7 @@ impl NodeLog {
             pending_error: None,
             refusals: VecDeque::new(),
             explained: BTreeSet::new(),
+            refused_join: None,
         }
     }
 
@@ -161,6 +169,20 @@ impl NodeLog {
     /// is not logged, and must not be reported.
     pub(crate) fn event(&mut self, now: Timestamp, event: &Event) -> bool {
         self.record_refusal(event);
+        if let Event::Stopped {
+            code,
+            addr,
+            correlation,
+        } = *event
+        {
+            self.stopped(code, addr, correlation);
+            return true;
+        }
+        self.flush();
+        if matches!(event, Event::JoinRefused { .. }) {
+            self.refused_join = Some(event.clone());
+            return true;
+        }
         let mut details = event.details();
         // Nodes that start together can form several clusters until DNS has all their addresses.
         if let Event::ClustersMerged { older, .. } = event
@@ -181,12 +203,60 @@ impl NodeLog {
         if !is_allowed {
             return false;
         }
-        let refused = matches!(event, Event::JoinRefused { .. });
-        let code = details.code.filter(|_| refused);
-        let code = code.map(|code| code.root_cause(details.cause));
-        let remedy = code.filter(|code| self.explained.insert(*code));
+        // The node that refuses has the details, so its operator may be the one to act.
+        let is_ours = details.by_us == Some(true) && details.severity == Severity::Warning;
+        let remedy = details
+            .code
+            .filter(|code| is_ours && self.explained.insert(*code));
         self.write(&details, remedy);
         true
+    }
+
+    /// Logs the refused join that [`Self::event`] has held back. Call it when the state machine has
+    /// no more outputs.
+    pub(crate) fn flush(&mut self) {
+        let Some(event) = self.refused_join.take() else {
+            return;
+        };
+        let mut details = event.details();
+        if self.refusal(details.correlation).by_us {
+            details.message = "this node cannot join, because it refuses a contact point";
+        }
+        let code = details.code.map(|code| code.root_cause(details.cause));
+        let remedy = code.filter(|code| self.explained.insert(*code));
+        self.write(&details, remedy);
+    }
+
+    /// Logs why the node stops, instead of the refusal that has caused it.
+    fn stopped(
+        &mut self,
+        code: RefusalCode,
+        addr: Option<SocketAddr>,
+        correlation: Option<CorrelationId>,
+    ) {
+        self.refused_join
+            .take_if(|event| event.details().addr == addr);
+        self.flush();
+        let reason = self.stop_reason(code, addr, correlation);
+        let correlation = correlation.map(display);
+        tracing::error!(target: STOP_LOG_TARGET, %code, correlation, node = %self.node, "{reason}");
+    }
+
+    /// Returns the reason for [`Event::Stopped`], with the known facts about its refusal.
+    pub(crate) fn stop_reason(
+        &self,
+        code: RefusalCode,
+        addr: Option<SocketAddr>,
+        correlation: Option<CorrelationId>,
+    ) -> StopReason {
+        let LoggedRefusal { by_us, detail, .. } = self.refusal(correlation);
+        StopReason::Refused {
+            code,
+            addr,
+            by_us,
+            detail,
+            correlation,
+        }
     }
 
     /// Logs an event that the application does not receive.

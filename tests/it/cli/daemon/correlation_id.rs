@@ -165,7 +165,9 @@ fn refusal_has_same_correlation_id_at_both_ends() {
                 variables.retain(|(known, _)| *known != name);
                 variables.push((name, value.replace("UNUSED_PORT", &unused_port)));
             }
-            let with_spans = "info,phalanx_node::driver::log_spans=debug";
+            // The last line of a node that gives up is in no span, but its debug lines are.
+            let with_spans =
+                "info,phalanx_node::driver::log_spans=debug,phalanx_node::telemetry=debug";
             variables.push(("PHALANX_LOG", with_spans.to_owned()));
             fixture.start_with_args(id, &variables, &["--log-format", "json"])
         };

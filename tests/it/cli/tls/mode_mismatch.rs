@@ -59,6 +59,39 @@ fn expect_refused(broker: &mut BrokerProcess) {
     }
 }
 
+#[test]
+fn refusal_is_one_line_on_each_side() {
+    let fixture = BrokerFixture::new(2);
+    let contact = fixture.start_with(0, &fixture.certificates()[0], &[]);
+    wait_for_view(&[&contact], &alive([0]));
+    let stranger = BrokerFixture::new(1);
+    let mut joiner = fixture.start_with(1, &stranger.certificates()[0], &[0]);
+    assert_eq!(joiner.wait().code(), Some(4));
+    let last = joiner.process.stderr().lines().last().unwrap().to_owned();
+    let (_, correlation) = last.rsplit_once(' ').unwrap();
+    for (broker, words) in [
+        (&joiner, "because it refuses"),
+        (&contact, "a peer refuses this node"),
+    ] {
+        let log = broker.process.wait_for_stderr(correlation);
+        let lines: Vec<_> = log.lines().filter(|it| it.contains(correlation)).collect();
+        assert!(matches!(lines[..], [line] if line.contains(words)), "{log}");
+    }
+}
+
+#[test]
+fn doctor_does_not_call_timeout_a_refusal() {
+    let fixture = BrokerFixture::new(2);
+    let _silent = std::net::TcpListener::bind(("127.0.0.1", fixture.port(0))).unwrap();
+    let mut command = phalanx(&fixture.variables(1, &fixture.certificates()[1], &[0]));
+    command.env("ZEEBE_BROKER_NETWORK_SECURITY_HANDSHAKETIMEOUT", "500ms");
+    let stdout = String::from_utf8(command.arg("doctor").output().unwrap().stdout).unwrap();
+    assert!(
+        stdout.contains("HandshakeTimeout") && !stdout.contains("refuses"),
+        "{stdout}"
+    );
+}
+
 /// A node that tries again has no last line. Therefore its log has the remedy, once.
 #[test]
 fn retrying_joiner_logs_remedy_once() {
