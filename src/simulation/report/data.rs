@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use super::timeline::ChartSeries;
 use super::{FaultSpan, HtmlReportMeta, micros};
 use crate::model::nodes::NodeId;
+use crate::model::violation::Invariant;
 use crate::transcript::{FaultPhase, PacketOutcome, Transcript, TranscriptEntry};
 
 /// The most lines in the list of a page. The page says if some are missing.
@@ -28,7 +29,7 @@ pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value 
     json!({
         "title": meta.title,
         "about": meta.description,
-        "expectations": meta.expectations,
+        "expectations": expectations(meta),
         "replay": meta.replay_command,
         // The seed is text, because a number in JavaScript cannot have 64 bits.
         "seed": transcript.seed().to_string(),
@@ -58,6 +59,22 @@ pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value 
         "messages": messages,
         "messages_total": total_messages,
     })
+}
+
+/// Returns the text of each expectation, and whether it has failed. The invariants are the last.
+fn expectations(meta: &HtmlReportMeta<'_>) -> Vec<Value> {
+    let rule = meta.failure.map(|failure| failure.rule.as_str());
+    let line = |text: &str, has_failed: bool| json!({ "text": text, "failed": has_failed });
+    let stated = meta.expectations.iter();
+    let stated = stated.map(|it| line(&it.text, rule == Some(&it.rule)));
+    let is_invariant = |rule: &str| Invariant::ALL.iter().any(|it| it.to_string() == rule);
+    let invariants = line(
+        "at all times: the invariants of the protocol",
+        rule.is_some_and(is_invariant),
+    );
+    stated
+        .chain(meta.checks_invariants.then_some(invariants))
+        .collect()
 }
 
 /// Returns the faults of the network, and the other faults of nodes.

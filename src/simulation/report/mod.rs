@@ -18,7 +18,7 @@ mod timeline;
 
 use std::time::Duration;
 
-use super::scenario::{FaultSpan, ScenarioFailure};
+use super::scenario::{ExpectationLine, FaultSpan, ScenarioFailure};
 use super::transcript::Transcript;
 use data::data;
 
@@ -31,8 +31,10 @@ pub struct HtmlReportMeta<'a> {
     pub description: &'a str,
     /// The command that runs it again.
     pub replay_command: &'a str,
-    /// The expectations of the run, one line each.
-    pub expectations: Vec<String>,
+    /// The expectations of the run. The page marks the one that `failure` names.
+    pub expectations: Vec<ExpectationLine>,
+    /// True if the run has checked the invariants of the protocol.
+    pub checks_invariants: bool,
     /// The failed invariant or expectation, or `None` if the run succeeded.
     pub failure: Option<&'a ScenarioFailure>,
     /// The planned length of the run.

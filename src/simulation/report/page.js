@@ -48,6 +48,7 @@ function header() {
   verdict.className = data.failure ? "fail" : "pass";
   byId("title").textContent = data.title;
   byId("about").textContent = data.about;
+  byId("about").hidden = !data.about;
   if (data.failure) {
     const where = data.failure.node === null ? "" : ` at ${nameOf(data.failure.node)}`;
     byId("broken").textContent =
@@ -61,8 +62,14 @@ function header() {
     make(facts, "dt", {}, term);
     const value = make(facts, "dd", {}, tag ? null : text);
     if (tag) make(value, tag, {}, text);
+    return value;
   };
-  if (data.expectations.length) fact("Expected", data.expectations.join("\n"));
+  /* A failure ends the run, so the other expectations are then neither met nor failed. */
+  const expected = data.expectations.length ? make(fact("Expected", null), "ul", { id: "expected" }) : null;
+  for (const { text, failed } of data.expectations) {
+    const result = failed ? "failed" : data.failure ? "open" : "met";
+    make(expected, "li", { class: result }, failed ? `${text} (failed)` : text);
+  }
   if (data.views.length) fact("Views", data.views.join("\n"));
   fact("Seed", data.seed);
   if (data.replay) fact("Replay", data.replay, "code");
@@ -89,7 +96,7 @@ function layout() {
   const lane = (data.nodes.length <= 40 ? 20 : data.nodes.length <= 200 ? 8 : 3) + quorumHeight;
   const bars = 22 + 16 * (rows.length);
   const curve = bars + 14;
-  const lanes = curve + curveHeight + 18;
+  const lanes = curve + curveHeight + 34;
   const span = Math.max(1, view.to - view.from);
   const x = (at) => left + (width - left - right) * (at - view.from) / span;
   const at = (pixel) => view.from + span * (pixel - left) / (width - left - right);
@@ -104,6 +111,8 @@ function draw() {
     "aria-label": "Faults, convergence and a lane for each node over time" });
   drawAxis(svg, geometry);
   drawCurve(svg, geometry);
+  make(svg, "text", { class: "dim", x: 4, y: geometry.lanes - 8 },
+    "Each lane shows how the other nodes see this node. Several colours mean that they disagree.");
   data.nodes.forEach((_, node) => drawLane(svg, geometry, node));
   data.faults.forEach((fault) => drawFault(svg, geometry, fault));
   drawFailure(svg, geometry);
@@ -145,7 +154,7 @@ function drawCurve(svg, geometry) {
   make(svg, "text", { class: "dim", x: 4, y: geometry.curve + curveHeight / 2 }, "correct views");
   for (const share of [0, 1]) {
     make(svg, "line", { class: "axis", x1: left, x2: geometry.width - right, y1: y(share), y2: y(share) });
-    make(svg, "text", { class: "dim", x: left - 38, y: y(share) + 4 }, `${100 * share} %`);
+    make(svg, "text", { class: "dim", x: left - 4, y: y(share) + 4, "text-anchor": "end" }, `${100 * share} %`);
   }
   let path = `M${left},${y(valueAt(data.curve, view.from)[1])}`;
   for (const [at, share] of data.curve) {

@@ -10,6 +10,7 @@
 //! |---|---|
 //! | `spec::units`, `spec::selector`, `spec::timed` | the syntax of numbers with units, sets of nodes, and mappings with a time |
 //! | `spec::scenario`, `spec::link`, `spec::certificate`, `spec::fault`, `spec::chaos`, `spec::timeline`, `spec::expectations` | the keys of a file |
+//! | `spec::describe` | the expectations in words |
 //! | `spec::validate`, `spec::settings` | checks of a whole file, and the settings of each node |
 //! | `execution::plan`, `execution::expand`, `execution::action` | the timeline at fixed times, for one seed |
 //! | `execution::run`, `execution::evaluate` | the run, and the evaluation |
@@ -40,6 +41,7 @@ pub use execution::shrink::{ShrinkResult, shrink};
 pub use execution::sim_runner::SimRunner;
 pub use spec::certificate::{CertificateChange, CertificateSpec};
 pub use spec::chaos::ChaosSpec;
+pub use spec::describe::ExpectationLine;
 pub use spec::expectations::{
     AlwaysExpectation, EventPredicate, EventuallyExpectation, Expectations, ExpectedMetadata,
     ExpectedQuorum, ExpectedRefusal, ExpectedState, ExpectedViews, FinallyExpectation,
@@ -181,46 +183,6 @@ impl Scenario {
         prune(&mut written);
         serde_saphyr::to_string(&written).expect("every value of JSON is one of YAML")
     }
-
-    /// Returns a line for each expectation: its time in words, and its condition as in the file.
-    #[must_use]
-    pub fn describe_expectations(&self) -> Vec<String> {
-        let mut expect = json!(self.expect);
-        prune(&mut expect);
-        let mut lines = Vec::new();
-        for kind in ["always", "eventually", "finally"] {
-            for entry in expect[kind].as_array().into_iter().flatten() {
-                let mut condition = entry.as_object().cloned().unwrap_or_default();
-                let mut take = |key: &str, default: &str| {
-                    condition
-                        .remove(key)
-                        .map_or_else(|| default.to_owned(), |it| flow_style(&it))
-                };
-                let time = match kind {
-                    "always" => format!(
-                        "from {} to {}",
-                        take("from", "the start"),
-                        take("until", "the end")
-                    ),
-                    "eventually" => format!(
-                        "within {} of {}",
-                        take("within", ""),
-                        take("of", "the start")
-                    ),
-                    _ => format!("from {} after the last fault", take("after", "")),
-                };
-                let condition = match condition.get("views").and_then(Json::as_str) {
-                    Some("truth") => "each node sees exactly the running nodes".to_owned(),
-                    Some("components") => {
-                        "each node sees exactly the nodes that it can reach".to_owned()
-                    }
-                    _ => flow_style(&Json::Object(condition)),
-                };
-                lines.push(format!("{time}: {condition}"));
-            }
-        }
-        lines
-    }
 }
 
 impl TimelineEntry {
@@ -295,8 +257,21 @@ impl LoadedScenario {
     pub fn parse(text: &str, file: &Path) -> Result<Self, ScenarioError> {
         let file = file.to_owned();
         let scenario = serde_saphyr::from_str(text).map_err(|error| explain(&error));
-        let checked = scenario.and_then(|scenario: Scenario| {
+        let checked = scenario.and_then(|mut scenario: Scenario| {
+            if scenario.name.is_empty() {
+                scenario.name = file
+                    .file_stem()
+                    .unwrap_or_default()
+                    .to_string_lossy()
+                    .into_owned();
+            }
+            if scenario.duration.is_zero() {
+                scenario.duration = Scenario::UNLIMITED;
+            }
             let node_table = spec::validate::check(&scenario, text, &file)?;
+            if scenario.duration == Scenario::UNLIMITED {
+                scenario.duration = DurationSpec(RunPlan::default_duration(&scenario, &node_table));
+            }
             Ok((scenario, node_table))
         });
         let (scenario, node_table) = match checked {

@@ -45,6 +45,55 @@ fn scenario_run_is_deterministic_per_seed() {
 }
 
 #[test]
+fn scenario_needs_only_nodes_and_timeline() {
+    let text = "nodes: {count: 3}\ntimeline: [{at: 5s, isolate: n3, for: 20s}]";
+    let scenario = parse(text).unwrap().scenario;
+    assert_eq!(scenario.name, "halves");
+    assert_eq!(scenario.duration.0, Duration::from_secs(85));
+    assert_eq!(failure_of(text), None);
+    let failure = failure_of(&text.replace(", for: 20s", "")).unwrap();
+    assert_eq!(failure.rule, "expect.finally[0]", "the views stay wrong");
+}
+
+#[test]
+fn default_duration_covers_faults_and_expectations() {
+    for (keys, secs) in [
+        ("", 60),
+        ("timeline: [{every: 10s, times: 3, pause: n1, for: 1s}]", 91),
+        (
+            "expect: {eventually: [{within: 2m, of: 10s, views: truth}]}",
+            130,
+        ),
+        ("expect: {finally: [{after: 2m, views: truth}]}", 120),
+    ] {
+        let loaded = parse(&format!("nodes: {{count: 2}}\n{keys}")).unwrap();
+        assert_eq!(loaded.scenario.duration.0.as_secs(), secs, "{keys}");
+    }
+    let endless = parse("nodes: {count: 2}\ntimeline: [{every: 10s, pause: n1, for: 1s}]");
+    let error = endless.unwrap_err().to_string();
+    assert!(error.contains("2: this comes back forever"), "{error}");
+}
+
+#[test]
+fn expectations_are_described_in_words() {
+    let always =
+        "  always:\n    - {from: split.start + 2s, never: {who: n1, as: gone, by: n2..n3}}\n";
+    let scenario = parse(&format!("{HALVES}{always}")).unwrap().scenario;
+    let lines = scenario.describe_expectations();
+    let lines: Vec<_> = lines
+        .iter()
+        .map(|it| format!("{} {}", it.rule, it.text))
+        .collect();
+    let expected = [
+        "expect.always[0] from 2s after the start of “split” on: \
+         each of n2 to n3 never sees n1 as dead, left or unknown",
+        "expect.eventually[0] within 15s of the end of “split”: \
+         each node sees exactly the running nodes",
+    ];
+    assert_eq!(lines, expected);
+}
+
+#[test]
 fn failed_expectation_has_readable_message() {
     let text = HALVES.replace("views: truth", "seen: {who: n4, as: dead, by: n3}");
     let failure = failure_of(&text).unwrap();

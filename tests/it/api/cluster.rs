@@ -178,7 +178,7 @@ async fn start(builder: NodeBuilder) -> Node {
     builder.start().await.unwrap()
 }
 
-/// Waits until a node sees this number of live members, itself included.
+/// Waits until a node sees this number of members as alive or suspect, itself included.
 async fn until_live(node: &Node, count: usize) {
     let live = node.wait_until(|live| live.len() == count);
     with_timeout(live).await.unwrap();

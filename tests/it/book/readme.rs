@@ -30,20 +30,22 @@ fn browser_renders_readme_simulation_report() {
     let ran = Command::new(env!("CARGO_BIN_EXE_phalanx"))
         .current_dir(&dir)
         .args(["simulate", "halves.yaml", "--report", "pages"])
-        .status();
-    assert!(ran.unwrap().success());
+        .output()
+        .unwrap();
+    assert!(ran.status.success());
+    assert!(String::from_utf8_lossy(&ran.stderr).contains("halves-1.html"));
     let page = dir.path().join("pages/halves-1.html");
     let drawn = browser.dump(&page, "");
     for expected in [
         r#"class="pass">PASS<"#,
-        "<dd>from 20s after the last fault: each node sees exactly the running nodes",
-        "<dd>80 s, and 10 s more",
-        "0 s – 90 s",
+        r#"class="met">in the end: each node sees exactly the running nodes"#,
+        "<dd>100 s, and 10 s more",
+        "0 s – 110 s",
         "halves.yaml --seeds 1</code>",
         r#"<details id="transcript">"#,
     ] {
         assert!(drawn.contains(expected), "{expected} is missing");
     }
     // The screenshot ends below the lane of the last node.
-    save_screenshot("simulation", &browser.screenshot(&page, 660));
+    save_screenshot("simulation", &browser.screenshot(&page, 635));
 }

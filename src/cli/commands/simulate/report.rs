@@ -74,12 +74,12 @@ impl<'a> SeedSweepReporter<'a> {
             }
         }
         match &result.page {
-            Some(Ok(page)) if failure.is_some() => eprintln!("  see the page: {}", page.display()),
+            Some(Ok(page)) => eprintln!("report: {}", page.display()),
             Some(Err(problem)) => {
                 self.unwritten += 1;
                 eprintln!("error: {problem}");
             }
-            _ => {}
+            None => {}
         }
         if let Some(other) = result.other_hash {
             eprintln!(

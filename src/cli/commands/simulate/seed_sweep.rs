@@ -128,13 +128,12 @@ fn write_page(
     runner: &SimRunner,
     outcome: &RunOutcome,
 ) -> Result<PathBuf, String> {
-    let mut expectations = case.scenario.describe_expectations();
-    expectations.push("at all times: the invariants of the protocol".to_owned());
     let meta = HtmlReportMeta {
         title: &case.scenario.name,
         description: &case.scenario.about,
         replay_command: &replay_command(&case.file, case.seed),
-        expectations,
+        expectations: case.scenario.describe_expectations(),
+        checks_invariants: true,
         failure: outcome.failure.as_ref(),
         duration: case.scenario.duration.0,
         fault_spans: case.fault_spans(),

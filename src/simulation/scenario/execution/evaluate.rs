@@ -9,7 +9,7 @@ use super::sim_runner::{GossipKeyState, ObservedEvent, SimRunner};
 use crate::model::rng::SimRng;
 use crate::scenario::spec::expectations::{
     AlwaysExpectation, EventPredicate, ExpectedMetadata, ExpectedQuorum, ExpectedRefusal,
-    ExpectedState, ExpectedViews, StatePredicate, TrafficLimit,
+    ExpectedState, ExpectedViews, SettleTime, StatePredicate, TrafficLimit,
 };
 use crate::scenario::spec::fault::FaultSpec;
 use crate::scenario::spec::selector::{NodeSelector, node_number};
@@ -263,23 +263,34 @@ impl<'c> ExpectationEvaluator<'c> {
 
     fn check_finally(&self, now: Duration, runner: &SimRunner) -> Result<(), ScenarioFailure> {
         for (index, expectation) in self.case.scenario.expect.finally.iter().enumerate() {
-            let after = expectation.when.after.0;
-            if now >= self.case.plan.last_change() + after
+            if now >= self.settled_at(&expectation.when)
                 && let Some((node, message)) =
                     self.counterexample(&expectation.what, Duration::ZERO, runner)
             {
-                let message = format!("{message}, {after:?} and more after the last fault");
+                let message = match expectation.when.after {
+                    Some(after) => {
+                        format!("{message}, {:?} and more after the last fault", after.0)
+                    }
+                    None => format!("{message}, at the end of the run"),
+                };
                 return Err(self.failure("finally", index, now, (node, message)));
             }
         }
         Ok(())
     }
 
+    /// Returns the time from which an entry of `finally` must hold.
+    fn settled_at(&self, when: &SettleTime) -> Duration {
+        let ScenarioCase { scenario, plan, .. } = self.case;
+        when.after
+            .map_or(scenario.duration.0, |after| plan.last_change() + after.0)
+    }
+
     /// Looks for parts of the scenario without effect in this run. These are entries of the
     /// timeline that changed nothing, unless the seed draws their nodes, and expectations that were
     /// never evaluated. Such parts are mistakes.
     pub(crate) fn check_ineffective_parts(&self) -> Result<(), ScenarioFailure> {
-        let ScenarioCase { scenario, plan, .. } = self.case;
+        let scenario = &self.case.scenario;
         let expect = &scenario.expect;
         let duration = scenario.duration.0;
         let is_idle = |(index, entry): (usize, &TimelineEntry)| {
@@ -306,7 +317,7 @@ impl<'c> ExpectationEvaluator<'c> {
         let finally = expect
             .finally
             .iter()
-            .map(|expectation| plan.last_change() + expectation.when.after.0 <= duration);
+            .map(|expectation| self.settled_at(&expectation.when) <= duration);
         for (list, evaluated) in [
             ("always", always.collect()),
             ("eventually", self.satisfied.clone()),
@@ -516,8 +527,9 @@ fn find_wrong_view_among(nodes: &[NodeId], runner: &SimRunner) -> Option<Counter
         let expected = nodes.len();
         if live != expected {
             let number = node_number(*observer);
-            let message =
-                format!("n{number} sees {live} live members, itself included, not {expected}");
+            let message = format!(
+                "n{number} sees {live} members as alive or suspect, itself included, not {expected}"
+            );
             return Some((Some(*observer), message));
         }
     }

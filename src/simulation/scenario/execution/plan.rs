@@ -14,6 +14,9 @@ use crate::scenario::spec::selector::{NodeSelector, NodeTable, node_number};
 use crate::scenario::spec::timeline::{TimeRef, TimelineEntry};
 use crate::{NodeId, NodeSet};
 
+/// The time for which a run without a stated length continues after the last fault.
+const RECOVERY_TIME: Duration = Duration::from_secs(60);
+
 /// The steps of a run.
 #[derive(Clone, Debug)]
 pub struct RunPlan {
@@ -80,6 +83,36 @@ impl RunPlan {
         }
         plan.steps.sort_by_key(|step| step.at);
         plan
+    }
+
+    /// Returns the length of a run of a scenario that states none, and was checked with the length
+    /// [`Scenario::UNLIMITED`]. It leaves time to recover from the last fault, and for each expectation.
+    pub(crate) fn default_duration(scenario: &Scenario, node_table: &NodeTable) -> Duration {
+        // All seeds get the same length. They differ by much less than the time to recover, except
+        // for chaos, whose end is known.
+        let plan = Self::new(scenario, node_table, 1);
+        let chaos_ends = scenario
+            .timeline
+            .iter()
+            .filter_map(|entry| match &entry.what {
+                FaultSpec::Chaos(chaos) => Some(chaos.until.0),
+                _ => None,
+            });
+        let last_change = chaos_ends.fold(plan.last_change(), Duration::max);
+        let expect = &scenario.expect;
+        let settle_times = expect.finally.iter().filter_map(|it| it.when.after);
+        let deadlines = expect.eventually.iter().filter_map(|it| {
+            let of = it
+                .when
+                .of
+                .as_ref()
+                .map_or(Duration::ZERO, |of| plan.time_of(of));
+            of.checked_add(it.when.within.0)
+        });
+        settle_times
+            .map(|after| last_change + after.0)
+            .chain(deadlines)
+            .fold(last_change + RECOVERY_TIME, Duration::max)
     }
 
     fn add(

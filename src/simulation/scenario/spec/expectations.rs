@@ -62,8 +62,9 @@ pub struct TimeLimit {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SettleTime {
-    /// The time since the end of the last fault.
-    pub after: DurationSpec,
+    /// The time since the end of the last fault (default: the condition holds at the end of the
+    /// run).
+    pub after: Option<DurationSpec>,
 }
 
 /// A condition on the state of all nodes at one time.
@@ -90,7 +91,8 @@ pub enum StatePredicate {
     Stopped(NodeSelector),
     /// All others mark these members as flapping.
     Flapping(NodeSelector),
-    /// The views of all running nodes are right.
+    /// The views of all running nodes are right. With `truth`, each sees exactly the running nodes
+    /// as alive. With `components`, each sees exactly those that it can reach.
     Views(ExpectedViews),
 }
 
@@ -227,6 +229,19 @@ pub struct ExpectedRefusal {
 }
 
 impl Expectations {
+    /// Returns the expectation of a scenario that states none.
+    pub(crate) fn right_views_in_the_end() -> Self {
+        let views = TimedEntry {
+            line: 0,
+            when: SettleTime { after: None },
+            what: StatePredicate::Views(ExpectedViews::Truth),
+        };
+        Self {
+            finally: vec![views],
+            ..Self::default()
+        }
+    }
+
     /// Returns whether all running nodes are one cluster in the end. If so, the invariants of
     /// liveness must hold.
     pub(crate) fn expects_convergence(&self) -> bool {

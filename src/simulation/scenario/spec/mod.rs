@@ -2,6 +2,7 @@
 
 pub(super) mod certificate;
 pub(super) mod chaos;
+pub(super) mod describe;
 pub(super) mod expectations;
 pub(super) mod fault;
 pub(super) mod link;

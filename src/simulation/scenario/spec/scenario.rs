@@ -1,5 +1,7 @@
 //! [`Scenario`] and its parts.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use super::certificate::CertificateSpec;
@@ -16,15 +18,21 @@ use phalanx_gossip::member::Role;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Scenario {
-    /// The version of this format: 1.
+    /// The version of this format: 1, which is the default.
+    #[serde(default = "default_version")]
     pub version: u32,
-    /// The name of the file without `.yaml`.
+    /// The name of the file without `.yaml`, which is the default.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
     /// One or two sentences about the faults and the result that must follow.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub about: String,
-    /// The cost of a run.
+    /// The cost of a run (default: `quick`).
+    #[serde(default)]
     pub cost: ScenarioCost,
-    /// The length of a run, in virtual time.
+    /// The length of a run, in virtual time (default: until a minute after the last fault, or
+    /// longer if an expectation needs that).
+    #[serde(default, skip_serializing_if = "DurationSpec::is_zero")]
     pub duration: DurationSpec,
     /// The nodes.
     pub nodes: NodesSpec,
@@ -34,16 +42,29 @@ pub struct Scenario {
     /// The faults and their times.
     #[serde(default)]
     pub timeline: Vec<TimelineEntry>,
-    /// The conditions that must hold, in addition to the invariants.
+    /// The conditions that must hold, in addition to the invariants (default: in the end, each
+    /// running node sees exactly the running nodes).
+    #[serde(default = "Expectations::right_views_in_the_end")]
     pub expect: Expectations,
 }
 
+impl Scenario {
+    /// The length of a scenario that states none, while it is checked and planned. It is longer
+    /// than any run, but shorter than the end of an entry that never ends.
+    pub(crate) const UNLIMITED: DurationSpec = DurationSpec(Duration::from_secs(u32::MAX as u64));
+}
+
+const fn default_version() -> u32 {
+    1
+}
+
 /// The CPU time of a run in a release build.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ScenarioCost {
     /// At most 0.25 s.
+    #[default]
     Quick,
     /// More than 0.25 s. Without `--large`, only the first seed runs.
     Large,

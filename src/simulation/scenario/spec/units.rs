@@ -12,6 +12,12 @@ use crate::Probability;
 #[serde(try_from = "String", into = "String")]
 pub struct DurationSpec(#[cfg_attr(test, schemars(with = "String"))] pub Duration);
 
+impl DurationSpec {
+    pub(crate) const fn is_zero(&self) -> bool {
+        self.0.is_zero()
+    }
+}
+
 impl TryFrom<String> for DurationSpec {
     type Error = String;
 

@@ -182,7 +182,7 @@ impl Scenario {
                 format!("write 1 to {NODES_MAX} nodes, and 1 or more in each group"),
             ))
         } else if expectations == 0 && !expect.only_invariants {
-            let message = "nothing is expected; write only_invariants: true if that is meant";
+            let message = "nothing is expected; write only_invariants: true if that is meant, or remove expect";
             Some(("expect", message.to_owned()))
         } else {
             None
@@ -202,6 +202,15 @@ impl TimelineEntry {
             }
             _ if when.lasts.is_some() && self.what.is_one_shot() => {
                 Some("there is nothing to undo; remove for")
+            }
+            _ if repeats
+                && when.times.is_none()
+                && when.until.is_none()
+                && scenario.duration == Scenario::UNLIMITED =>
+            {
+                Some(
+                    "this comes back forever; write times or until, or the duration of the scenario",
+                )
             }
             _ if self.faults_max(scenario.duration.0) > FAULTS_MAX => {
                 Some("this comes to more than 100000 faults; let it come back less often")

@@ -114,7 +114,7 @@ fn failed_run_report_shows_violated_expectation() {
     assert_eq!(output.status.code(), Some(1), "{stderr}");
     let report = reports.join("disappointed-7.html");
     assert!(
-        stderr.contains(&format!("see the page: {}", report.display())),
+        stderr.contains(&format!("report: {}", report.display())),
         "{stderr}"
     );
     let Some(browser) = HeadlessBrowser::find() else {
@@ -125,7 +125,9 @@ fn failed_run_report_shows_violated_expectation() {
         r#"class="fail">FAIL<"#,
         "expect.eventually[0], after 10 s",
         "--seeds 7",
-        "<dd>within 10s of the start: {seen: {",
+        r#"class="failed">within 10s of the start: each running node sees n3 as dead (failed)<"#,
+        r#"class="open">at all times: the invariants"#,
+        "how the other nodes see this node",
         r#"<details id="transcript" open="">"#,
         r#"role="button">n3<"#,
         r#"id="broken-line""#,

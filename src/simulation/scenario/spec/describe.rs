@@ -1,0 +1,180 @@
+//! Puts the expectations of a scenario into words, for the report of a run.
+
+use super::expectations::{
+    EventPredicate, ExpectedMetadata, ExpectedQuorum, ExpectedRefusal, ExpectedState,
+    ExpectedViews, ObservedState, StatePredicate, TrafficLimit,
+};
+use super::scenario::Scenario;
+use super::selector::NodeSelector;
+use super::timeline::TimeRef;
+use super::units::DurationSpec;
+
+/// An expectation in words.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExpectationLine {
+    /// Its name in [`ScenarioFailure::rule`](crate::scenario::ScenarioFailure::rule), such as
+    /// `expect.always[0]`.
+    pub rule: String,
+    /// Its time and its condition.
+    pub text: String,
+}
+
+impl Scenario {
+    /// Returns a line for each expectation.
+    #[must_use]
+    pub fn describe_expectations(&self) -> Vec<ExpectationLine> {
+        let expect = &self.expect;
+        let always = expect.always.iter().map(|it| {
+            let time = match (&it.when.from, &it.when.until) {
+                (None, None) => "at all times".to_owned(),
+                (Some(from), None) => format!("from {} on", moment(from)),
+                (None, Some(until)) => format!("until {}", moment(until)),
+                (Some(from), Some(until)) => format!("from {} to {}", moment(from), moment(until)),
+            };
+            format!("{time}: {}", event_condition(&it.what))
+        });
+        let eventually = expect.eventually.iter().map(|it| {
+            let within = String::from(it.when.within);
+            let of = it
+                .when
+                .of
+                .as_ref()
+                .map_or_else(|| "the start".to_owned(), moment);
+            format!("within {within} of {of}: {}", state_condition(&it.what))
+        });
+        let finally = expect.finally.iter().map(|it| {
+            let time = match it.when.after {
+                Some(after) => format!("from {} after the last fault", String::from(after)),
+                None => "in the end".to_owned(),
+            };
+            format!("{time}: {}", state_condition(&it.what))
+        });
+        let lines = numbered("always", always).chain(numbered("eventually", eventually));
+        lines.chain(numbered("finally", finally)).collect()
+    }
+}
+
+fn numbered(
+    list: &'static str,
+    texts: impl Iterator<Item = String>,
+) -> impl Iterator<Item = ExpectationLine> {
+    texts.enumerate().map(move |(index, text)| ExpectationLine {
+        rule: format!("expect.{list}[{index}]"),
+        text,
+    })
+}
+
+fn moment(time: &TimeRef) -> String {
+    let offset = String::from(DurationSpec(time.offset));
+    let Some((id, is_end)) = &time.edge else {
+        return format!("the time {offset}");
+    };
+    let edge = if *is_end { "end" } else { "start" };
+    if time.offset.is_zero() {
+        format!("the {edge} of “{id}”")
+    } else {
+        format!("{offset} after the {edge} of “{id}”")
+    }
+}
+
+fn state_condition(predicate: &StatePredicate) -> String {
+    match predicate {
+        StatePredicate::Flapping(who) => format!("the others mark {} as flapping", nodes(who)),
+        StatePredicate::GossipKeys(epoch) => {
+            format!("all nodes use the gossip key of epoch {epoch}")
+        }
+        StatePredicate::Metadata(ExpectedMetadata {
+            who,
+            key,
+            value,
+            by,
+        }) => {
+            let entry = match value {
+                Some(value) => format!("{key}={value}"),
+                None => format!("no {key}"),
+            };
+            format!(
+                "{} finds {entry} in the metadata of {}",
+                observers(by.as_ref()),
+                nodes(who)
+            )
+        }
+        StatePredicate::Quorum(expected) => quorum(expected, "is"),
+        StatePredicate::Refused(ExpectedRefusal { who, code }) => {
+            format!("{} has a refusal with the code {code}", each(who))
+        }
+        StatePredicate::Running(who) => format!("{} is running", each(who)),
+        StatePredicate::Seen(expected) => seen(expected, "sees"),
+        StatePredicate::Stopped(who) => format!("{} has stopped", each(who)),
+        StatePredicate::Views(ExpectedViews::Components) => {
+            "each node sees exactly the nodes that it can reach".to_owned()
+        }
+        StatePredicate::Views(ExpectedViews::Truth) => {
+            "each node sees exactly the running nodes".to_owned()
+        }
+    }
+}
+
+fn event_condition(predicate: &EventPredicate) -> String {
+    match predicate {
+        EventPredicate::Never(expected) => seen(expected, "never sees"),
+        EventPredicate::NeverQuorum(expected) => quorum(expected, "is never"),
+        EventPredicate::NoFalsePositives(who) => {
+            format!(
+                "among {}, no healthy node is declared dead by a healthy one",
+                nodes(who)
+            )
+        }
+        EventPredicate::Quorum(expected) => quorum(expected, "is"),
+        EventPredicate::Traffic(TrafficLimit { messages, bytes }) => {
+            let bytes = bytes.map_or_else(String::new, |bytes| format!(" and {} bytes", bytes.0));
+            format!("each node sends at most {messages} messages{bytes} a second, on average")
+        }
+        EventPredicate::Unchanged(who) => format!("no node changes its view of {}", nodes(who)),
+    }
+}
+
+fn seen(ExpectedState { who, state, by }: &ExpectedState, verb: &str) -> String {
+    let state = match state {
+        ObservedState::Alive => "alive",
+        ObservedState::Dead => "dead",
+        ObservedState::Gone => "dead, left or unknown",
+        ObservedState::Left => "left",
+        ObservedState::Live => "alive or suspect",
+        ObservedState::Suspect => "suspect",
+        ObservedState::Unknown => "unknown",
+    };
+    format!(
+        "{} {verb} {} as {state}",
+        observers(by.as_ref()),
+        nodes(who)
+    )
+}
+
+fn quorum(ExpectedQuorum { who, status }: &ExpectedQuorum, verb: &str) -> String {
+    format!("the quorum status of {} {verb} {status}", nodes(who))
+}
+
+fn observers(by: Option<&NodeSelector>) -> String {
+    by.map_or_else(|| "each running node".to_owned(), each)
+}
+
+/// Returns a set as the subject of a verb in the singular.
+fn each(set: &NodeSelector) -> String {
+    let nodes = nodes(set);
+    let is_one = nodes
+        .strip_prefix('n')
+        .is_some_and(|number| number.parse::<u32>().is_ok());
+    if is_one {
+        nodes
+    } else {
+        format!("each of {nodes}")
+    }
+}
+
+fn nodes(set: &NodeSelector) -> String {
+    match set.to_string().as_str() {
+        "all" => "the nodes".to_owned(),
+        text => text.replace("..", " to "),
+    }
+}
