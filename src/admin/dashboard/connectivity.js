@@ -32,6 +32,20 @@ function drawPairs(view) {
   draw("matrix", value, () => matrix(members, pairStates(view)));
 }
 
+// Sums up the last test. It counts only pairs of members that are alive now, so that it agrees with the cells.
+function drawCheckResult({ topology, peerChecks }) {
+  if (!peerChecks) return;
+  const ids = (...states) => topology.members.filter(({ state }) => states.includes(state)).map(({ id }) => id);
+  const [alive, troubled] = [new Set(ids("alive")), ids("suspect", "dead")];
+  const pairs = peerChecks.pairs.filter(({ from, to }) => alive.has(from) && alive.has(to));
+  const failed = pairs.filter(({ ok }) => !ok).length;
+  const of = plural(pairs.length, "pair");
+  const result = troubled.length
+    ? `${plural(troubled.length, "member is", "members are")} not alive. Among the others, ${pairs.length - failed} of ${of} worked`
+    : failed ? `${failed} of ${of} failed` : `All ${of} worked`;
+  setText("check-result", `${result} at ${clock(peerChecks.at)}.`);
+}
+
 function matrix(members, pairState) {
   const cell = (from, to) => {
     if (from.id === to.id) return el("td", { class: "itself" });

@@ -15,10 +15,10 @@ let [isPolling, needsPoll] = [false, false];
 function drawAll() {
   if (!view.topology) return;
   byId("panels").hidden = false;
-  for (const part of [drawSummary, drawMembers, drawPairs, drawRefusals, drawCertificates]) part(view);
+  for (const part of [drawSummary, drawMembers, drawPairs, drawCheckResult, drawRefusals, drawCertificates]) part(view);
   drawTimeline(events);
   const { name, origin, formed } = view.topology.cluster;
-  setText("cluster", origin ? `${name}, formed ${formed.replace("T", " ")} (${origin})` : `${name}, not formed yet, because the node has met no other`);
+  setText("cluster", origin ? `${name}, formed ${formed.replace("T", " ")} (origin id ${origin})` : `${name}, not formed yet, because the node has met no other`);
 }
 
 function drawLink(problem) {
@@ -138,12 +138,10 @@ byId("filter").addEventListener("input", () => drawTimeline(events));
 
 byId("check-pairs").addEventListener("click", async ({ target }) => {
   target.disabled = true;
+  view.peerChecks = null;
   setText("check-result", "Testing …");
   try {
-    view.peerChecks = { pairs: await getJson("doctor", DOCTOR) };
-    const failed = view.peerChecks.pairs.filter(({ ok }) => !ok).length;
-    const of = plural(view.peerChecks.pairs.length, "pair");
-    setText("check-result", `${failed ? `${failed} of ${of} failed` : `All ${of} are fine`}, ${clock(Date.now())}`);
+    view.peerChecks = { pairs: await getJson("doctor", DOCTOR), at: Date.now() };
     drawAll();
   } catch (error) {
     if (error.status === 401) lock();

@@ -1,6 +1,8 @@
 // The first lines of the page: the state of the cluster, and its problems.
 
 const RECENT = 10 * 60_000;
+// Most dead members are restarting, so the page suggests removing one only after this time.
+const LONG_DEAD = 10 * 60_000;
 // Healthy nodes cause these refusals when they start and stop.
 const ORDINARY = ["Busy", "ConnectionClosed", "JoinFirst", "Leaving", "NotPending"];
 
@@ -22,19 +24,25 @@ function allCertificates({ certificates }) {
     .map((certificate) => ({ ...certificate, level: urgency(certificate), left: timeLeft(certificate) }));
 }
 
+// Returns the number of expected brokers that are not in the view. Dead ones are in it.
+function missingBrokers({ cluster_size, members }) {
+  return Math.max(0, cluster_size - members.filter(({ role, state }) => role === "broker" && state !== "left").length);
+}
+
 // Returns [level, text, hint] for each problem, with the worst first.
 function problems(view) {
   const { ready, topology, refusals, untrusted } = view;
   const found = [];
-  if (topology.quorum?.status === "minority") found.push(["act", "The other nodes may go on without this one.", "Check its network. The nodes join again by themselves."]);
+  // A node that has met no other has lost nothing. The line about missing brokers is for it.
+  if (topology.quorum?.status === "minority" && topology.cluster.origin) found.push(["act", "The other nodes may go on without this one.", "Check its network. The nodes join again by themselves."]);
   if (!ready) found.push(["act", "This node has not joined its cluster.", "The refusals below have the reason. On the machine of the node, phalanx doctor tests each step."]);
   for (const { id, state, since, flapping, udp_unreachable } of topology.members) {
-    if (state === "dead") found.push(["act", `Member ${id} has been dead since ${clock(since)}.`, `To remove it: phalanx forget ${id}`]);
+    const advice = Date.now() - new Date(since) < LONG_DEAD ? "Check its process and its network. It joins again by itself." : `If it will not return, remove it: phalanx forget ${id}`;
+    if (state === "dead") found.push(["act", `Member ${id} has been dead since ${clock(since)}.`, advice]);
     if (flapping) found.push(["watch", `Member ${id} is flapping.`, "It dies and returns repeatedly. Check its network."]);
     if (udp_unreachable) found.push(["watch", `Member ${id} responds over TCP but not over UDP.`, "Check for a firewall between the two nodes."]);
   }
-  // Dead brokers have their own lines.
-  const missing = topology.cluster_size - topology.members.filter(({ role, state }) => role === "broker" && state !== "left").length;
+  const missing = missingBrokers(topology);
   if (missing > 0) found.push(["act", `${missing} of ${topology.cluster_size} brokers ${missing === 1 ? "is" : "are"} missing.`, "Start them, or check their contact points. If the cluster has fewer brokers now, lower clusterSize."]);
   for (const { member, by } of topology.suspicions) found.push(["watch", `Member ${member} is suspected by ${by.length > 1 ? "members" : "member"} ${list(by)}.`, "It did not answer a probe. If it does not refute this in time, it is declared dead."]);
   for (const { id, address, code } of untrusted) found.push(["watch", `Other nodes see member ${id} at ${address}, but this node does not trust it: ${code}.`, ""]);
@@ -47,20 +55,22 @@ function problems(view) {
   return found.sort(([a], [b]) => a.localeCompare(b));
 }
 
-function headline(ready, alive, all, { status, responding, voters } = {}) {
-  if (status === "minority") return `This node is cut off: ${responding} of ${voters} voters respond.`;
+function headline(ready, alive, known, all, { status, responding, voters } = {}) {
+  if (status === "minority") return `This node has no majority: ${responding} of ${voters} voters respond`;
   if (!ready) return "This node has not joined yet";
+  if (alive === 1 && known === 1) return "This node is alone in its cluster";
   if (alive < all) return `${alive} of ${all} members are alive`;
-  return all === 1 ? "This node is alone in its cluster" : `All ${all} members are alive`;
+  return `All ${all} members are alive`;
 }
 
 function drawSummary(view) {
   const counted = view.topology.members.filter(({ state }) => state !== "left");
   const alive = counted.filter(({ state }) => state === "alive").length;
+  const all = counted.length + missingBrokers(view.topology);
   const found = problems(view);
   document.body.dataset.level = found.length ? found[0][0] : "calm";
-  document.title = `${found.length ? "(!) " : ""}${alive} of ${counted.length} alive – Phalanx`;
-  setText("verdict", headline(view.ready, alive, counted.length, view.topology.quorum));
+  document.title = `${found.length ? "(!) " : ""}${alive} of ${all} alive – Phalanx`;
+  setText("verdict", headline(view.ready, alive, counted.length, all, view.topology.quorum));
   draw("attention", found, () => found.length
     ? found.map(([level, words, hint]) => el("li", { class: level }, `${words} `, el("small", {}, hint)))
     : [el("li", {}, "There are no problems.")]);

@@ -83,7 +83,7 @@ pub(crate) fn visit(page: &BrowserPage, fixture: &BrokerFixture) {
 fn assert_connectivity_check(page: &BrowserPage) {
     assert_eq!(cells(page, "verifies"), [""; 0]);
     page.run("document.getElementById('check-pairs').click()");
-    page.wait_for("#check-result", "All 6 pairs are fine");
+    page.wait_for("#check-result", "All 6 pairs worked");
     wait_for_cells(page, "sees", &["0 sees 1", "0 sees 2"]);
     let verified = [
         "1 reaches and trusts 0",
@@ -127,6 +127,11 @@ fn assert_death_is_shown(page: &BrowserPage, brokers: &mut [BrokerProcess]) {
     page.wait_for("#attention", "Member 2 has been dead since ");
     let attention = page.text("#attention");
     assert!(!attention.contains("brokers"), "{attention}");
+    assert!(!attention.contains("forget"), "{attention}");
+    page.wait_for(
+        "#check-result",
+        "1 member is not alive. Among the others, 2 of 2 pairs",
+    );
     page.wait_for("#members tbody tr:first-child time", "for ");
     page.wait_for("#members tbody tr:first-child", "dead");
     page.wait_for(
