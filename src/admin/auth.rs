@@ -1,4 +1,5 @@
 //! [`Authorizer`]: authorizes the requests to the management port.
+//!
 //! | path | allowed clients |
 //! |---|---|
 //! | `/startup`, `/ready`, `/health`, and the same below `/actuator/health` | all, because the response is only a status |

@@ -49,11 +49,11 @@ use tokio::net::{TcpListener, lookup_host};
 use tokio::time::timeout;
 
 pub use responses::{
-    CertificatesView, ClusterView, ConnectionView, DistrustView, ErrorView, EventView,
-    GossipKeysView, LaggedView, LinkView, MemberCertificateView, MemberView, MetadataView,
-    NextCertificateView, PeerCheckView, PreviousAnchorView, ProbeStatsView, QuorumView,
-    RecentEventsView, RefusalView, ReloadView, SettingSourceView, SettingView, SnapshotView,
-    SuspicionView, TlsSessionView, TopologyView, UntrustedMemberView,
+    CertificatesView, ClusterView, ConnectionView, DistrustingMemberView, ErrorView, EventView,
+    GossipKeysView, LaggedView, MemberCertificateView, MemberView, MetadataView,
+    NextCertificateView, PeerCheckView, PeerConnectivityView, PreviousAnchorView, ProbeStatsView,
+    QuorumView, RecentEventsView, RefusalView, ReloadView, SettingSourceView, SettingView,
+    SnapshotView, SuspicionView, TlsSessionView, TopologyView, UntrustedMemberView,
 };
 
 pub use metrics::LOG_LINES_LOST;

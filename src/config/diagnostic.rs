@@ -101,7 +101,7 @@ pub(super) struct Diagnostics {
     /// The configuration file and its imports.
     pub(super) files_read: Vec<Arc<Path>>,
     /// Keys and sources that are not read, and may enable TLS.
-    pub(super) tls_typos: Vec<MisspelledTlsKey>,
+    pub(super) tls_requests: Vec<UnreadTlsRequest>,
     /// The value of each name of the TLS switch, by the index of the name.
     pub(super) tls_switches: BTreeMap<usize, (bool, SettingSource)>,
     /// The source of a contact point with a join token, even if another source overrides it.
@@ -117,7 +117,7 @@ pub(super) struct Diagnostics {
 
 /// A key that seems to enable TLS, or a source that may do so. Phalanx does not read it.
 #[derive(Debug)]
-pub(crate) struct MisspelledTlsKey {
+pub(crate) struct UnreadTlsRequest {
     pub(crate) diagnostic: Diagnostic,
     /// True if it stops the node, unless the switch is set. Otherwise, it may be for other software
     /// or for clients.

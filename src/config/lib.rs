@@ -1,9 +1,9 @@
 //! Loads the settings of a node from a YAML file and the environment. Names and defaults are
 //! Zeebe's.
 //!
-//! [`load()`] returns a [`NodeConfig`](phalanx_node::NodeConfig), all [`Settings`] with their
-//! [`SettingSource`]s, and warnings. If it fails, the [`ConfigError`] lists all problems. This
-//! package does not open the files that a setting names.
+//! [`load()`] returns a [`NodeConfig`](phalanx_node::NodeConfig), the [`ResolvedSettings`] with
+//! their [`SettingSource`]s, and warnings. If it fails, the [`ConfigError`] lists all problems.
+//! This package does not open certificates, keys or tokens.
 //!
 //! | module | owns |
 //! |---|---|
@@ -41,7 +41,7 @@ pub use load::{LoadedConfig, environment, load, load_mappings, load_with_flags};
 pub use phalanx_gossip::member::{ContactPoint, ContactPointError, HostError};
 pub use reload::{ConfigReloadError, ConfigReloadOutcome, ReloadableConfig};
 pub use schema::Setting;
-pub use settings::{DisplayValue, SettingEntry, Settings};
+pub use settings::{DisplayValue, ResolvedSettings, SettingEntry};
 pub use source::origin::{FilePosition, SettingSource};
 pub use source::reader::FlagValue;
 pub use value::MASK;

@@ -7,7 +7,7 @@ use crate::admin::AdminConfig;
 use crate::diagnostic::{ConfigError, Diagnostic, Diagnostics};
 use crate::lint::tls_typos;
 use crate::schema::Setting;
-use crate::settings::Settings;
+use crate::settings::ResolvedSettings;
 use crate::source::origin::{FilePosition, SettingSource};
 use crate::source::placeholder::{EnvVars, PlaceholderResolver};
 use crate::source::reader::{self, ConfigSourceReader, FlagValue, RawSettingValue};
@@ -26,7 +26,7 @@ pub struct LoadedConfig {
     /// The management port, unless it is off.
     pub admin: Option<AdminConfig>,
     /// Every value with its source.
-    pub settings: Settings,
+    pub settings: ResolvedSettings,
     /// The warnings for the operator.
     pub warnings: Vec<Diagnostic>,
 }
@@ -54,7 +54,7 @@ impl LoadedConfig {
 /// Reads the configuration of a node of `section` from `file` and `environment`. The environment
 /// overrides the file.
 ///
-/// Settings of the other section are ignored, but unknown names are errors in both.
+/// Settings of the other section have no effect, but unknown names are errors in both.
 ///
 /// # Errors
 ///
@@ -130,7 +130,7 @@ fn resolve(
     let mut overrides = from_environment;
     overrides.retain(|raw| !has_flag(raw));
     overrides.extend(from_flags);
-    let settings = Settings::resolve(section, from_file, &overrides, &mut diagnostics);
+    let settings = ResolvedSettings::resolve(section, from_file, &overrides, &mut diagnostics);
     let tls_switch = settings.by_suffix(".security.enabled");
     tls_typos::report_typos(!tls_switch.source.is_default(), &mut diagnostics);
     validate::check_sources(section, &mut diagnostics);
@@ -189,7 +189,7 @@ fn read_file(
         ));
     }
     let values = read_trees(section, &read, variables, diagnostics);
-    let is_reported = !diagnostics.errors.is_empty() || !diagnostics.tls_typos.is_empty();
+    let is_reported = !diagnostics.errors.is_empty() || !diagnostics.tls_requests.is_empty();
     if let Some(names) = flatten::names_if_unknown(&leaves).filter(|_| !is_reported) {
         let text = format!("it has no settings of Phalanx or Zeebe ({names})");
         return Err(wrong_file(&text, "is it the right file?"));

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use crate::diagnostic::ConfigError;
 use crate::load::{LoadedConfig, environment, load_with_flags};
-use crate::settings::Settings;
+use crate::settings::ResolvedSettings;
 use crate::source::reader::FlagValue;
 use phalanx_gossip::member::Role;
 use phalanx_node::NodeSecurity;
@@ -21,7 +21,7 @@ use phalanx_trust::Secret;
 #[derive(Debug, Default)]
 pub struct ReloadableConfig {
     location: Option<ConfigLocation>,
-    current: Mutex<Arc<Settings>>,
+    current: Mutex<Arc<ResolvedSettings>>,
     /// Locked during a reload, so that an older read never replaces a newer one.
     reloading: tokio::sync::Mutex<()>,
 }
@@ -69,7 +69,7 @@ impl ReloadableConfig {
         section: Role,
         file: Option<&Path>,
         flags: Vec<FlagValue>,
-        settings: Settings,
+        settings: ResolvedSettings,
     ) -> Self {
         Self {
             location: Some(ConfigLocation {
@@ -85,7 +85,7 @@ impl ReloadableConfig {
     /// Returns the present settings.
     #[must_use]
     #[doc(hidden)]
-    pub fn settings(&self) -> Arc<Settings> {
+    pub fn settings(&self) -> Arc<ResolvedSettings> {
         Arc::clone(&self.current.lock())
     }
 
@@ -174,7 +174,7 @@ impl ReloadableConfig {
             let settings = applied.join(", ");
             tracing::info!(settings, "the node uses new settings");
         }
-        let updated = Settings::clone(&current).with_values_from(&settings, is_applied);
+        let updated = ResolvedSettings::clone(&current).with_values_from(&settings, is_applied);
         let mut current = self.current.lock();
         *current = Arc::new(updated);
         Ok(ConfigReloadOutcome {
@@ -189,7 +189,7 @@ impl ReloadableConfig {
 const CONTACT_POINTS: &str = ".initialContactPoints";
 
 /// Returns the join token in the contact points, if they have one.
-fn contact_token(settings: &Settings) -> Option<&Secret> {
+fn contact_token(settings: &ResolvedSettings) -> Option<&Secret> {
     let mut contacts = settings.by_suffix(CONTACT_POINTS).contacts();
     contacts.find_map(|(contact, _)| contact.token.as_ref())
 }

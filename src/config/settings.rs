@@ -1,4 +1,4 @@
-//! [`Settings`]: the value of every setting, with its source.
+//! [`ResolvedSettings`]: the value of every setting, with its source.
 
 use serde::Serialize;
 
@@ -18,7 +18,7 @@ const SHOWN_LEN_MAX: usize = 80;
 /// The value of every setting of a section, in the order of the documentation. A node that was
 /// configured in code has none.
 #[derive(Clone, Debug, Default)]
-pub struct Settings {
+pub struct ResolvedSettings {
     settings: Vec<Setting>,
     /// The keys that guard access and are written without a value, each with its source.
     bare_keys: Vec<(&'static SettingKey, SettingSource)>,
@@ -49,7 +49,7 @@ pub enum DisplayValue {
     Value(SettingValue),
 }
 
-impl Settings {
+impl ResolvedSettings {
     /// Returns the values of a section. The environment overrides the file, and the file overrides
     /// the default.
     pub(super) fn resolve(

@@ -2,7 +2,7 @@
 
 use super::draft::ConfigDraft;
 use super::schema::{self, Setting};
-use super::settings::Settings;
+use super::settings::ResolvedSettings;
 use crate::admin::{AdminConfig, AdminTlsConfig};
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::source::origin::SettingSource;
@@ -67,7 +67,7 @@ pub(super) fn check_sources(section: Role, diagnostics: &mut Diagnostics) {
 /// everything, so that the operator sees all problems at once.
 pub(super) fn build_config(
     section: Role,
-    settings: &Settings,
+    settings: &ResolvedSettings,
     diagnostics: &mut Diagnostics,
 ) -> (NodeConfig, Option<AdminConfig>) {
     let mut options = ConfigDraft::new(section);
@@ -131,7 +131,7 @@ pub(super) fn build_config(
 }
 
 struct ConfigValidator<'a> {
-    settings: &'a Settings,
+    settings: &'a ResolvedSettings,
     diagnostics: &'a mut Diagnostics,
 }
 

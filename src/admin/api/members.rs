@@ -12,8 +12,8 @@ use serde::Deserialize;
 use super::error::ApiError;
 use crate::context::AdminState;
 use crate::responses::{
-    ConnectionView, LinkView, MemberView, PeerCheckView, ProbeStatsView, QuorumView, RefusalView,
-    SuspicionView, TopologyView, UntrustedMemberView,
+    ConnectionView, MemberView, PeerCheckView, PeerConnectivityView, ProbeStatsView, QuorumView,
+    RefusalView, SuspicionView, TopologyView, UntrustedMemberView,
 };
 use phalanx_gossip::member::MemberId;
 use phalanx_node::AdminHandle;
@@ -72,7 +72,7 @@ pub(super) async fn topology(State(context): State<Arc<AdminState>>) -> Json<Top
         .iter()
         .skip(1)
         .filter(|member| member.state().is_live());
-    let links = live.map(|member| LinkView {
+    let links = live.map(|member| PeerConnectivityView {
         member: member.id().to_string(),
         probes: admin.probe_stats(member.id()).map(ProbeStatsView::from),
         connections: connections.remove(member.id()).unwrap_or_default(),

@@ -44,13 +44,13 @@ pub struct NextCertificateView {
     /// The latest time from which the node uses it, in UTC (RFC 3339).
     pub activates_by: String,
     /// The members that did not trust it when they were last asked.
-    pub distrusted_by: Vec<DistrustView>,
+    pub distrusted_by: Vec<DistrustingMemberView>,
 }
 
 /// The reason why a member does not trust a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct DistrustView {
+pub struct DistrustingMemberView {
     /// The member id.
     pub member: String,
     /// The reason.
@@ -186,7 +186,7 @@ impl CertificatesView {
                 distrusted_by: next
                     .distrusted_by
                     .into_iter()
-                    .map(DistrustView::from)
+                    .map(DistrustingMemberView::from)
                     .collect(),
             }),
             previous_anchors: previous.map(view).collect(),
@@ -195,7 +195,7 @@ impl CertificatesView {
     }
 }
 
-impl From<(MemberId, PeerCheckFailure)> for DistrustView {
+impl From<(MemberId, PeerCheckFailure)> for DistrustingMemberView {
     fn from((member, failure): (MemberId, PeerCheckFailure)) -> Self {
         Self {
             member: member.to_string(),

@@ -88,7 +88,7 @@ pub struct ClusterView {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TopologyView {
-    /// The member id of the responding node, which is one end of each link.
+    /// The member id of the responding node, which is one end of each entry of `links`.
     pub observer: String,
     /// Its cluster.
     pub cluster: ClusterView,
@@ -99,8 +99,8 @@ pub struct TopologyView {
     pub cluster_size: Option<u32>,
     /// The same as `/members`.
     pub members: Vec<MemberView>,
-    /// The link between the responding node and each other member, by id.
-    pub links: Vec<LinkView>,
+    /// The connections and probes between the responding node and each other live member, by id.
+    pub links: Vec<PeerConnectivityView>,
     /// The suspect members.
     pub suspicions: Vec<SuspicionView>,
 }
@@ -108,7 +108,7 @@ pub struct TopologyView {
 /// The connections and probes between the responding node and another member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct LinkView {
+pub struct PeerConnectivityView {
     /// The other member.
     pub member: String,
     /// The authenticated connections. Nodes open them when they need them.

@@ -18,13 +18,13 @@ mod refusals;
 mod settings;
 
 pub use certificates::{
-    CertificatesView, DistrustView, GossipKeysView, MemberCertificateView, NextCertificateView,
-    PeerCheckView, PreviousAnchorView, ReloadView,
+    CertificatesView, DistrustingMemberView, GossipKeysView, MemberCertificateView,
+    NextCertificateView, PeerCheckView, PreviousAnchorView, ReloadView,
 };
 pub use events::{EventView, LaggedView, RecentEventsView, SnapshotView};
 pub use members::{
-    ClusterView, ConnectionView, LinkView, MemberView, ProbeStatsView, QuorumView, SuspicionView,
-    TlsSessionView, TopologyView,
+    ClusterView, ConnectionView, MemberView, PeerConnectivityView, ProbeStatsView, QuorumView,
+    SuspicionView, TlsSessionView, TopologyView,
 };
 pub use metadata::MetadataView;
 pub use refusals::{RefusalView, UntrustedMemberView};

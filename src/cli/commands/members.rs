@@ -12,7 +12,7 @@ use crate::client::{self, ClientArgs, ClientError};
 use crate::term::exit::ExitStatus;
 use crate::term::output::{OutputFormat, columns, print, print_json};
 use crate::term::terminal::{ProgressLine, clip, colour_by_state};
-use phalanx_admin::{LinkView, MemberView, MetadataView, TopologyView};
+use phalanx_admin::{MemberView, MetadataView, PeerConnectivityView, TopologyView};
 use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_protocol::membership::QuorumStatus;
 
@@ -269,13 +269,13 @@ pub(super) fn table(topology: &TopologyView, metadata: &MetadataByMember, width:
 }
 
 /// Returns the last round trip in milliseconds, if a probe was acked.
-fn round_trip(link: &LinkView) -> Option<String> {
+fn round_trip(link: &PeerConnectivityView) -> Option<String> {
     let micros = link.probes.as_ref()?.round_trip_micros?;
     Some(format!("{}.{} ms", micros / 1_000, micros % 1_000 / 100))
 }
 
 /// Returns the number of lost probes, if a probe has ended.
-fn loss(link: &LinkView) -> Option<String> {
+fn loss(link: &PeerConnectivityView) -> Option<String> {
     let stats = link.probes.as_ref()?;
     Some(format!("{} of {}", stats.lost, stats.probes))
 }

@@ -5,7 +5,7 @@ use std::io;
 use crate::term::exit::CommandError;
 use crate::term::exit::ExitStatus;
 use phalanx_admin::AdminError;
-use phalanx_config::{Setting, SettingSource, Settings};
+use phalanx_config::{ResolvedSettings, Setting, SettingSource};
 use phalanx_gossip::member::Role;
 use phalanx_node::{ConfigField, StartError, TokenLoadError};
 use phalanx_trust::CertSource;
@@ -14,7 +14,7 @@ use phalanx_trust::CertSource;
 pub(crate) fn from_start_error(
     error: &StartError,
     role: Role,
-    settings: &Settings,
+    settings: &ResolvedSettings,
 ) -> CommandError {
     let is_invalid = matches!(
         error,
@@ -30,13 +30,13 @@ pub(crate) fn from_start_error(
 }
 
 /// Explains why the management port could not be opened.
-pub(crate) fn from_admin_error(error: &AdminError, settings: &Settings) -> CommandError {
+pub(crate) fn from_admin_error(error: &AdminError, settings: &ResolvedSettings) -> CommandError {
     let keys = [error.setting.to_owned()];
     explain(settings, &keys, error.is_invalid, format!("{error:?}"))
 }
 
 fn explain(
-    settings: &Settings,
+    settings: &ResolvedSettings,
     keys: &[String],
     is_invalid: bool,
     problem: String,
@@ -105,7 +105,7 @@ fn candidate_keys(error: &StartError, role: Role) -> Vec<String> {
 }
 
 /// Returns the first of these settings that has a value, or else the last one.
-fn effective_setting<'a>(settings: &'a Settings, keys: &[String]) -> Option<&'a Setting> {
+fn effective_setting<'a>(settings: &'a ResolvedSettings, keys: &[String]) -> Option<&'a Setting> {
     let found = |key: &String| settings.iter().find(|setting| setting.key.path == *key);
     let mut candidates = keys.iter().filter_map(found);
     let set = candidates

@@ -1,5 +1,5 @@
-//! Detects likely mistakes: unknown keys, names from other products, misspelled TLS settings, and
-//! secrets in place of paths.
+//! Detects likely mistakes: unknown keys, names from other products, requests for TLS that are not
+//! read, and secrets in place of paths.
 
 mod foreign_names;
 pub(crate) mod inline_secrets;

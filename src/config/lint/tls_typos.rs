@@ -7,7 +7,7 @@
 
 use super::foreign_names::{self, SettingEquivalent};
 use super::wording::{name_prefix, suggestion};
-use crate::diagnostic::{Diagnostic, Diagnostics, MisspelledTlsKey};
+use crate::diagnostic::{Diagnostic, Diagnostics, UnreadTlsRequest};
 use crate::schema::{self, normalize};
 use crate::source::origin::SettingSource;
 use crate::value::parse::boolean;
@@ -81,7 +81,7 @@ const CORRECTED_WORDS: [&str; 8] = [
     "broker", "camunda", "cluster", "enabled", "network", "phalanx", "security", "zeebe",
 ];
 
-impl MisspelledTlsKey {
+impl UnreadTlsRequest {
     /// Checks whether `name`, which a node of `section` does not read, was meant to enable TLS.
     pub(crate) fn detect(
         name: &str,
@@ -194,7 +194,7 @@ fn setting_at_end(parts: &[String]) -> (&'static str, usize) {
 
 /// Reports the typos as errors, or as warnings if the TLS switch is set explicitly.
 pub(crate) fn report_typos(is_explicit: bool, diagnostics: &mut Diagnostics) {
-    for typo in std::mem::take(&mut diagnostics.tls_typos) {
+    for typo in std::mem::take(&mut diagnostics.tls_requests) {
         match (is_explicit, typo.is_fatal) {
             (false, true) => diagnostics.errors.push(typo.diagnostic),
             (true, _) if !typo.is_for_phalanx => {}

@@ -3,7 +3,7 @@
 use super::foreign_names::{self, SettingEquivalent};
 use super::tls_typos;
 use super::wording::{name_prefix, suggestion};
-use crate::diagnostic::{Diagnostic, Diagnostics, MisspelledTlsKey};
+use crate::diagnostic::{Diagnostic, Diagnostics, UnreadTlsRequest};
 use crate::schema::{self, SettingKey, normalize};
 use crate::source::origin::SettingSource;
 use crate::source::placeholder::EnvVars;
@@ -59,7 +59,7 @@ impl Diagnostics {
         let section_of_name = STRICT_SECTIONS
             .into_iter()
             .find(|checked| word.starts_with(checked));
-        let is_tls_typo = || MisspelledTlsKey::detect(name, value, source, section).is_some();
+        let is_tls_typo = || UnreadTlsRequest::detect(name, value, source, section).is_some();
         let Some(checked) = section_of_name.filter(|_| owner.is_some() || !is_tls_typo()) else {
             return self.check_stray_key(name, value, source, section);
         };
@@ -128,9 +128,9 @@ impl Diagnostics {
             return self.check_spring_key(name, value, source, section, is_source);
         }
         let access_control = misplaced_access_control(&word, section);
-        if let Some(typo) = MisspelledTlsKey::detect(name, value, source, section) {
+        if let Some(typo) = UnreadTlsRequest::detect(name, value, source, section) {
             let is_always_reported = typo.is_for_phalanx;
-            self.tls_typos.push(typo);
+            self.tls_requests.push(typo);
             if is_always_reported || access_control.is_none() {
                 return;
             }
@@ -168,7 +168,7 @@ impl Diagnostics {
             );
             let switch = schema::security_key(section, "enabled");
             let remedy = format!("give the file to --config, or set {switch} to true or false");
-            self.tls_typos.push(MisspelledTlsKey {
+            self.tls_requests.push(UnreadTlsRequest {
                 diagnostic: Diagnostic::new(None, source, text, remedy),
                 is_fatal: true,
                 is_for_phalanx: true,

@@ -9,7 +9,7 @@ use super::flatten;
 use super::origin::{FilePosition, SettingSource};
 use super::placeholder::{EnvVars, PlaceholderResolver};
 use super::yaml::YamlNode;
-use crate::diagnostic::{Diagnostic, Diagnostics, MisspelledTlsKey};
+use crate::diagnostic::{Diagnostic, Diagnostics, UnreadTlsRequest};
 use crate::lint::unknown_keys::check_java_options;
 use crate::lint::wording::name_prefix;
 use crate::schema::{self, SettingKey};
@@ -272,8 +272,8 @@ impl<'a> ConfigSourceReader<'a> {
             // Without its variables, it is unknown whether the value asks for something.
             let value = expanded.unwrap_or_else(|placeholder| placeholder);
             if let Some(other) = found {
-                let typo = MisspelledTlsKey::detect(name, &value, name_source, self.section);
-                self.diagnostics.tls_typos.extend(typo);
+                let typo = UnreadTlsRequest::detect(name, &value, name_source, self.section);
+                self.diagnostics.tls_requests.extend(typo);
                 self.diagnostics.other_section.get_or_insert(source);
                 self.diagnostics.check_other_role_key(
                     other.key,
