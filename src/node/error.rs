@@ -338,9 +338,8 @@ pub enum StopReason {
     },
 }
 
-/// Prints one line. For [`StopReason::Refused`], it has both nodes, the code, the exact
-/// error or else the meaning of the code, the remedy, and the id of the connection in the log of
-/// the other node.
+/// Prints one line. For [`StopReason::Refused`], it has both nodes, the code, the cause, the
+/// remedy, and the id of the connection in the log of the other node.
 impl fmt::Display for StopReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self::Refused {
@@ -487,9 +486,9 @@ mod tests {
             line.contains("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED") && !line.contains('\n'),
             "{line}"
         );
-        assert!(line.contains(": a detail; "), "{line}");
+        assert!(line.contains(" (a detail); "), "{line}");
         let line = refused(true).to_string();
         let prefix = "this node cannot join, because it refuses 127.0.0.1:1: SecurityMismatch: ";
-        assert!(line.starts_with(prefix), "{line}");
+        assert!(line.starts_with(&format!("{prefix}a detail; ")), "{line}");
     }
 }
