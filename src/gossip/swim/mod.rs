@@ -376,6 +376,7 @@ impl Swim {
         mac: Option<AckMac>,
     ) {
         let KnownSender(from, from_generation) = from;
+        self.prober.last_received_at = now;
         let is_live = self.view.members.version(from).state.is_live();
         let own_generation = self.view.local.member().record().generation;
         match *message {
@@ -434,6 +435,7 @@ impl Swim {
         let Ok(KnownSender(from, _)) = self.open_body(from, from_generation) else {
             return;
         };
+        self.prober.last_received_at = now;
         self.messages().notify_by_frame(from);
         self.finish(now);
     }
@@ -441,6 +443,7 @@ impl Swim {
     /// Handles the result of [`SwimAction::FallbackProbe`], a probe over a connection.
     pub fn handle_fallback(&mut self, now: Timestamp, probe: u64, outcome: FallbackProbeOutcome) {
         if matches!(outcome, FallbackProbeOutcome::Acked { .. }) {
+            self.prober.last_received_at = now;
             self.probes(now).handle_witness(probe);
         }
         let target = self.prober.probes.handle_fallback(probe, outcome);
@@ -507,6 +510,14 @@ impl Swim {
             .filter(|(_, timer)| !self.context.blocked_timers.is_stopped(**timer))
             .min()
             .map(|(at, timer)| (at, *timer))
+    }
+
+    /// Returns whether this node has members to probe, but has received nothing from any member for
+    /// two probe intervals.
+    #[must_use]
+    pub fn is_deaf(&self, now: Timestamp) -> bool {
+        let window = self.context.config.effective_probe_interval() * 2;
+        !self.order.is_empty() && now > self.prober.last_received_at + window
     }
 
     /// Returns the local member.

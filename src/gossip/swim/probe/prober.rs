@@ -60,6 +60,8 @@ pub struct Prober {
     pub(crate) burst: ProbeBurst,
     /// When this node received the last ack to a ping, or the last nack of a relay.
     last_response_at: Timestamp,
+    /// When this node received the last message of any kind from a member.
+    pub(crate) last_received_at: Timestamp,
     /// When this node received the last ack to a ping that it no longer waited for.
     pub(crate) late_ack_at: Option<Timestamp>,
     /// Up to two key groups that have responded late since the last ack in time.
@@ -93,6 +95,7 @@ impl Prober {
             unvalidated: UnvalidatedMembers::default(),
             burst: ProbeBurst::default(),
             last_response_at: now,
+            last_received_at: now,
             late_ack_at: None,
             late_groups: Vec::new(),
             refuted_at: None,

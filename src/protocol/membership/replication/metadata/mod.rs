@@ -168,6 +168,12 @@ impl MetadataStore {
         if !self.has_unpublished() || context.now < self.publish_at {
             return;
         }
+        // Each record has a higher incarnation, so the others take it for a refutation. A node that
+        // can only send would thus stay alive for as long as its metadata changes.
+        if local.is_running() && context.swim.is_deaf(context.now) {
+            self.publish_at = context.now + context.options.params.gossip_interval;
+            return;
+        }
         let mut content = VerifiedMetadata::new(self.local.clone(), context.secrets.nonce());
         if let Some(previous) = self.published.take() {
             content.succeed(previous);

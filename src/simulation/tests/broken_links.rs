@@ -1,0 +1,47 @@
+//! Tests of clusters in which some links are broken, while all processes run.
+
+use std::path::Path;
+
+use crate::scenario::{LoadedScenario, SimRunner, run};
+use phalanx_test_support::seeds;
+
+/// Runs a scenario with each seed. `steps` has everything but the name and the description.
+#[track_caller]
+fn assert_passes(steps: &str, seeds: impl IntoIterator<Item = u64>) {
+    let text = format!("version: 1\nname: test\nabout: A test.\ncost: quick\n{steps}");
+    let scenario = LoadedScenario::parse(&text, Path::new("test.yaml")).unwrap();
+    for seed in seeds {
+        let case = scenario.case(seed);
+        let outcome = run(&case, &mut SimRunner::new(&case));
+        assert_eq!(outcome.failure, None, "seed {seed}");
+    }
+}
+
+#[test]
+fn deaf_member_dies_while_it_changes_metadata() {
+    let scenario = "
+duration: 35s
+nodes: {count: 5}
+timeline:
+  - {at: 15s, every: 2s, until: 34s, metadata: {nodes: n2, key: load, value: low}}
+  - {at: 16s, every: 2s, until: 34s, metadata: {nodes: n2, key: load, value: high}}
+  - {id: deaf, at: 20s, oneway: {to: n2}}
+expect:
+  eventually: [{within: 10s, of: deaf.start, seen: {who: n2, as: dead, by: n1}}]
+";
+    assert_passes(scenario, seeds(1..=20));
+}
+
+#[test]
+fn member_without_datagrams_publishes_metadata() {
+    let scenario = "
+duration: 40s
+nodes: {count: 5}
+timeline:
+  - {at: 10s, cut: {a: n2, b: all, protocol: udp}}
+  - {id: change, at: 30s, metadata: {nodes: n2, key: load, value: high}}
+expect:
+  eventually: [{within: 3s, of: change.start, metadata: {who: n2, key: load, value: high}}]
+";
+    assert_passes(scenario, seeds(1..=20));
+}
