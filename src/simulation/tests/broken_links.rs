@@ -45,3 +45,37 @@ expect:
 ";
     assert_passes(scenario, seeds(1..=20));
 }
+
+#[test]
+fn voters_that_meet_late_keep_the_quorum() {
+    let scenario = "
+duration: 45s
+nodes:
+  contacts: n3
+  config: {zeebe.broker.cluster.clusterSize: 3}
+  groups: [{name: old, count: 1}, {name: new, count: 1, start: {at: 10s}}, {name: contact, count: 1}]
+timeline:
+  - {id: firewall, at: 9s, reject: {a: n1, b: n2}, for: 11s}
+  - {id: kill, after: firewall.end + 5s, crash: n3}
+expect:
+  eventually: [{within: 1s, of: kill.start + 6s, quorum: {who: [n1, n2], as: majority}}]
+";
+    assert_passes(scenario, seeds(1..=20));
+}
+
+#[test]
+fn voters_that_never_met_find_each_other() {
+    let scenario = "
+duration: 75s
+nodes:
+  contacts: n3
+  config: {zeebe.broker.cluster.clusterSize: 3}
+  groups: [{name: old, count: 1}, {name: new, count: 1, start: {at: 10s}}, {name: contact, count: 1}]
+timeline:
+  - {id: firewall, at: 9s, reject: {a: n1, b: n2}, for: 50s}
+  - {at: 20s, crash: n3}
+expect:
+  eventually: [{within: 5s, of: firewall.end, quorum: {who: [n1, n2], as: majority}}]
+";
+    assert_passes(scenario, seeds(1..=20));
+}

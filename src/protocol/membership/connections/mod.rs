@@ -401,6 +401,7 @@ impl PeerConnections {
         job: PendingPeerRequest,
     ) -> Option<(LinkId, PendingPeerRequest)> {
         let member = context.swim.member(id.as_str())?;
+        let addr = member.record().addr;
         // Only a connection that this node dials proves that the member is at its address.
         let is_voter_probe = matches!(job, PendingPeerRequest::VoterProbe(_));
         let is_probe = is_voter_probe || matches!(job, PendingPeerRequest::Probe(_));
@@ -429,7 +430,9 @@ impl PeerConnections {
         }
         if let Err(job) = self.dials.enqueue(id, job) {
             jobs.push(job);
-            match self.dials.reserve_dial(context, id) {
+            // The interval of quorum probes limits their dials already.
+            let addr = is_voter_probe.then_some(addr);
+            match addr.or_else(|| self.dials.reserve_dial(context, id)) {
                 Some(addr) => {
                     let link = context.admission.dial_member(context.now, id, addr);
                     self.dials.start(id, link, jobs);

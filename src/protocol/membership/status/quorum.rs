@@ -212,7 +212,7 @@ impl QuorumTracker {
             };
             let is_probed = if member.state() == MemberState::Dead {
                 let is_trusted = || context.swim.view().untrusted().all(|it| it.id != voter.id);
-                needs_dead && member.is_validated() && !voter.is_refusing && is_trusted()
+                needs_dead && !voter.is_refusing && is_trusted()
             } else {
                 voter.is_refusing = false;
                 member.state().is_live()
