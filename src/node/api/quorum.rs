@@ -72,7 +72,7 @@ impl Node {
     /// Starts to poll the voters. Logs a warning if none are configured.
     fn start_quorum_tracking(&self) {
         let mut core = self.shared.core();
-        let is_tracking = |core: &Membership| core.quorum().next_timeout().is_some();
+        let is_tracking = |core: &Membership| core.quorum().next_probe().is_some();
         if is_tracking(&core) {
             return;
         }

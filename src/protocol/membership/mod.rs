@@ -177,6 +177,7 @@ impl MembershipComponents {
     /// Returns the next deadline of all parts, of [`Swim`] and of [`Admission`].
     fn next_wakeup(
         &self,
+        now: Timestamp,
         options: &MembershipOptions,
         swim: Option<(Timestamp, swim::SwimTimer)>,
         admission: Option<Timestamp>,
@@ -206,7 +207,7 @@ impl MembershipComponents {
             metadata.next_timeout(),
             keys.next_timeout(),
             keys.next_rotation(options).filter(|_| is_running),
-            quorum.next_timeout().filter(|_| is_running),
+            quorum.next_timeout(now).filter(|_| is_running),
         ];
         let trust = identities.next_timeout(options);
         let timers = [
@@ -504,7 +505,9 @@ impl Membership {
         }
         let swim = self.swim.next_timeout();
         let admission = self.admission.next_timeout();
-        let wakeup = self.parts.next_wakeup(&self.options, swim, admission);
+        let wakeup = self
+            .parts
+            .next_wakeup(self.now, &self.options, swim, admission);
         // A timer that is late is due now. Its delay was counted before.
         self.wakeup = wakeup.map(|NextWakeup { at, timer }| NextWakeup {
             at: at.max(self.now),

@@ -43,15 +43,15 @@ use phalanx_time::Timestamp;
 /// The maximum number of members whose different voters are stored.
 const MISMATCHES_MAX: usize = 64;
 /// The time between two probes.
-const PROBE_INTERVAL: Duration = Duration::from_millis(900);
+const PROBE_INTERVAL: Duration = Duration::from_millis(850);
 /// The time for which an ack counts, from the time of its probe.
 const ACK_AGE_MAX: Duration = Duration::from_millis(4_500);
 /// The number of probes within that time, including the first and the last one.
 const PROBES_MAX: usize = 6;
 
 const _: () = assert!(
-    PROBE_INTERVAL.as_millis() * (PROBES_MAX as u128 - 1) == ACK_AGE_MAX.as_millis(),
-    "the last probe is sent when the acks of the first one expire"
+    PROBE_INTERVAL.as_millis() * (PROBES_MAX as u128 - 1) + 250 == ACK_AGE_MAX.as_millis(),
+    "the acks of the last probe have 250 ms to arrive before those of the first one expire"
 );
 
 /// Whether a node can reach a majority of the voters.
@@ -180,8 +180,16 @@ impl QuorumTracker {
 
     /// Returns when the next probe is due, or `None` if the node does not probe.
     #[must_use]
-    pub const fn next_timeout(&self) -> Option<Timestamp> {
+    pub const fn next_probe(&self) -> Option<Timestamp> {
         self.next_at
+    }
+
+    /// Returns when the next probe is due, or when the status changes because acks expire. Drivers
+    /// read the status only after an input.
+    pub(in crate::membership) fn next_timeout(&self, now: Timestamp) -> Option<Timestamp> {
+        let expires_at = self.quorum_at.map(|at| at + ACK_AGE_MAX);
+        let expires_at = expires_at.filter(|at| *at > now);
+        self.next_at.into_iter().chain(expires_at).min()
     }
 
     /// Starts to probe the voters, if there are any.
@@ -453,20 +461,20 @@ mod tests {
     #[test]
     fn quorum_status_reflects_whether_voter_majority_acks() {
         const NO_PAUSE: Range<u64> = 0..0;
-        let rows: [(&str, usize, AckSchedule, _, &[_]); 9] = [
+        let rows: [(&str, usize, AckSchedule, _, &[_]); 10] = [
             (
                 "alone",
                 3,
                 &[],
                 NO_PAUSE,
-                &[(0, Unknown), (4_500, Minority)],
+                &[(0, Unknown), (4_250, Minority)],
             ),
             (
                 "alone at first",
                 3,
                 &[(6_000..30_000, &[1])],
                 NO_PAUSE,
-                &[(0, Unknown), (4_500, Minority), (6_300, Majority)],
+                &[(0, Unknown), (4_250, Minority), (6_800, Majority)],
             ),
             (
                 "the only voter",
@@ -480,15 +488,20 @@ mod tests {
                 3,
                 &[(0..10_000, &[1, 2]), (20_000..30_000, &[1, 2])],
                 NO_PAUSE,
-                // The last acked probe is the one at 9.9 s. The status is unknown until the node
-                // has probed once more.
+                // The last acked probe is the one at 9.35 s.
                 &[
                     (0, Unknown),
                     (0, Majority),
-                    (14_400, Unknown),
-                    (14_400, Minority),
-                    (20_700, Majority),
+                    (13_850, Minority),
+                    (20_400, Majority),
                 ],
+            ),
+            (
+                "healed just before the acks expire",
+                3,
+                &[(0..10_000, &[1, 2]), (13_600..30_000, &[1, 2])],
+                NO_PAUSE,
+                &[(0, Unknown), (0, Majority)],
             ),
             (
                 "cut off from the minority",
@@ -502,24 +515,19 @@ mod tests {
                 4,
                 &[(0..10_000, &[1, 2, 3]), (10_000..30_000, &[1])],
                 NO_PAUSE,
-                &[
-                    (0, Unknown),
-                    (0, Majority),
-                    (14_400, Unknown),
-                    (14_400, Minority),
-                ],
+                &[(0, Unknown), (0, Majority), (13_850, Minority)],
             ),
             (
                 "a process that is paused",
                 3,
                 &[(0..12_000, &[1, 2]), (17_100..30_000, &[1, 2])],
                 12_000..17_000,
-                // It probes immediately, and again 0.9 s later.
+                // It probes immediately, and again 0.85 s later.
                 &[
                     (0, Unknown),
                     (0, Majority),
                     (17_000, Unknown),
-                    (17_900, Majority),
+                    (17_850, Majority),
                 ],
             ),
             (
@@ -531,7 +539,7 @@ mod tests {
                     (0, Unknown),
                     (0, Majority),
                     (20_000, Unknown),
-                    (23_600, Minority),
+                    (23_400, Minority),
                 ],
             ),
             (
@@ -602,7 +610,7 @@ mod tests {
     fn non_voter_sends_no_quorum_probes_by_default() {
         let ids = ids(4);
         let voters = QuorumTracker::new(START, &ids[..3], &ids[3]);
-        assert_eq!((voters.next_timeout(), voters.count(START)), (None, None));
+        assert_eq!((voters.next_probe(), voters.count(START)), (None, None));
         assert_eq!(voters.status(START), Unknown);
     }
 }
