@@ -312,6 +312,7 @@ fn sample_body() -> Vec<u8> {
         &GossipMessage::PingReq {
             probe: 3,
             target: "2",
+            suspected: None,
         },
         &mut bytes,
     );

@@ -234,6 +234,10 @@ impl Swim {
                 let delay = self.context.config.effective_probe_interval();
                 self.syncs.reschedule_earlier(now + delay);
             }
+            // After a tick, only the members with a private suspicion are left to notify.
+            for suspect in self.dissemination.to_notify().to_vec() {
+                self.probes(now).notify_through_relay(suspect);
+            }
         }
         if !self.view.local.has_left() {
             if self.prober.next_at() <= now
@@ -419,7 +423,14 @@ impl Swim {
                 self.prober.record_response(now);
                 self.prober.probes.handle_nack(probe, from);
             }
-            GossipMessage::PingReq { probe, target } => {
+            GossipMessage::PingReq {
+                probe,
+                target,
+                suspected,
+            } => {
+                if let Some(suspected) = suspected {
+                    self.relay_suspicion(now, from, target, suspected);
+                }
                 self.probes(now)
                     .handle_ping_req(from, from_generation, probe, target);
             }

@@ -12,6 +12,7 @@ use super::state::suspicion::SuspicionStep;
 use super::{
     BROADCAST_FANOUT, BROADCAST_MEMBERS_MAX, Event, MEMBERS_MAX, Swim, SwimAction, SwimTimer,
 };
+use crate::member::{Generation, Incarnation, MemberState, MemberVersion};
 use crate::wire::update::{AccusationKind, UpdateRef};
 use phalanx_time::Timestamp;
 
@@ -174,6 +175,37 @@ impl Swim {
         true
     }
 
+    /// Handles the suspicion in a ping-req. This node does not share it, because the requester may
+    /// be at fault. The ping to the target carries it, so that the target can refute. If the target
+    /// has done that already, the requester gets the refutation.
+    pub(crate) fn relay_suspicion(
+        &mut self,
+        now: Timestamp,
+        requester: MemberIndex,
+        target: &str,
+        (generation, incarnation): (Generation, Incarnation),
+    ) {
+        let suspected = MemberVersion {
+            generation,
+            incarnation,
+            state: MemberState::Suspect,
+        };
+        let member = match self.view.members.find(target) {
+            Some(index) if !self.view.stale.contains(index) => self.view.members.member(index),
+            _ => return,
+        };
+        if member.state() == MemberState::Alive && member.version().supersedes(&suspected) {
+            let record = Arc::clone(member.encoded());
+            self.messages().broadcast(&[requester], &record);
+        } else {
+            let by = self.view.members.member(requester).id().clone();
+            let changed = self
+                .updates(now)
+                .apply_remote_accusation(&by, target, suspected);
+            self.handle_change(now, changed);
+        }
+    }
+
     /// Spreads this node's newest record.
     pub(crate) fn publish(&mut self, broadcast: bool) {
         let record = Arc::clone(self.view.local.member().encoded());
@@ -230,20 +262,9 @@ impl Swim {
             match step {
                 SuspicionStep::Ping {
                     suspect,
-                    is_first,
+                    ping,
                     is_short,
-                } => {
-                    let mut probes = self.probes(now);
-                    let relay = match probes.known_relay(suspect) {
-                        _ if is_first => None,
-                        // The direct path is broken, so even a short check needs the relay.
-                        Some(relay) => Some(relay),
-                        None if is_short => continue,
-                        None => probes.sample_alive(suspect),
-                    };
-                    let seq = self.prober.next_seq();
-                    self.messages().check_suspect(suspect, seq, relay);
-                }
+                } => self.probes(now).check_suspect(suspect, ping, is_short),
                 SuspicionStep::DeclareDead(index) => {
                     let window = self.context.config.effective_probe_interval() * 2;
                     let is_public = self.prober.may_accuse(now - window);

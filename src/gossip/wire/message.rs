@@ -17,7 +17,7 @@ use bincode::{BorrowDecode, Encode};
 
 use super::codec::{self, DecodeError};
 use super::update::{RECORD, UpdateRef, decode_update, validate_id};
-use crate::member::Generation;
+use crate::member::{Generation, Incarnation};
 
 /// The length of an [`AckMac`] in bytes.
 pub const ACK_MAC_LEN: usize = 16;
@@ -74,6 +74,9 @@ pub enum GossipMessage<'a> {
         probe: u64,
         /// The member id of the target.
         target: &'a str,
+        /// The version of the target that the sender suspects, if it does. The relay passes the
+        /// suspicion on to the target alone, and does not share it.
+        suspected: Option<(Generation, Incarnation)>,
     },
 }
 
@@ -184,9 +187,14 @@ impl<'a> GossipBody<'a> {
                 view,
                 mac: Some(mac),
             },
-            WireMessage::PingReq { probe, target } => GossipMessage::PingReq {
+            WireMessage::PingReq {
+                probe,
+                target,
+                suspected,
+            } => GossipMessage::PingReq {
                 probe,
                 target: validate_id(target)?,
+                suspected,
             },
             WireMessage::Nack { probe, generation } => GossipMessage::Nack { probe, generation },
         };
@@ -283,7 +291,15 @@ pub fn encode_message(message: &GossipMessage<'_>, out: &mut Vec<u8>) {
                 mac,
             },
         },
-        GossipMessage::PingReq { probe, target } => WireMessage::PingReq { probe, target },
+        GossipMessage::PingReq {
+            probe,
+            target,
+            suspected,
+        } => WireMessage::PingReq {
+            probe,
+            target,
+            suspected,
+        },
         GossipMessage::Nack { probe, generation } => WireMessage::Nack { probe, generation },
     };
     codec::encode_into(&wire, out);
@@ -308,6 +324,7 @@ enum WireMessage<'a> {
     PingReq {
         probe: u64,
         target: &'a str,
+        suspected: Option<(Generation, Incarnation)>,
     },
     Nack {
         probe: u64,
@@ -370,6 +387,7 @@ pub(super) mod tests {
             GossipMessage::PingReq {
                 probe: 3,
                 target: "gateway",
+                suspected: Some((Generation::new(5), Incarnation::FIRST)),
             },
             GossipMessage::Nack {
                 probe: 4,

@@ -166,7 +166,11 @@ impl DatagramForger {
                 view,
                 origin: None,
             },
-            GossipMessage::PingReq { probe, target },
+            GossipMessage::PingReq {
+                probe,
+                target,
+                suspected: None,
+            },
         ];
         let mut body = Vec::new();
         encode_message(

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::scenario::{LoadedScenario, SimRunner, run};
-use phalanx_test_support::seeds;
+use phalanx_test_support::{repository, seeds};
 
 /// Runs a scenario with each seed. `steps` has everything but the name and the description.
 #[track_caller]
@@ -78,4 +78,29 @@ expect:
   eventually: [{within: 5s, of: firewall.end, quorum: {who: [n1, n2], as: majority}}]
 ";
     assert_passes(scenario, seeds(1..=20));
+}
+
+#[test]
+fn broken_link_between_three_sites_kills_nobody() {
+    let path = repository().join("simulations/quorum/three-sites-one-link-cut.yaml");
+    let scenario = LoadedScenario::load(&path).unwrap();
+    // With these seeds, both relays of a final check were behind the broken link.
+    for seed in seeds([56, 100, 120, 144, 147]) {
+        let case = scenario.case(seed);
+        let outcome = run(&case, &mut SimRunner::new(&case));
+        assert_eq!(outcome.failure, None, "seed {seed}");
+    }
+}
+
+#[test]
+#[ignore = "large cluster"]
+fn broken_link_between_larger_sites_kills_nobody() {
+    let scenario = "
+duration: 120s
+nodes: {count: 19, contacts: all}
+network: {default: {latency: 10ms..15ms}}
+timeline: [{at: 20s, cut: {a: n1..n8, b: n9..n16}, for: 90s}]
+expect: {always: [{never: {who: all, as: dead}}]}
+";
+    assert_passes(scenario, seeds(1..=10));
 }

@@ -15,8 +15,8 @@
 //! * its local health score was [`UNHEALTHY_SCORE`] or more before this failure,
 //! * the probe follows a probe burst.
 //!
-//! After a private accusation, this node probes the target again soon, because no other member
-//! notifies the target of the suspicion. A death can be private too, for similar reasons (see
+//! No other member notifies the target of a private suspicion. So this node does that at each gossip
+//! tick, directly and through a relay, and probes the target again soon. A death can be private too, for similar reasons (see
 //! [`Prober::may_accuse`]).
 
 use std::collections::{BTreeMap, VecDeque};
@@ -493,12 +493,8 @@ impl ProbeHandler<'_> {
         let relays = self.choose_relays(target);
         let to = self.sender.view.members.member(target).id().clone();
         let nonce = self.prober.relay_nonces.next();
-        let request = GossipMessage::PingReq {
-            probe: nonce,
-            target: to.as_str(),
-        };
         for relay in &relays {
-            self.sender.send(*relay, &request);
+            self.sender.ping_req(*relay, target, nonce);
         }
         self.prober.probes.set_relays(self.now, seq, nonce, relays);
         let context = &mut *self.sender.context;
@@ -523,10 +519,7 @@ impl ProbeHandler<'_> {
             let member = self.sender.view.members.member(*relay);
             (member.state(), member.is_udp_unreachable())
         });
-        let members = &self.sender.view.members;
-        let responder = self.prober.responders.iter().copied().find(|responder| {
-            *responder != target && members.version(*responder).state == MemberState::Alive
-        });
+        let responder = self.responders(target).next();
         for preferred in self.known_relay(target).into_iter().chain(responder) {
             relays.retain(|relay| *relay != preferred);
             relays.insert(0, preferred);
@@ -580,13 +573,53 @@ impl ProbeHandler<'_> {
     }
 
     /// Returns the relay that has last reached a member, if it is live.
-    pub(crate) fn known_relay(&self, target: MemberIndex) -> Option<MemberIndex> {
+    fn known_relay(&self, target: MemberIndex) -> Option<MemberIndex> {
         let relay = self.prober.known_relays.get(&target).copied();
         relay.filter(|relay| self.sender.view.members.version(*relay).state.is_live())
     }
 
+    /// Notifies a suspect through a relay, because the path from this node may be broken. It is the
+    /// relay that has last reached the suspect, or else a random one.
+    pub(crate) fn notify_through_relay(&mut self, suspect: MemberIndex) {
+        if let Some(relay) = self
+            .known_relay(suspect)
+            .or_else(|| self.sample_alive(suspect))
+        {
+            let seq = self.prober.next_seq();
+            self.sender.ping_req(relay, suspect, seq);
+        }
+    }
+
+    /// Sends the next ping of a final check. `ping` counts from 0.
+    pub(crate) fn check_suspect(&mut self, suspect: MemberIndex, ping: u32, is_short: bool) {
+        let relay = match self.known_relay(suspect) {
+            _ if ping == 0 => None,
+            // The direct path is broken, so even a short check needs the relay.
+            Some(relay) => Some(relay),
+            None if is_short => return,
+            // A random relay may be behind the same broken link as the suspect.
+            None => {
+                let responder = self.responders(suspect).nth(ping as usize - 1);
+                responder.or_else(|| self.sample_alive(suspect))
+            }
+        };
+        let seq = self.prober.next_seq();
+        self.sender.check_suspect(suspect, seq);
+        if let Some(relay) = relay {
+            self.sender.ping_req(relay, suspect, seq);
+        }
+    }
+
+    /// Returns the members that are alive and have responded most recently, except this one.
+    fn responders(&self, except: MemberIndex) -> impl Iterator<Item = MemberIndex> {
+        let members = &self.sender.view.members;
+        self.prober.responders.iter().copied().filter(move |index| {
+            *index != except && members.version(*index).state == MemberState::Alive
+        })
+    }
+
     /// Returns a random member that is alive, except this one.
-    pub(crate) fn sample_alive(&mut self, except: MemberIndex) -> Option<MemberIndex> {
+    fn sample_alive(&mut self, except: MemberIndex) -> Option<MemberIndex> {
         let members = &self.sender.view.members;
         let sampled = self.order.sample(&mut self.sender.context.rng, 3);
         let is_alive = |index: &MemberIndex| {

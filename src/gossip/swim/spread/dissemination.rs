@@ -62,6 +62,11 @@ impl Dissemination {
         }
     }
 
+    /// Returns the members that the next gossip tick notifies of an accusation.
+    pub(crate) fn to_notify(&self) -> &[MemberIndex] {
+        &self.to_notify
+    }
+
     /// Drops all updates.
     pub(crate) fn clear(&mut self) {
         self.queue.clear();
@@ -253,41 +258,41 @@ impl GossipSender<'_> {
         self.push_bodies(to, vec![body], by_frame);
     }
 
-    /// Sends a suspect the next ping of the final check, together with the accusation. If there is
-    /// a `relay`, it is asked to ping the suspect too, because the path from this node may be
-    /// broken.
-    pub(crate) fn check_suspect(
-        &mut self,
-        suspect: MemberIndex,
-        probe: u64,
-        relay: Option<MemberIndex>,
-    ) {
-        let Some(accusation) = self.accusation_of(suspect) else {
-            return;
-        };
-        let view = self.view.hash();
-        let target = self.view.members.member(suspect).id();
+    /// Asks a relay to ping a member. If this node suspects the member, the request says so.
+    pub(crate) fn ping_req(&mut self, relay: MemberIndex, target: MemberIndex, probe: u64) {
+        let member = self.view.members.member(target);
+        let record = member.record();
+        let is_suspect = member.state() == MemberState::Suspect;
         let request = GossipMessage::PingReq {
             probe,
-            target: target.as_str(),
+            target: record.id.as_str(),
+            suspected: is_suspect.then_some((record.generation, record.incarnation)),
         };
+        if is_suspect {
+            self.send_on_both_paths(relay, &request);
+        } else {
+            self.send(relay, &request);
+        }
+    }
+
+    /// Sends a suspect the next ping of the final check, together with the accusation.
+    pub(crate) fn check_suspect(&mut self, suspect: MemberIndex, probe: u64) {
         let ping = GossipMessage::Ping {
             probe,
-            view,
+            view: self.view.hash(),
             origin: None,
         };
-        let relay_request = relay.map(|relay| (relay, request));
-        for (to, message) in std::iter::once((suspect, ping)).chain(relay_request) {
-            let mut body = Vec::with_capacity(96);
-            encode_message(&message, &mut body);
-            body.extend_from_slice(&accusation);
-            // A datagram is sent in any case, because connections are slow if many packets get
-            // lost.
-            if self.is_udp_unreachable(to) {
-                self.push_bodies(to, vec![body.clone()], true);
-            }
-            self.push_bodies(to, vec![body], false);
+        self.send_on_both_paths(suspect, &ping);
+    }
+
+    /// Sends a message without updates. If datagrams get lost, it goes over a connection too. The
+    /// datagram is still sent, because connections are slow while many packets get lost.
+    fn send_on_both_paths(&mut self, to: MemberIndex, message: &GossipMessage<'_>) {
+        let body = self.start_body(to, message);
+        if self.is_udp_unreachable(to) {
+            self.push_bodies(to, vec![body.clone()], true);
         }
+        self.push_bodies(to, vec![body], false);
     }
 
     /// Sends an update at once, before the next gossip tick. This does not count as a transmission

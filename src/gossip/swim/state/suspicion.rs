@@ -185,7 +185,8 @@ pub(crate) enum SuspicionStep {
     /// The next ping of the final check.
     Ping {
         suspect: MemberIndex,
-        is_first: bool,
+        /// The number of pings before this one.
+        ping: u32,
         /// True if the check is short, so that it needs only the first ping.
         is_short: bool,
     },
@@ -394,7 +395,7 @@ impl Suspicions {
         });
         Some(SuspicionStep::Ping {
             suspect: index,
-            is_first: check.pings == 0,
+            ping: check.pings,
             is_short: check.is_short,
         })
     }

@@ -197,6 +197,7 @@ fn relay_translates_probe_sequence_numbers() {
     let request = GossipMessage::PingReq {
         probe: 900,
         target: "b",
+        suspected: None,
     };
     receive(&mut swim, START, "a", &request, &[]);
     let actions = drain(&mut swim);
@@ -232,6 +233,7 @@ fn relay_nacks_unknown_target_immediately() {
     let request = GossipMessage::PingReq {
         probe: 900,
         target: "nobody",
+        suspected: None,
     };
     receive(&mut swim, START, "a", &request, &[]);
     let actions = drain(&mut swim);

@@ -160,6 +160,7 @@ fn guessed_ack_nonces_do_not_prove_reachability() {
     let request = GossipMessage::PingReq {
         probe: 77,
         target: "b",
+        suspected: None,
     };
     receive(&mut swim, START, "a", &request, &[]);
     let mut guesses: Vec<u64> = (0..300).collect();

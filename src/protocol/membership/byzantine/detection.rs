@@ -84,7 +84,15 @@ impl ByzantineNode<'_> {
                 .map(|other| other.id().as_str())
                 .collect();
             for (probe, target) in (1..).zip(others.iter().cycle().take(RELAYS_MAX)) {
-                self.send_message(to.id(), &GossipMessage::PingReq { probe, target }, &[]);
+                self.send_message(
+                    to.id(),
+                    &GossipMessage::PingReq {
+                        probe,
+                        target,
+                        suspected: None,
+                    },
+                    &[],
+                );
             }
         }
     }

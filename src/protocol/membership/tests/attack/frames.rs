@@ -526,6 +526,7 @@ fn body(kind: MessageKind, len: usize, values: &mut BoundaryValues) -> Vec<u8> {
         MessageKind::PingReq => GossipMessage::PingReq {
             probe,
             target: id.as_str(),
+            suspected: None,
         },
     };
     let mut body = Vec::new();

@@ -545,7 +545,11 @@ fn forge(owner: &Member, to: &MemberId, key: KeyId, rng: &mut Pcg64) -> Vec<Vec<
             mac: None,
         },
         GossipMessage::Nack { probe, generation },
-        GossipMessage::PingReq { probe, target: "3" },
+        GossipMessage::PingReq {
+            probe,
+            target: "3",
+            suspected: None,
+        },
     ];
     let updates = [
         accusation(owner, 0, AccusationKind::Dead),

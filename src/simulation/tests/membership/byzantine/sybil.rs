@@ -391,7 +391,14 @@ fn sybil_addresses_cannot_flood_third_party() {
                 }
                 for target in ["0nobody-0", "1nobody-1"] {
                     let mut body = Vec::new();
-                    encode_message(&GossipMessage::PingReq { probe: 1, target }, &mut body);
+                    encode_message(
+                        &GossipMessage::PingReq {
+                            probe: 1,
+                            target,
+                            suspected: None,
+                        },
+                        &mut body,
+                    );
                     payloads.push(attacker.seal_datagram(&to, &body));
                 }
                 payloads
