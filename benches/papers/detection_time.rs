@@ -19,7 +19,6 @@ use phalanx_simulation::{
 
 use phalanx_protocol::membership::Event;
 
-use super::lifeguard::{AnomalyPattern, LifeguardFeatures, LifeguardSetup, interval};
 use super::parallel;
 use super::scale::add_tls_nodes;
 
@@ -439,20 +438,6 @@ const BENCHMARKS: &[DetectionBenchmark] = &[
         runs: 4,
         measure: |seed| idle_voter_traffic(7, seed, |sent| sent.bytes),
         limit: Percent(50, 950.0),
-    },
-    DetectionBenchmark {
-        name: "blocked-lifeguard",
-        description: "Lifeguard's interval experiment, 8 of its cells twice: false positives",
-        runs: 16,
-        measure: |run| Ok(blocked(LifeguardFeatures::LIFEGUARD, run)),
-        limit: Sum(61.0),
-    },
-    DetectionBenchmark {
-        name: "blocked-swim",
-        description: "the same with plain SWIM",
-        runs: 16,
-        measure: |run| Ok(blocked(LifeguardFeatures::SWIM, run)),
-        limit: Sum(454.0),
     },
 ];
 
@@ -892,20 +877,4 @@ fn idle_voter_traffic(
     let before = sent(&network);
     network.run_for(Duration::from_secs(SECS))?;
     Ok((sent(&network) - before) as f64 / (u64::from(members) * SECS) as f64)
-}
-
-/// Returns the false positives in one of 8 cells of Lifeguard's interval experiment.
-fn blocked(features: LifeguardFeatures, run: u64) -> f64 {
-    let setup = LifeguardSetup {
-        features,
-        service_time: Duration::from_micros(5),
-        eager_gossip: true,
-    };
-    let pick = |bit: u64, [one, other]: [u64; 2]| if run >> bit & 1 == 0 { one } else { other };
-    let cell = AnomalyPattern {
-        anomalous: if run & 1 == 0 { 4 } else { 16 },
-        blocked: Duration::from_millis(pick(1, [8_192, 32_768])),
-        normal: Duration::from_millis(pick(2, [64, 1_024])),
-    };
-    interval(setup, cell, run / 8).false_positives as f64
 }

@@ -3,7 +3,6 @@
 //! | WHAT | |
 //! |---|---|
 //! | `cost [--tls]` | the traffic, connections and memory of one node with 10, 100 and 1,000 members |
-//! | `lifeguard [--full] [--at-once] [µs]` | Lifeguard's table: SWIM, each part alone, and all together |
 //! | `scale [MEMBERS] [--tls] [--uncut]` | about a thousand members join, are divided by a partition, and heal: time and memory |
 //! | `swim` | the SWIM paper's table: load, detection, dissemination, false detections |
 //! | `verdicts [ROW…] [--seeds N] [--short]` | how soon and how correctly members are declared dead, compared with limits |
@@ -12,8 +11,6 @@
 //! fixed, so every run gives the same figures, except for real times.
 
 mod detection_time;
-mod lifeguard;
-mod lifeguard_table;
 mod parallel;
 mod scale;
 mod swim;
@@ -34,13 +31,10 @@ fn main() -> ExitCode {
     let number = |or: u32| args.iter().find_map(|arg| arg.parse().ok()).unwrap_or(or);
     match args.first().map(String::as_str) {
         Some("cost") => scale::print_costs(has("--tls")),
-        Some("lifeguard") => {
-            lifeguard_table::run(has("--full"), has("--at-once"), number(5).into())
-        }
         Some("scale") => scale::run(number(1_000), has("--tls"), has("--uncut")),
         Some("swim") => swim_table::run(),
         Some("verdicts") => return run_verdicts(&args[1..]),
-        _ => println!("choose one: cost, lifeguard, scale, swim or verdicts"),
+        _ => println!("choose one: cost, scale, swim or verdicts"),
     }
     ExitCode::SUCCESS
 }

@@ -46,11 +46,8 @@ impl SwimExperimentSetup {
         SwimConfig {
             awareness_max: 0,
             broadcast_disputes: false,
-            buddy: false,
             failure_timeout: self.suspicion,
             gossip_interval: NEVER,
-            eager_gossip: false,
-            count_received_queue_min: usize::MAX,
             probe_interval: PERIOD,
             probe_timeout: PERIOD / 4,
             suspect_probes: NonZeroUsize::new(self.relays + 1).expect("at least one"),

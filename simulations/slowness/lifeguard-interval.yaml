@@ -1,8 +1,8 @@
 version: 1
 name: lifeguard-interval
 about: >
-  Four of thirty nodes block for two seconds and run for a quarter of a second, again and again, as in
-  Lifeguard's interval experiment. They suspect others because they are slow themselves. No healthy member is
+  Four of thirty nodes pause for two seconds and run for a quarter of a second, again and again, as in
+  Lifeguard's interval experiment. Their timers fire late, while acks wait unread. No healthy member is
   declared dead.
 cost: large
 duration: 180s
@@ -10,7 +10,7 @@ nodes:
   count: 30
   service_time: 50us
 timeline:
-  - {id: anomaly, at: 20s, every: 2300ms, until: 110s, for: 2048ms, block: n5..n8}
+  - {id: anomaly, at: 20s, every: 2300ms, until: 110s, for: 2048ms, pause: n5..n8}
 expect:
   always:
     - {no_false_positives: all}

@@ -1,7 +1,7 @@
 version: 1
 name: lifeguard-threshold
 about: >
-  Four of thirty nodes block for four seconds, as in Lifeguard's threshold experiment. No member is declared
+  Four of thirty nodes pause for four seconds, as in Lifeguard's threshold experiment. No member is declared
   dead, because a suspicion lasts longer.
 cost: quick
 duration: 80s
@@ -9,7 +9,7 @@ nodes:
   count: 30
   service_time: 50us
 timeline:
-  - {id: anomaly, at: 20s, block: "random:4", for: 4s}
+  - {id: anomaly, at: 20s, pause: "random:4", for: 4s}
 expect:
   always:
     - {never: {who: all, as: dead}}

@@ -341,10 +341,7 @@ pub fn membership_options(
         cluster: config.cluster,
         cluster_id: config.cluster_id,
         certificate: tls.map(LocalCertificate::from),
-        params: SwimConfig {
-            tagged: tls.is_some(),
-            ..config.membership
-        },
+        params: config.membership,
         handshake_timeout: config.handshake_timeout,
         dial_back: config.dial_back.unwrap_or(match tls {
             Some(_) => DialBackPolicy::Any,

@@ -49,7 +49,7 @@
 //!   Certificates are real. They are derived from the seed and from virtual dates, and each node
 //!   verifies them by its own wall clock.
 //! * Processes crash and restart, also at another address. They can be paused while their sockets
-//!   fill, be too slow for their traffic, or block as in Lifeguard's experiments.
+//!   fill, or be too slow for their traffic.
 //! * Clocks jump, drift or freeze.
 //!
 //! The network does not model TCP windows and congestion control, queues that several pairs of

@@ -104,8 +104,7 @@ impl Swim {
     /// sent its whole view, because the contact point spreads these updates itself. Updates about
     /// members that started in the last seconds stay, unless the queue is long.
     pub fn drop_old_updates(&mut self, now: Timestamp) {
-        self.dissemination
-            .drop_old(now, &self.context, &self.view.members);
+        self.dissemination.drop_old(now, &self.view.members);
     }
 
     /// Stores the record of a member that other nodes trust and this node does not. Pass `None`

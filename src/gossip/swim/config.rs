@@ -30,10 +30,6 @@ pub struct SwimConfig {
     /// record of an admitted member goes to [`super::BROADCAST_FANOUT`] members at once in any
     /// case.
     pub broadcast_updates: bool,
-    /// Begin each datagram to a suspect with the accusation, so that it learns of it from the next
-    /// member that sends it anything (Lifeguard's buddy system). If this is off, the suspect learns
-    /// of it through gossip like all others. It costs one accusation in each such datagram.
-    pub buddy: bool,
     /// The longest datagram, including header and tag, in bytes. It is at least
     /// [`DATAGRAM_LEN_MIN`].
     pub datagram_len_max: usize,
@@ -45,29 +41,16 @@ pub struct SwimConfig {
     /// members on.
     #[serde(with = "humantime_serde")]
     pub failure_timeout: Duration,
-    /// Send an update at once if no other one waited, so that it reaches all members after a few
-    /// network delays. If this is off, as in the published protocols, each member keeps the update
-    /// until its next gossip tick.
-    pub eager_gossip: bool,
     /// The number of random members to which a gossip tick sends updates.
     pub gossip_fanout: NonZeroUsize,
     /// The time between gossip ticks while updates wait to be sent.
     #[serde(with = "humantime_serde")]
     pub gossip_interval: Duration,
-    /// While at least this many updates wait to be sent, an update that arrives from others counts
-    /// as sent once more, so that less known ones are sent sooner. While fewer updates wait, each
-    /// member sends each update equally often, as in the published protocols, so that hardly any
-    /// member misses one. With `usize::MAX`, received updates never count.
-    pub count_received_queue_min: usize,
     /// Send a suspect one additional datagram with the accusation at once.
     pub notify_suspect: bool,
     /// The time between probes, before it is multiplied by the local health score plus one.
     #[serde(with = "humantime_serde")]
     pub probe_interval: Duration,
-    /// The shortest probe interval, as a multiple of the probe timeout. With 3 or more, the probe
-    /// of a relay fits into the rest of the interval. With less, relays respond too late, as some
-    /// experiments require.
-    pub probe_interval_timeouts: u32,
     /// The time without an ack after which a probe sends ping-reqs and a fallback probe over TCP,
     /// before it is multiplied by the local health score plus one. The probe has not failed at this
     /// time. Acks count until the interval ends, so longer round trips work.
@@ -87,9 +70,6 @@ pub struct SwimConfig {
     /// The time between syncs with a random member.
     #[serde(with = "humantime_serde")]
     pub sync_interval: Duration,
-    /// True if datagrams carry a tag, which takes [`datagram::TAG_LEN`] bytes of each one.
-    #[serde(skip)]
-    pub tagged: bool,
     /// The time for which the tombstone of a member stays, so that an old record does not bring the
     /// member back.
     #[serde(with = "humantime_serde")]
@@ -131,30 +111,24 @@ pub enum SwimConfigError {
 phalanx_time::debug_as_text! { SwimConfigError; }
 
 impl SwimConfig {
-    /// Returns the defaults for one local network. They are Zeebe's, with datagrams that have no
-    /// tag.
+    /// Returns the defaults for one local network. They are Zeebe's.
     #[must_use]
     pub const fn lan() -> Self {
         Self {
             awareness_max: 8,
             broadcast_disputes: true,
             broadcast_updates: false,
-            buddy: true,
             datagram_len_max: 1_400,
             failure_timeout: Duration::from_secs(10),
-            eager_gossip: true,
             gossip_fanout: NonZeroUsize::new(2).expect("2 is not 0"),
             gossip_interval: Duration::from_millis(250),
-            count_received_queue_min: 256,
             notify_suspect: false,
             probe_interval: Duration::from_secs(1),
-            probe_interval_timeouts: 3,
             probe_timeout: Duration::from_millis(100),
             suspicion_confirmations: 3,
             suspicion_floor: Duration::from_secs(3),
             suspect_probes: NonZeroUsize::new(3).expect("3 is not 0"),
             sync_interval: Duration::from_secs(10),
-            tagged: false,
             tombstone_ttl: Duration::from_secs(3_600),
         }
     }
@@ -236,13 +210,12 @@ impl SwimConfig {
     }
 
     /// Returns the actual probe interval, before local health changes it. It is `probe_interval`,
-    /// or `probe_interval_timeouts` · `probe_timeout` if that is longer.
+    /// or three times `probe_timeout` if that is longer, so that the ping of a relay fits into the
+    /// rest of the interval.
     #[must_use]
     pub fn effective_probe_interval(&self) -> Duration {
-        self.probe_interval.max(
-            self.probe_timeout
-                .saturating_mul(self.probe_interval_timeouts),
-        )
+        self.probe_interval
+            .max(self.probe_timeout.saturating_mul(3))
     }
 }
 

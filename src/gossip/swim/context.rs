@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use rand::SeedableRng;
 use rand_pcg::Pcg64;
 
-use super::{Event, SwimAction, SwimConfig, SwimStats, SwimTimer};
+use super::{Event, SwimAction, SwimConfig, SwimStats};
 #[cfg(feature = "fault-injection")]
 use crate::fault_injection::FaultSwitch;
 
@@ -19,7 +19,6 @@ pub(crate) struct SwimContext {
     pub(crate) config: SwimConfig,
     pub(crate) rng: Pcg64,
     pub(crate) stats: SwimStats,
-    pub(crate) blocked_timers: BlockedTimers,
     #[cfg(feature = "fault-injection")]
     pub(crate) fault_switch: Option<FaultSwitch>,
     actions: VecDeque<SwimAction>,
@@ -31,7 +30,6 @@ impl SwimContext {
             config,
             rng: Pcg64::seed_from_u64(seed),
             stats: SwimStats::default(),
-            blocked_timers: BlockedTimers::default(),
             #[cfg(feature = "fault-injection")]
             fault_switch: None,
             actions: VecDeque::new(),
@@ -59,51 +57,5 @@ impl SwimContext {
 
     pub(crate) fn has_actions(&self) -> bool {
         !self.actions.is_empty()
-    }
-}
-
-/// The timers that have stopped because sends block.
-///
-/// This is the anomaly of Lifeguard's experiments (arXiv:1707.00788, section V). A member blocks
-/// before it sends a message and after it receives one, but its clock and its timers run on. Such a
-/// member is dangerous, because its suspicions expire and its probes fail. Probing, gossip and
-/// syncs each stop at their first send, like a thread, and continue from there. A probe that waits
-/// for a blocked send still has the same deadline, so later acks come too late.
-#[derive(Debug, Default)]
-pub(crate) struct BlockedTimers {
-    stopped: Option<Vec<SwimTimer>>,
-}
-
-impl BlockedTimers {
-    /// Begins or ends the blocking, and returns whether that is a change.
-    pub(crate) fn set(&mut self, blocked: bool) -> bool {
-        let is_change = blocked != self.is_blocked();
-        if is_change {
-            self.stopped = blocked.then(Vec::new);
-        }
-        is_change
-    }
-
-    /// Returns whether the work of this timer may start. While sends block, it may start only once.
-    pub(crate) fn try_start(&mut self, timer: SwimTimer) -> bool {
-        match &mut self.stopped {
-            Some(stopped) if stopped.contains(&timer) => false,
-            Some(stopped) => {
-                stopped.push(timer);
-                true
-            }
-            None => true,
-        }
-    }
-
-    /// Returns whether this timer has stopped.
-    pub(crate) fn is_stopped(&self, timer: SwimTimer) -> bool {
-        let stopped = self.stopped.as_ref();
-        stopped.is_some_and(|stopped| stopped.contains(&timer))
-    }
-
-    /// Returns whether sends block.
-    pub(crate) const fn is_blocked(&self) -> bool {
-        self.stopped.is_some()
     }
 }

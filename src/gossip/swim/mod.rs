@@ -141,16 +141,11 @@ impl Swim {
         let config = &context.config;
         let rng = &mut context.rng;
         let first_sync = config.sync_interval.mul_f64(rng.random_range(0.0..1.0));
-        let first_tick = if config.eager_gossip {
-            Duration::ZERO
-        } else {
-            config.gossip_interval.mul_f64(rng.random_range(0.0..1.0))
-        };
         let view = MembershipView::new(now, local);
         Self {
             order: ProbeOrder::default(),
             prober: Prober::new(now, config, seed),
-            dissemination: Dissemination::new(now + first_tick),
+            dissemination: Dissemination::new(now),
             syncs: SyncScheduler::new(now, now + first_sync, view.hash()),
             leave: LeaveAnnouncer::default(),
             view,
@@ -226,8 +221,8 @@ impl Swim {
         // Gossip comes before the next probe, so that a suspect is the first to learn of the
         // suspicion.
         let has_peers = !self.order.is_empty();
-        let is_due = self.dissemination.is_due(now, &self.context, has_peers);
-        if is_due && self.context.blocked_timers.try_start(SwimTimer::Gossip) {
+        let gossip_at = self.dissemination.next_timeout(has_peers);
+        if gossip_at.is_some_and(|at| at <= now) {
             let fanout = self.context.config.gossip_fanout.get();
             let targets = self.order.sample(&mut self.context.rng, fanout);
             if self.messages().gossip(now, &targets) {
@@ -240,28 +235,14 @@ impl Swim {
             }
         }
         if !self.view.local.has_left() {
-            if self.prober.next_at() <= now
-                && self
-                    .context
-                    .blocked_timers
-                    .try_start(SwimTimer::ProbeInterval)
-            {
+            if self.prober.next_at() <= now {
                 self.probes(now).start();
             }
-            if self.syncs.due() <= now && self.context.blocked_timers.try_start(SwimTimer::Sync) {
+            if self.syncs.due() <= now {
                 let peer = self.order.sample(&mut self.context.rng, 1).first().copied();
                 self.syncs
                     .start_scheduled(now, &mut self.context, &self.view, peer);
             }
-        }
-        self.finish(now);
-    }
-
-    /// Reports that sends block from now on, or that they no longer do. Timers go on meanwhile.
-    /// This is the anomaly in Lifeguard's experiments, and only simulations use it.
-    pub fn handle_blocked(&mut self, now: Timestamp, blocked: bool) {
-        if self.context.blocked_timers.set(blocked) && !blocked {
-            self.prober.probes.resume();
         }
         self.finish(now);
     }
@@ -332,9 +313,8 @@ impl Swim {
         &mut self,
         updates: &mut UpdateIter<'a>,
     ) -> Option<Result<UpdateRef<'a>, GossipBodyError>> {
-        let counts_from = self.context.config.count_received_queue_min.max(1);
         loop {
-            let is_long = self.dissemination.queue.len() >= counts_from;
+            let is_long = self.dissemination.queue.is_long();
             let known = match self.view.skip_known_record(updates) {
                 Some(_) if !is_long => None,
                 Some(index) => Some((index, self.view.members.member(index).record().version())),
@@ -518,7 +498,6 @@ impl Swim {
         timers
             .iter()
             .filter_map(|(at, timer)| Some(((*at)?, timer)))
-            .filter(|(_, timer)| !self.context.blocked_timers.is_stopped(**timer))
             .min()
             .map(|(at, timer)| (at, *timer))
     }

@@ -9,9 +9,7 @@ use super::spread::leave::LeaveStep;
 use super::state::apply::{MemberChange, UpdateHandler, UpdateQueueEffect};
 use super::state::index::MemberIndex;
 use super::state::suspicion::SuspicionStep;
-use super::{
-    BROADCAST_FANOUT, BROADCAST_MEMBERS_MAX, Event, MEMBERS_MAX, Swim, SwimAction, SwimTimer,
-};
+use super::{BROADCAST_FANOUT, BROADCAST_MEMBERS_MAX, Event, MEMBERS_MAX, Swim, SwimAction};
 use crate::member::{Generation, Incarnation, MemberState, MemberVersion};
 use crate::wire::update::{AccusationKind, UpdateRef};
 use phalanx_time::Timestamp;
@@ -248,14 +246,6 @@ impl Swim {
     /// Pings the suspects whose suspicion ends soon, and declares those dead whose suspicion has
     /// ended.
     pub(crate) fn advance_suspicions(&mut self, now: Timestamp) {
-        let next_at = self.view.suspicions.next_timeout();
-        if self.context.blocked_timers.is_blocked() && next_at.is_some_and(|next_at| next_at <= now)
-        {
-            // A node that cannot send pings must not declare members dead. So this timer stops
-            // until sends no longer block.
-            self.context.blocked_timers.try_start(SwimTimer::Suspicion);
-            return;
-        }
         let key_group = |index| self.order.key_group(index);
         self.view.suspicions.start_batch(now, key_group);
         while let Some(step) = self.view.suspicions.step(now) {
@@ -311,7 +301,6 @@ impl Swim {
     /// Ends every input. It forgets the tombstones for which that is due, and records the view
     /// hash.
     pub(crate) fn finish(&mut self, now: Timestamp) {
-        let has_peers = !self.order.is_empty();
         if self.view.members.live_len() == 0 {
             // This node is alone. When it meets another member later, its old accusations must not
             // look like new ones. This does not affect a node that joins, because its view has live
@@ -332,7 +321,6 @@ impl Swim {
                 SwimAction::TombstoneRemoved(forgotten.id)
             });
         }
-        self.dissemination.finish(now, &self.context, has_peers);
         self.syncs.record_view_hash(now, self.view().hash());
     }
 }

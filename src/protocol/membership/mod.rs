@@ -481,15 +481,6 @@ impl Membership {
         }
         self.run_to_quiescence();
     }
-
-    /// Reports that sends block from now on, or that they no longer do. Timers go on meanwhile.
-    /// Lifeguard's experiments need this anomaly. While it lasts, the driver must hold back all
-    /// [`MembershipOutput`]s that send something.
-    pub fn handle_blocked(&mut self, now: Timestamp, blocked: bool) {
-        self.now = now;
-        self.swim.handle_blocked(now, blocked);
-        self.run_to_quiescence();
-    }
 }
 
 // Output and views.

@@ -332,38 +332,6 @@ impl Network {
         }
     }
 
-    /// Makes a process block before it sends and after it receives anything, while its timers run
-    /// on. This is the anomaly of Lifeguard's experiments (arXiv:1707.00788, section V).
-    pub fn block(&mut self, node: NodeId) {
-        let now = self.world.time_at(node);
-        if let Some(process) = self.world.hosts.process_mut(node) {
-            process.processor.block();
-            process.membership.handle_blocked(now, true);
-            self.world.record_node_event(node, None, "blocks");
-            self.world.run_to_quiescence(node);
-        }
-    }
-
-    /// Unblocks a process. It sends its deferred messages, runs its overdue timers, and then
-    /// receives the queued messages.
-    pub fn unblock(&mut self, node: NodeId) {
-        let now = self.world.time_at(node);
-        let Some(process) = self.world.hosts.process_mut(node) else {
-            return;
-        };
-        let Some(outputs) = process.processor.unblock() else {
-            return;
-        };
-        process.membership.handle_blocked(now, false);
-        self.world.record_node_event(node, None, "no longer blocks");
-        for output in outputs {
-            self.world.handle_output(node, output);
-        }
-        self.world.run_to_quiescence(node);
-        self.world.wake(node);
-        self.world.serve(node);
-    }
-
     /// Resets all connections of a node at both ends, like a firewall that loses its state.
     pub fn reset_connections(&mut self, node: NodeId) {
         self.end_connections(node, "has all its connections reset", || TcpSegment::Reset);
@@ -416,7 +384,6 @@ impl Network {
         }
         for node in self.nodes() {
             self.resume(node);
-            self.unblock(node);
             if self.world.hosts[node].service_time.factor != 1 {
                 self.slow(node, 1);
             }

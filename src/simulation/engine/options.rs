@@ -96,10 +96,6 @@ pub fn tls_options(number: u32, trust: &TlsContext) -> MembershipOptions {
     let plain = plain_options(number);
     MembershipOptions {
         certificate: Some(trust.into()),
-        params: SwimConfig {
-            tagged: true,
-            ..plain.params
-        },
         ..plain
     }
 }

@@ -9,7 +9,6 @@
 //! |---|---|---|---|
 //! | busy | wait their turn, each takes the service time | on time | immediately |
 //! | paused | wait; at the end they come first | fire late, after the waiting messages | none |
-//! | blocked | wait; at the end they come last | on time | wait; at the end they come first |
 //!
 //! Messages wait in the order in which they came. Datagrams that find the receive buffer full are
 //! lost, because the kernel drops the newest. The bytes of connections wait at their senders.
@@ -199,8 +198,6 @@ pub(crate) struct InputProcessor {
     paused: bool,
     /// The number of inputs that still wait since a pause. Timers fire after them.
     backlog: usize,
-    blocked: bool,
-    blocked_outputs: Vec<MembershipOutput>,
 }
 
 impl InputProcessor {
@@ -217,44 +214,8 @@ impl InputProcessor {
             return None;
         }
         self.paused = false;
-        self.backlog = if self.blocked { 0 } else { self.inbox.len() };
+        self.backlog = self.inbox.len();
         Some(self.backlog > 0)
-    }
-
-    /// Stops the process from receiving and sending.
-    pub(crate) const fn block(&mut self) {
-        self.blocked = true;
-        self.done_at = None;
-    }
-
-    /// Unblocks a process. Returns the outputs that it could not send, or `None` if the process was
-    /// not blocked.
-    pub(crate) fn unblock(&mut self) -> Option<Vec<MembershipOutput>> {
-        if !self.blocked {
-            return None;
-        }
-        self.blocked = false;
-        Some(std::mem::take(&mut self.blocked_outputs))
-    }
-
-    /// Holds back an output that a blocked process wants to send. Returns any other output.
-    pub(crate) fn defer_if_blocked(
-        &mut self,
-        output: MembershipOutput,
-    ) -> Option<MembershipOutput> {
-        let sends = matches!(
-            output,
-            MembershipOutput::CheckPort { .. }
-                | MembershipOutput::Close(_)
-                | MembershipOutput::Open { .. }
-                | MembershipOutput::Send(..)
-                | MembershipOutput::Transmit { .. }
-        );
-        if sends && self.blocked {
-            self.blocked_outputs.push(output);
-            return None;
-        }
-        Some(output)
     }
 
     /// Queues an input. Drops a datagram if the receive buffer is full.
@@ -272,7 +233,7 @@ impl InputProcessor {
         now: Timestamp,
         service_time: ServiceTime,
     ) -> Option<Timestamp> {
-        let is_free = !self.paused && !self.blocked && self.done_at.is_none();
+        let is_free = !self.paused && self.done_at.is_none();
         let next = self.inbox.front().filter(|_| is_free)?;
         let duration = service_time.for_input(next);
         if !duration.is_zero() {
@@ -281,7 +242,7 @@ impl InputProcessor {
         Some(now + duration)
     }
 
-    /// Returns whether the process is done with an input now. A pause or a block cancels the
+    /// Returns whether the process is done with an input now. A pause cancels the
     /// input's time.
     pub(crate) fn is_done(&self, now: Timestamp) -> bool {
         self.done_at == Some(now)
@@ -322,14 +283,9 @@ impl InputProcessor {
         !self.paused && self.backlog == 0
     }
 
-    /// Returns whether the process is blocked.
-    pub(crate) const fn is_blocked(&self) -> bool {
-        self.blocked
-    }
-
     /// Returns whether the process can receive an input immediately.
     pub(crate) fn is_idle(&self) -> bool {
-        !self.paused && !self.blocked && self.inbox.is_empty()
+        !self.paused && self.inbox.is_empty()
     }
 }
 

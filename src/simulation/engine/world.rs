@@ -354,12 +354,9 @@ impl SimWorld {
     /// except [`MembershipOutput::Wait`].
     pub(crate) fn handle_output(&mut self, node: NodeId, output: MembershipOutput) {
         let now = self.time_at(node);
-        let Some(process) = self.hosts.process_mut(node) else {
+        if self.hosts.process(node).is_none() {
             return;
-        };
-        let Some(output) = process.processor.defer_if_blocked(output) else {
-            return;
-        };
+        }
         match output {
             MembershipOutput::CheckPort { check, addr } => {
                 let (_, mut net) = self.tcp();

@@ -515,7 +515,7 @@ fn random_faults_respect_end_time_and_concurrency_limit() {
 fn simulation_report_shows_time_span_of_each_fault() {
     let entries = "at: 5s, crash: n3, for: 10s}
   - {at: 6s, every: 1s, times: 2, inject: {to: n1, kind: random}}
-  - {at: 7s, block: [n1, n2], for: 4s}
+  - {at: 7s, pause: [n1, n2], for: 4s}
   - {at: 8s, pause: n4";
     let text = HALVES
         .replace(SPLIT, entries)
@@ -535,7 +535,7 @@ fn simulation_report_shows_time_span_of_each_fault() {
         ("crash n3", 5, Some(15)),
         ("inject n1", 6, Some(6)),
         ("inject n1", 7, Some(7)),
-        ("block n1, n2", 7, Some(11)),
+        ("pause n1, n2", 7, Some(11)),
         ("pause n4", 8, None),
     ];
     assert_eq!(spans, expected);

@@ -74,14 +74,12 @@ fn run(seed: u64) -> Network {
     network.set_clock(nodes[2], ClockSelection::Wall, ClockChange::Back(secs(600)));
     network.vanish(nodes[3]);
     network.pause(nodes[4]);
-    network.block(nodes[5]);
     network.slow(nodes[6], 100);
     network.run_for(secs(15)).unwrap();
     network.restart_at(nodes[3], ([10, 9, 9, 9], 26_502).into());
     network.restart(nodes[2]);
     network.set_clock(nodes[1], ClockSelection::Both, ClockChange::Synchronize);
     network.resume(nodes[4]);
-    network.unblock(nodes[5]);
     network.leave(nodes[6]);
     network.run_for(secs(30)).unwrap();
     network

@@ -210,9 +210,9 @@ impl ProbeHandler<'_> {
         let config = &self.sender.context.config;
         let timeout = config.probe_timeout;
         let interval = config.effective_probe_interval();
-        // If this node was late or could not send, the missing acks prove nothing.
+        // If this node was late, the missing acks prove nothing.
         let is_late = self.now.saturating_since(burst.next_at) > timeout / 2;
-        if is_late || self.sender.context.blocked_timers.is_blocked() {
+        if is_late {
             return;
         }
         burst.next_at = self.now + timeout;

@@ -37,8 +37,6 @@ pub(crate) struct Probe {
     has_relayed_ack: bool,
     /// When the ping was sent.
     started: Timestamp,
-    /// True if its sends are blocked. See [`crate::swim::context::BlockedTimers`].
-    is_paused: bool,
     fallback: FallbackProbeState,
     /// The check of the target's port, until it shows that a process listens there. While this is
     /// set, the probe does not wait for the fallback past `ends_at`.
@@ -48,8 +46,8 @@ pub(crate) struct Probe {
     indirect_at: Timestamp,
     ends_at: Timestamp,
     /// The time from the ping-req until the end of the probe. It stays the same if the request is
-    /// late. If it is `None`, the end of the probe is not delayed.
-    indirect_timeout: Option<Duration>,
+    /// late.
+    indirect_timeout: Duration,
     /// The time after `ends_at` for which the probe waits for the fallback.
     interval: Duration,
 }
@@ -116,13 +114,12 @@ impl Probe {
             nacks: Vec::new(),
             has_relayed_ack: false,
             started: now,
-            is_paused: false,
             fallback: FallbackProbeState::NotStarted,
             port_check: None,
             follows_burst: false,
             indirect_at: now + timeout,
             ends_at: now + interval,
-            indirect_timeout: Some(interval.saturating_sub(timeout)),
+            indirect_timeout: interval.saturating_sub(timeout),
             interval,
         }
     }
@@ -272,24 +269,7 @@ impl InFlightProbes {
             probe.fallback = FallbackProbeState::Pending;
             probe.relays = relays;
             probe.relay_nonce = Some(relay_nonce);
-            let ends_at = probe.indirect_timeout.map(|indirect| now + indirect);
-            probe.ends_at = ends_at.unwrap_or_default().max(probe.ends_at);
-        }
-    }
-
-    /// Pauses a probe whose sends are blocked.
-    pub(crate) fn pause(&mut self, seq: u64) {
-        if let Some(index) = self.position(seq) {
-            self.in_flight[index].is_paused = true;
-        }
-    }
-
-    /// Continues the paused probes. Neither they nor their fallbacks get additional time.
-    pub(crate) fn resume(&mut self) {
-        for probe in self.in_flight.iter_mut().filter(|probe| probe.is_paused) {
-            probe.is_paused = false;
-            probe.indirect_timeout = None;
-            probe.interval = Duration::ZERO;
+            probe.ends_at = probe.ends_at.max(now + probe.indirect_timeout);
         }
     }
 
@@ -298,7 +278,7 @@ impl InFlightProbes {
         let index = self
             .in_flight
             .iter()
-            .position(|probe| !probe.is_paused && probe.deadline() <= now)?;
+            .position(|probe| probe.deadline() <= now)?;
         let probe = &self.in_flight[index];
         if probe.fallback == FallbackProbeState::NotStarted {
             return Some(ProbeStep::StartIndirect {
@@ -346,11 +326,7 @@ impl InFlightProbes {
 
     /// Returns when the next step is due.
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
-        self.in_flight
-            .iter()
-            .filter(|probe| !probe.is_paused)
-            .map(Probe::deadline)
-            .min()
+        self.in_flight.iter().map(Probe::deadline).min()
     }
 
     fn find_by_relay_nonce(&mut self, seq: u64) -> Option<&mut Probe> {

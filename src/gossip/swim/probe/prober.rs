@@ -36,7 +36,7 @@ use crate::member::{Generation, MemberId, MemberState};
 use crate::swim::context::SwimContext;
 use crate::swim::spread::dissemination::GossipSender;
 use crate::swim::state::index::MemberIndex;
-use crate::swim::{SwimAction, SwimConfig, SwimTimer};
+use crate::swim::{SwimAction, SwimConfig};
 use crate::wire::hash::sha256;
 use crate::wire::message::{AckMac, GossipMessage, ProbeOrigin};
 use phalanx_time::Timestamp;
@@ -345,9 +345,6 @@ impl ProbeHandler<'_> {
         self.prober.probes.start(probe);
         self.sender.context.stats.probes_started += 1;
         self.sender.ping(target, seq);
-        if self.sender.context.blocked_timers.is_blocked() {
-            self.prober.probes.pause(seq);
-        }
     }
 
     /// Runs all steps that are due, such as nacks and ping-reqs. Stops at the first probe that has
@@ -497,13 +494,9 @@ impl ProbeHandler<'_> {
             self.sender.ping_req(*relay, target, nonce);
         }
         self.prober.probes.set_relays(self.now, seq, nonce, relays);
-        let context = &mut *self.sender.context;
-        if context.blocked_timers.is_blocked() {
-            self.prober.probes.pause(seq);
-            // The thread that blocks here would also start the next probe, so that one waits too.
-            context.blocked_timers.try_start(SwimTimer::ProbeInterval);
-        }
-        context.push(SwimAction::FallbackProbe { to, probe: seq });
+        self.sender
+            .context
+            .push(SwimAction::FallbackProbe { to, probe: seq });
     }
 
     /// Chooses relays. The first one is the member that has responded most recently, because a

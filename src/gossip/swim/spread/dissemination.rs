@@ -44,21 +44,19 @@ pub(crate) struct Dissemination {
     /// The members that are alive in this view and were accused in a sync, each with its accuser.
     /// Gossip ticks notify them.
     remote_accusations: BTreeMap<MemberIndex, MemberId>,
+    /// The earliest time of the next gossip tick. After a quiet time it has passed, so a new update
+    /// is sent at once, and reaches all members after a few network delays.
     next_at: Timestamp,
-    /// True if something waited to be sent when the last input ended.
-    had_pending: bool,
 }
 
 impl Dissemination {
-    /// Begins with an empty queue. Gossip ticks are due at `first_tick`, and at regular intervals
-    /// from there.
-    pub(crate) fn new(first_tick: Timestamp) -> Self {
+    /// Begins with an empty queue.
+    pub(crate) fn new(now: Timestamp) -> Self {
         Self {
             queue: UpdateQueue::default(),
             to_notify: Vec::new(),
             remote_accusations: BTreeMap::new(),
-            next_at: first_tick,
-            had_pending: false,
+            next_at: now,
         }
     }
 
@@ -75,16 +73,11 @@ impl Dissemination {
     /// Drops the old updates of the queue. Updates about this node stay. Updates about members that
     /// have just started stay too, unless the queue is long, because others may have missed them.
     /// See [`Swim::drop_old_updates`](crate::swim::Swim::drop_old_updates).
-    pub(crate) fn drop_old(
-        &mut self,
-        now: Timestamp,
-        context: &SwimContext,
-        members: &MemberTable,
-    ) {
+    pub(crate) fn drop_old(&mut self, now: Timestamp, members: &MemberTable) {
         let new_from = now
             .as_millis()
             .saturating_sub(NEW_MEMBER_WINDOW.as_millis() as u64);
-        let is_long = self.queue.len() >= context.config.count_received_queue_min;
+        let is_long = self.queue.is_long();
         let is_new = |member: &Member| !is_long && member.record().generation.get() >= new_from;
         let new = members.live().filter(|(_, member)| is_new(member));
         let kept: Vec<_> = std::iter::once(MemberIndex::LOCAL)
@@ -120,21 +113,6 @@ impl Dissemination {
         self.to_notify.retain(|to_notify| *to_notify != index);
     }
 
-    /// Updates the time of the next gossip tick. Call this at the end of every input.
-    pub(crate) fn finish(&mut self, now: Timestamp, context: &SwimContext, has_peers: bool) {
-        let config = &context.config;
-        if !self.had_pending && !config.eager_gossip {
-            self.next_at = next_tick(self.next_at, config.gossip_interval, now);
-        }
-        self.had_pending = self.has_pending(has_peers);
-    }
-
-    /// Returns whether a gossip tick is due.
-    pub(crate) fn is_due(&self, now: Timestamp, context: &SwimContext, has_peers: bool) -> bool {
-        let ticks = context.config.eager_gossip || self.had_pending;
-        ticks && self.has_pending(has_peers) && self.next_at <= now
-    }
-
     /// Returns when the next gossip tick is due, or `None` if there is nothing to send or no
     /// recipient.
     pub(crate) fn next_timeout(&self, has_peers: bool) -> Option<Timestamp> {
@@ -145,16 +123,6 @@ impl Dissemination {
         let accusations = !self.to_notify.is_empty() || !self.remote_accusations.is_empty();
         accusations || !self.queue.is_empty() && has_peers
     }
-}
-
-/// Returns the first tick after `now`. The ticks are `interval` apart, and `tick` is one of them.
-fn next_tick(tick: Timestamp, interval: Duration, now: Timestamp) -> Timestamp {
-    if tick > now {
-        return tick;
-    }
-    let missed = now.saturating_since(tick).as_micros() / interval.as_micros().max(1);
-    let ticks = u32::try_from(missed).unwrap_or(u32::MAX).saturating_add(1);
-    tick + interval.saturating_mul(ticks)
 }
 
 /// Sends messages and the updates that follow them. It reads the view, and changes only the
@@ -338,12 +306,12 @@ impl GossipSender<'_> {
         is_left_over
     }
 
-    /// Notifies a suspect at once, with the next gossip tick, or not at all. This depends on
+    /// Notifies a suspect at once or with the next gossip tick. This depends on
     /// [`SwimConfig`](crate::swim::SwimConfig).
     pub(crate) fn notify_suspect(&mut self, index: MemberIndex) {
         if self.context.config.notify_suspect {
             self.send(index, &GossipMessage::Gossip);
-        } else if self.context.config.buddy {
+        } else {
             self.notify_on_next_tick(index);
         }
     }
@@ -390,8 +358,7 @@ impl GossipSender<'_> {
             BODY_CAPACITY_MIN
         });
         encode_message(message, &mut body);
-        let omits_accusation = member.state() == MemberState::Suspect && !self.context.config.buddy;
-        if !omits_accusation && let Some(accusation) = self.accusation_of(to) {
+        if let Some(accusation) = self.accusation_of(to) {
             body.extend_from_slice(&accusation);
         }
         body
@@ -422,7 +389,8 @@ impl GossipSender<'_> {
         let local = self.view.local.id();
         let to = self.view.members.member(to).id();
         let config = &self.context.config;
-        let overhead = datagram::overhead(local.as_str(), to.as_str(), config.tagged);
+        // With TLS, records are signed and datagrams have a tag.
+        let overhead = datagram::overhead(local.as_str(), to.as_str(), self.view.local.is_signed());
         let transmissions_max = transmissions_max(self.view.live_len());
         #[cfg(feature = "fault-injection")]
         let transmissions_max = match self.context.fault_switch {

@@ -237,6 +237,14 @@ impl UpdateQueue {
         self.len == 0
     }
 
+    /// Returns whether so many updates wait that one which arrives from others counts as sent once
+    /// more, so that less known ones are sent sooner. In a shorter queue, each member sends each
+    /// update equally often, as in the published protocols, so that hardly any member misses one.
+    pub(crate) fn is_long(&self) -> bool {
+        const LONG_QUEUE_LEN: usize = 256;
+        self.len() >= LONG_QUEUE_LEN
+    }
+
     /// Returns whether an update about a member waits.
     pub(crate) fn contains(&self, about: MemberIndex) -> bool {
         let newest = self.newest.get(slot_of(about));

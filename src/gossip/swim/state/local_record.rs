@@ -162,6 +162,11 @@ impl LocalRecord {
         self.member.id()
     }
 
+    /// Returns whether this node signs its records.
+    pub(crate) const fn is_signed(&self) -> bool {
+        self.signer.is_signing()
+    }
+
     /// Returns whether this node has started to leave.
     pub(crate) const fn has_left(&self) -> bool {
         self.has_left

@@ -687,7 +687,7 @@ mod tests {
                 matches!(
                     step,
                     SuspicionStep::Ping {
-                        is_first: true,
+                        ping: 0,
                         is_short: true,
                         ..
                     }
@@ -709,9 +709,9 @@ mod tests {
     /// The steps of the final check of member 7, with pings at these times in ms.
     fn pings_and_death(at: [u64; 4]) -> Vec<(u64, SuspicionStep)> {
         let suspect = MemberIndex(7);
-        let ping = |is_first| SuspicionStep::Ping {
+        let ping = |ping| SuspicionStep::Ping {
             suspect,
-            is_first,
+            ping,
             is_short: false,
         };
         let steps = [

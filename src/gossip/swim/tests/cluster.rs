@@ -395,7 +395,7 @@ impl SwimCluster {
     fn transmit(&mut self, from: usize, to: usize, body: Vec<u8>) {
         assert_ne!(from, to, "a datagram to oneself");
         let config = &self.nodes[from].swim.context.config;
-        let len = datagram::overhead(&name(from), &name(to), config.tagged) + body.len();
+        let len = datagram::overhead(&name(from), &name(to), false) + body.len();
         assert!(len <= config.datagram_len_max, "{len} bytes");
         if !self.datagrams_cut.contains(&(from, to)) {
             let generation = self.nodes[from].swim.local().record().generation;

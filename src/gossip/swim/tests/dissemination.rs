@@ -11,11 +11,13 @@ fn records(n: usize) -> Vec<MemberRecord> {
 fn datagrams_fit_size_limit_with_whole_updates() {
     for (tagged, len_max) in [(false, 1_400), (true, 1_400), (true, DATAGRAM_LEN_MIN)] {
         let config = SwimConfig {
-            tagged,
             datagram_len_max: len_max,
             ..SwimConfig::lan()
         };
         let mut swim = Swim::new(START, config, record("me", 1, 0), 7);
+        if tagged {
+            swim.set_signer(RecordSigner::new(|_| [0; _]));
+        }
         for other in records(200) {
             admit_record(&mut swim, START, &other);
         }
@@ -69,18 +71,16 @@ fn gossip_stops_at_retransmit_limit() {
     assert_eq!(sent.into_values().collect::<Vec<_>>(), [6, 6, 6]);
 }
 
-/// With n = 6, a suspicion counts three confirmations, and an update is sent six times.
+/// In a long queue, an update that arrives from others counts as sent. That must not hold back
+/// confirmations that other members still need. With n = 6, a suspicion counts three of them.
 #[test]
 fn suspicion_is_gossiped_until_fully_confirmed() {
-    let config = SwimConfig {
-        buddy: false,
-        count_received_queue_min: 1,
-        ..SwimConfig::lan()
-    };
-    for (accusers, expected) in [(["m1", "m2", "m2", "m2"], 6), (["m1", "m2", "m3", "m4"], 1)] {
-        let mut swim = swim_with_members(config.clone(), &records(5));
-        let again = ["m2"; 6];
-        for by in accusers.into_iter().chain(again) {
+    for (accusers, is_full) in [
+        (["m1", "m2", "m2", "m2"], false),
+        (["m1", "m2", "m3", "m4"], true),
+    ] {
+        let mut swim = swim_with_members(SwimConfig::lan(), &records(5));
+        for by in accusers {
             let accusation = accusation("m0", (1, 0), AccusationKind::Suspect, by);
             receive(
                 &mut swim,
@@ -90,15 +90,14 @@ fn suspicion_is_gossiped_until_fully_confirmed() {
                 &[accusation],
             );
         }
-        drain(&mut swim);
-        let actions = run_until(&mut swim, START + Duration::from_millis(999));
-        let sent = sends(&actions)
-            .into_iter()
-            .map(|(_, body)| body)
-            .flat_map(|body| GossipBody::decode(body).unwrap().updates());
-        let is_about = |update: &UpdateRef<'_>| matches!(update, UpdateRef::Accusation(sent) if sent.id == "m0");
-        let count = sent.flatten().filter(is_about).count();
-        assert_eq!(count, expected, "{accusers:?}");
+        let index = swim.view.members.find("m0").unwrap();
+        let version = swim.view.members.version(index);
+        assert!(swim.dissemination.queue.contains(index));
+        assert_eq!(
+            swim.view.is_current_version(index, version),
+            is_full,
+            "{accusers:?}"
+        );
     }
 }
 

@@ -52,10 +52,7 @@ pub(super) fn node(certificate: Option<[u8; 32]>) -> Membership {
         cluster: "blue".to_owned(),
         cluster_id: None,
         certificate: certificate.map(non_expiring),
-        params: SwimConfig {
-            tagged: certificate.is_some(),
-            ..SwimConfig::lan()
-        },
+        params: SwimConfig::lan(),
         handshake_timeout: Duration::from_secs(15),
         dial_back: DialBackPolicy::Any,
         key_rotation: None,

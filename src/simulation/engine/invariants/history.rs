@@ -67,9 +67,6 @@ impl NodeHistory {
         self.probes_started = stats.probes_started;
         self.probes_failed = stats.probes_failed;
         self.local_version = Some((version.generation, version.incarnation));
-        if process.processor.is_blocked() {
-            self.late_at = now;
-        }
         if has_probed {
             self.last_probe = Some((now, swim.prober().awareness()));
         }

@@ -9,8 +9,6 @@ use crate::{ClockChange, ClockSelection, FaultRule, ForgeryKind, NodeId};
 pub enum FaultAction {
     /// Silently drop all packets of the connections that nodes have now.
     Blackhole(Vec<NodeId>),
-    /// Make processes block before they send and after they receive.
-    Block(Vec<NodeId>),
     /// Give nodes new certificates. If the last value is true, running processes load them
     /// immediately. Otherwise, they use them from their next start.
     SetCertificate(Vec<NodeId>, CertificateSpec, bool),
@@ -46,8 +44,6 @@ pub enum FaultAction {
     Slow(Vec<NodeId>, u32),
     /// Start stopped processes.
     Start(Vec<NodeId>),
-    /// Unblock processes.
-    Unblock(Vec<NodeId>),
     /// Make hosts disappear with their processes.
     Vanish(Vec<NodeId>),
 }

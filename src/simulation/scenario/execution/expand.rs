@@ -72,7 +72,6 @@ pub(crate) fn expand_fault(
     };
     match fault {
         FaultSpec::Blackhole(_) => now(FaultAction::Blackhole(nodes)),
-        FaultSpec::Block(_) => now(FaultAction::Block(nodes)),
         FaultSpec::Certificate(certificates) => certificate_actions(nodes, certificates),
         FaultSpec::Chaos(_) | FaultSpec::RollingRestart(_) => {
             unreachable!("the plan has taken it apart")
@@ -179,7 +178,6 @@ fn one_way(from: NodeSet, to: NodeSet) -> LinkSet {
 /// Returns the action that undoes another one.
 pub(crate) fn undo_action(action: &FaultAction) -> Option<FaultAction> {
     Some(match action {
-        FaultAction::Block(nodes) => FaultAction::Unblock(nodes.clone()),
         FaultAction::Clock(nodes, ..) => FaultAction::Clock(
             nodes.clone(),
             ClockSelection::Both,

@@ -272,7 +272,6 @@ impl SimRunner {
             FaultAction::Blackhole(nodes) => {
                 each(nodes, |node| network.blackhole_connections(node))
             }
-            FaultAction::Block(nodes) => each(nodes, |node| network.block(node)),
             FaultAction::SetCertificate(nodes, spec, in_place) => {
                 self.set_certificates(nodes, spec, *in_place)
             }
@@ -322,7 +321,6 @@ impl SimRunner {
                     }
                 }
             }),
-            FaultAction::Unblock(nodes) => each(nodes, |node| network.unblock(node)),
             FaultAction::Vanish(nodes) => each(nodes, |node| network.vanish(node)),
         }
     }

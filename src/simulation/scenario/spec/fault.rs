@@ -20,9 +20,6 @@ pub enum FaultSpec {
     /// The connections that these nodes have now silently lose all packets, as when a firewall
     /// fails over and forgets them. New connections and datagrams pass.
     Blackhole(NodeSelector),
-    /// Processes block before each send and after each receive, but their timers keep running. The
-    /// experiments of Lifeguard use this anomaly.
-    Block(NodeSelector),
     /// Nodes get new certificates, and trust other CAs.
     Certificate(CertificateChange),
     /// Random faults.
@@ -264,7 +261,6 @@ impl FaultSpec {
         match self {
             Self::Chaos(_) => Vec::new(),
             Self::Blackhole(nodes)
-            | Self::Block(nodes)
             | Self::Crash(nodes)
             | Self::Isolate(nodes)
             | Self::Leave(nodes)

@@ -105,7 +105,6 @@ fn start() -> Timestamp {
 pub(super) fn options(number: u32, trust: &TlsContext) -> MembershipOptions {
     let mut options = plain_options(number);
     options.certificate = Some(trust.into());
-    options.params.tagged = true;
     options
 }
 

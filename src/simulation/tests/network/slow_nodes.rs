@@ -54,13 +54,13 @@ fn stalled_node_neither_probes_nor_declares_deaths() {
     let suspected = network.run_until(10 * SECOND, SECOND / 100, suspects);
     suspected.unwrap().expect("suspected within 10 s");
     let before = probes_started(&network, nodes[0]);
-    network.block(nodes[0]);
+    network.pause(nodes[0]);
     network.run_for(12 * SECOND).unwrap();
     let stuck = probes_started(&network, nodes[0]);
     assert!(stuck <= before + 1);
     let state = network.state_seen_by(nodes[0], nodes[2]);
     assert_eq!(state, Some(MemberState::Suspect));
-    network.unblock(nodes[0]);
+    network.resume(nodes[0]);
     network.run_for(SECOND * 3 / 2).unwrap();
     assert!(probes_started(&network, nodes[0]) > stuck);
     network.run_for(15 * SECOND).unwrap();

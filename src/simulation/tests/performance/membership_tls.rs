@@ -21,7 +21,6 @@ fn nodes(count: u32, seed: u64) -> (Network, Vec<NodeId>) {
         .map(|number| {
             let mut options = plain_options(number);
             options.certificate = Some((&trust).into());
-            options.params.tagged = true;
             network.add_node(options, Some(trust.clone()), vec![contact.into()])
         })
         .collect();

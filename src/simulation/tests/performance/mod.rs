@@ -2,4 +2,4 @@
 
 mod membership;
 mod membership_tls;
-mod swim_lifeguard;
+mod swim_paper;

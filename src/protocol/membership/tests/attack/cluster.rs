@@ -99,7 +99,6 @@ impl AttackCluster {
         options.local.id = MemberId::new(id).unwrap();
         options.local.advertised = SocketAddr::from(([10, 1, high, low], 26_502));
         options.certificate = self.trust.as_ref().map(LocalCertificate::from);
-        options.params.tagged = self.trust.is_some();
         // Members must be forgotten during a run, because their rows are then used again.
         options.params.tombstone_ttl = Duration::from_secs(60);
         options.voters = vec![options.local.id.clone()];

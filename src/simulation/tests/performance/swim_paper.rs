@@ -2,67 +2,12 @@
 //! `cargo bench --bench papers`. `docs/explanation/measured-results.md` has the results of the long
 //! versions.
 
-#[path = "../../../../benches/papers/lifeguard.rs"]
-#[expect(dead_code, reason = "the long form uses all of it")]
-mod lifeguard;
 #[path = "../../../../benches/papers/swim.rs"]
 mod swim;
 
 use std::time::Duration;
 
-use lifeguard::{
-    AnomalyPattern, IntervalExperimentCounts, LifeguardFeatures, LifeguardSetup, interval,
-    threshold,
-};
-
 const MILLISECOND: Duration = Duration::from_millis(1);
-
-fn setup(features: LifeguardFeatures) -> LifeguardSetup {
-    LifeguardSetup {
-        features,
-        service_time: MILLISECOND / 10,
-        eager_gossip: false,
-    }
-}
-
-#[ignore = "it takes a minute of processor time"]
-#[test]
-fn lifeguard_cuts_false_positives_by_95_percent() {
-    let pattern = AnomalyPattern {
-        anomalous: 16,
-        blocked: 2_048 * MILLISECOND,
-        normal: 4 * MILLISECOND,
-    };
-    let [swim, lifeguard] = [LifeguardFeatures::SWIM, LifeguardFeatures::LIFEGUARD]
-        .map(|features| interval(setup(features), pattern, 1));
-    println!("figure Lifeguard, C 16, D 2,048 ms, I 4 ms: {swim:?} without, {lifeguard:?} with");
-    let IntervalExperimentCounts {
-        false_positives,
-        messages,
-        ..
-    } = swim;
-    assert!(false_positives > 100, "nothing to spare: {swim:?}");
-    assert!(lifeguard.false_positives * 20 <= false_positives);
-    assert!(lifeguard.messages * 100 <= messages * 115);
-}
-
-#[ignore = "it takes a minute of processor time"]
-#[test]
-fn lifeguard_detection_is_within_one_batch_of_swim() {
-    // With Lifeguard, the suspicions of 16 members wait for each other for up to this many seconds.
-    const BATCH_WINDOW: f64 = 3.0;
-    let [swim, lifeguard] =
-        [LifeguardFeatures::SWIM, LifeguardFeatures::LIFEGUARD].map(|features| {
-            let mut first = threshold(setup(features), 16, 60_000 * MILLISECOND, 1).first;
-            first.sort_unstable();
-            assert_eq!(first.len(), 16);
-            first[8].as_secs_f64()
-        });
-    println!(
-        "figure first detection of 16 of 128, median: {swim:.2} s without Lifeguard, {lifeguard:.2} s with"
-    );
-    assert!((0.95 * swim..=1.05 * swim + BATCH_WINDOW).contains(&lifeguard));
-}
 
 #[test]
 fn message_load_is_independent_of_cluster_size() {
