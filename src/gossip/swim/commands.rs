@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::probe::pings::PingPurpose;
 use super::spread::leave::LeaveAnnouncer;
 use super::state::untrusted::UntrustedMembers;
 use super::{BROADCAST_FANOUT, ForgetError, Swim};
@@ -81,7 +82,7 @@ impl Swim {
         let others: Vec<_> = others.map(|(index, _)| index).collect();
         let record = Arc::clone(self.local().encoded());
         self.messages().broadcast(&others, &record);
-        self.leave = LeaveAnnouncer::new(now, self.prober.next_seq(), &to);
+        self.leave = LeaveAnnouncer::new(now, &to);
         self.advance_leave(now);
         self.finish(now);
     }
@@ -132,14 +133,14 @@ impl Swim {
     /// [`VoterAcked`](super::SwimAction::VoterAcked). A dead voter also gets its accusation, so
     /// that it can refute. Does nothing if one of the two has no UDP socket, or if the address is
     /// not validated.
-    pub fn ping_voter(&mut self, id: &MemberId, nonce: u64) {
+    pub fn ping_voter(&mut self, now: Timestamp, id: &MemberId) {
         let members = &self.view.members;
         let is_pinged = |index: &_| {
             let member = members.member(*index);
             member.is_validated() && member.record().udp && self.local().record().udp
         };
         if let Some(index) = members.find(id.as_str()).filter(is_pinged) {
-            self.prober.record_voter_nonce(nonce);
+            let nonce = self.probes(now).nonce(index, PingPurpose::Voter);
             self.messages().ping_without_updates(index, nonce);
         }
     }

@@ -19,6 +19,7 @@
 //! | `UntrustedMembers` | `state/untrusted` | members that other nodes trust and this node does not |
 //! | `ProbeOrder` | `probe/order` | the validated live members, and which one to probe next |
 //! | `UnvalidatedMembers` | `probe/unvalidated` | the live members whose address is not validated yet |
+//! | `Pings` | `probe/pings` | the pings that wait for their acks, each with its nonce and its purpose |
 //! | `Prober` | `probe/{prober,in_flight,relay,awareness,rtt}` | this node's probes, relayed probes, and local health |
 //! | `PortChecks` | `probe/port_check` | the evidence that the process of a member has ended |
 //! | `ProbeBurst` | `probe/burst` | pings to many members at once, which find all members of a mass failure |
@@ -69,6 +70,7 @@ use rand::RngExt;
 
 use self::context::SwimContext;
 use self::probe::order::ProbeOrder;
+use self::probe::pings::{Ping, PingPurpose};
 use self::spread::dissemination::Dissemination;
 use self::spread::leave::LeaveAnnouncer;
 use self::spread::sync::SyncScheduler;
@@ -83,7 +85,7 @@ use phalanx_time::Timestamp;
 pub use config::{DATAGRAM_LEN_MIN, SwimConfig, SwimConfigError};
 pub use output::{
     DisconnectKind, Event, FallbackProbeOutcome, ForgetError, GossipBodyError, PORT_CHECK_TIMEOUT,
-    PortState, SwimAction, SwimStats, SwimTimer, SyncOutcome,
+    PortState, SwimAction, SwimStats, SwimTimer,
 };
 pub use probe::order::KeyGroup;
 pub use probe::prober::Prober;
@@ -92,7 +94,6 @@ pub use probe::rtt::{PeerProbeStats, RTT_BUCKET_BOUNDS, RttHistogram};
 pub use spread::dissemination::{GOSSIP_DATAGRAMS_MAX, REMOTE_ACCUSATIONS_MAX};
 pub use spread::leave::{LEAVE_ACKS, LEAVE_ATTEMPTS_MAX};
 pub use spread::queue::{UpdateQueue, transmissions_max};
-pub use spread::sync::SYNCS_MAX;
 pub use state::index::MEMBERS_MAX;
 pub use state::intern::RecordInternPool;
 pub use state::local_record::{INCARNATION_JUMP_MAX, RecordSigner};
@@ -205,14 +206,12 @@ impl Swim {
             self.dissemination.queue.remove(*index);
         }
         let backlog_until = now + self.context.config.effective_probe_interval();
-        self.view
-            .stale
-            .mark(live.into_iter(), self.prober.next_seq(), backlog_until);
+        self.view.stale.mark(live.into_iter(), now, backlog_until);
     }
 
     /// Does everything that is due by `now`.
     pub fn handle_timeout(&mut self, now: Timestamp) {
-        self.ping_stale_members();
+        self.ping_stale_members(now);
         self.advance_leave(now);
         self.advance_suspicions(now);
         while let Some(result) = self.probes(now).advance() {
@@ -368,29 +367,13 @@ impl Swim {
                 self.messages().send_ack(from, from_generation, probe, mac);
                 self.probes(now).ping_back(from);
             }
-            GossipMessage::Ack { probe: nonce, .. } if self.prober.is_voter_nonce(nonce) => {
-                let from = self.view.members.member(from).id().clone();
-                self.context.push(SwimAction::VoterAcked { from, nonce });
-            }
             GossipMessage::Ack {
                 probe,
                 generation,
                 view,
                 ..
             } if generation == own_generation => {
-                self.view.stale.handle_ack(from, probe);
-                if self.probes(now).handle_ack(probe, from, mac) {
-                    self.updates(now).set_udp_unreachable(from, false);
-                }
-                if self.prober.unvalidated.validates(probe, from) {
-                    self.updates(now).set_validated(from);
-                    self.probes(now).enroll(from);
-                }
-                if let Some(acks) = self.leave.handle_ack(probe, from) {
-                    self.context.push(SwimAction::LeaveFinished { acks });
-                }
-                self.syncs
-                    .compare_hash(now, &mut self.context, &self.view, from, view);
+                self.handle_ack(now, from, probe, view, mac);
             }
             // A dead sender is notified of its death, so that it can refute. Gossip gets no
             // immediate reply, because two members that see each other as dead would reply to each
@@ -400,8 +383,7 @@ impl Swim {
                 self.messages().send(from, &GossipMessage::Gossip);
             }
             GossipMessage::Nack { probe, generation } if generation == own_generation => {
-                self.prober.record_response(now);
-                self.prober.probes.handle_nack(probe, from);
+                self.prober.handle_nack(now, probe, from);
             }
             GossipMessage::PingReq {
                 probe,
@@ -433,25 +415,35 @@ impl Swim {
 
     /// Handles the result of [`SwimAction::FallbackProbe`], a probe over a connection.
     pub fn handle_fallback(&mut self, now: Timestamp, probe: u64, outcome: FallbackProbeOutcome) {
-        if matches!(outcome, FallbackProbeOutcome::Acked { .. }) {
+        let Some(Ping {
+            target,
+            purpose,
+            sent_at,
+        }) = self.prober.pings.remove(probe)
+        else {
+            return;
+        };
+        let is_awaited = match purpose {
+            PingPurpose::Fallback { probe } => self.prober.probes.handle_fallback(probe, outcome),
+            _ => false,
+        };
+        if let FallbackProbeOutcome::Acked { view } = outcome {
             self.prober.last_received_at = now;
-            self.probes(now).handle_witness(probe);
-        }
-        let target = self.prober.probes.handle_fallback(probe, outcome);
-        if let (Some(target), FallbackProbeOutcome::Acked { view }) = (target, outcome) {
-            self.view.stale.handle_ack(target, probe);
-            self.syncs
-                .compare_hash(now, &mut self.context, &self.view, target, view);
+            self.probes(now).handle_witness(sent_at);
+            self.view.stale.handle_ack(target, sent_at);
+            if is_awaited {
+                self.syncs
+                    .compare_hash(now, &mut self.context, &self.view, target, view);
+            }
         }
         self.finish(now);
     }
 
-    /// Handles the result of [`SwimAction::StartSync`], a sync.
-    pub fn handle_sync_end(&mut self, now: Timestamp, with: &MemberId, outcome: SyncOutcome) {
+    /// Reports that a sync of [`SwimAction::StartSync`] has failed or could not start.
+    pub fn handle_sync_failed(&mut self, with: &MemberId) {
         if let Some(index) = self.view.members.find(with.as_str()) {
-            self.syncs.end(index, outcome == SyncOutcome::Done);
+            self.syncs.forget(index);
         }
-        self.finish(now);
     }
 }
 

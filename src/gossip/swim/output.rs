@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::RttHistogram;
 use crate::member::{Generation, MemberId};
 use crate::wire::codec::DecodeError;
+use phalanx_time::Timestamp;
 
 pub use crate::event::Event;
 
@@ -35,13 +36,14 @@ pub enum SwimAction {
     /// Pass the event to the application.
     Event(Event),
     /// Probe `to` over a connection, and dial if there is none. Pass the outcome to
-    /// [`super::Swim::handle_fallback`]. The result of the whole probe waits for it, for at most
-    /// one more probe interval.
+    /// [`super::Swim::handle_fallback`].
     FallbackProbe {
         /// The member to probe.
         to: MemberId,
-        /// The sequence number of the probe. The probe frame has the same number.
+        /// The number to pass back with the outcome.
         probe: u64,
+        /// The time after which an ack is of no use.
+        deadline: Timestamp,
     },
     /// The tombstone of this member was removed at an operator's request. The node no longer knows
     /// the member. Do not try to rejoin it.
@@ -68,10 +70,13 @@ pub enum SwimAction {
     /// Pass this [`Event::MemberDied`] to the application. The process of the member is known to
     /// have ended.
     ProcessEnded(Event),
-    /// Start a sync with this member, and call [`super::Swim::handle_sync_end`] when it is over.
+    /// Start a sync with this member, unless one runs. If it fails or cannot start, call
+    /// [`super::Swim::handle_sync_failed`].
     StartSync {
         /// The other member.
         with: MemberId,
+        /// False if the views differ. Many acks can show that at once, so limit these syncs.
+        is_scheduled: bool,
     },
     /// Start a sync with a random member with which there is a connection already. If there is
     /// none, dial a random member.
@@ -82,8 +87,8 @@ pub enum SwimAction {
     VoterAcked {
         /// The voter.
         from: MemberId,
-        /// The nonce of the ping.
-        nonce: u64,
+        /// When the ping was sent.
+        sent_at: Timestamp,
     },
     /// Send one datagram, or a frame if either end has no datagram socket. Including header and
     /// tag, the datagram is at most `datagram_len_max` bytes long.
@@ -162,15 +167,6 @@ pub enum FallbackProbeOutcome {
     /// The member is up, but refused the connection, because it does not know this node or has no
     /// capacity.
     Refused,
-}
-
-/// The outcome of a sync, for [`super::Swim::handle_sync_end`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SyncOutcome {
-    /// Both sides have merged the other's view, or the views were equal.
-    Done,
-    /// The sync ended early.
-    Failed,
 }
 
 /// The reason why a body, or a part of it, was ignored.

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use super::probe::pings::{Ping, PingPurpose};
 use super::probe::prober::{ProbeHandler, ProbeResult};
 use super::spread::dissemination::GossipSender;
 use super::spread::leave::LeaveStep;
@@ -11,6 +12,7 @@ use super::state::index::MemberIndex;
 use super::state::suspicion::SuspicionStep;
 use super::{BROADCAST_FANOUT, BROADCAST_MEMBERS_MAX, Event, MEMBERS_MAX, Swim, SwimAction};
 use crate::member::{Generation, Incarnation, MemberState, MemberVersion};
+use crate::wire::message::AckMac;
 use crate::wire::update::{AccusationKind, UpdateRef};
 use phalanx_time::Timestamp;
 
@@ -167,10 +169,64 @@ impl Swim {
             } => SwimAction::MetadataUpdated,
             _ => SwimAction::Event,
         };
+        if matches!(
+            change,
+            MemberChange::Suspected { .. }
+                | MemberChange::Confirmed { .. }
+                | MemberChange::AccusedDead { .. }
+                | MemberChange::Refuted
+                | MemberChange::Died { .. }
+        ) {
+            tracing::trace!(member = %record.id, ?change, "a suspicion has changed");
+        }
         if let Some(event) = change.event(record) {
             self.context.push(action(event));
         }
         true
+    }
+
+    /// Passes an ack to the parts that have waited for it. `view` is the view hash of its sender.
+    pub(crate) fn handle_ack(
+        &mut self,
+        now: Timestamp,
+        from: MemberIndex,
+        nonce: u64,
+        view: u64,
+        mac: Option<AckMac>,
+    ) {
+        let ping = self.prober.pings.handle_ack(nonce, from);
+        if let Some(Ping {
+            purpose, sent_at, ..
+        }) = ping
+        {
+            let member = self.view.members.member(from);
+            match purpose {
+                // Quorum probes are frequent. They must not change how failure detection behaves.
+                PingPurpose::Voter => {
+                    let from = member.id().clone();
+                    return self.context.push(SwimAction::VoterAcked { from, sent_at });
+                }
+                // The member may have moved since the ping.
+                PingPurpose::Validation(addr)
+                    if addr == member.record().addr && member.state().is_live() =>
+                {
+                    self.updates(now).set_validated(from);
+                    self.probes(now).enroll(from);
+                }
+                PingPurpose::Leave => {
+                    if let Some(acks) = self.leave.handle_ack(from) {
+                        self.context.push(SwimAction::LeaveFinished { acks });
+                    }
+                }
+                _ => {}
+            }
+            self.view.stale.handle_ack(from, sent_at);
+        }
+        if self.probes(now).handle_ack(nonce, ping, mac) {
+            self.updates(now).set_udp_unreachable(from, false);
+        }
+        self.syncs
+            .compare_hash(now, &mut self.context, &self.view, from, view);
     }
 
     /// Handles the suspicion in a ping-req. This node does not share it, because the requester may
@@ -216,8 +272,8 @@ impl Swim {
 
     /// Pings the stale members after a suspension. In a large cluster, this skips members without
     /// UDP, because each ping would need a connection. The usual probes reach them later.
-    pub(crate) fn ping_stale_members(&mut self) {
-        let Some((members, seq)) = self.view.stale.poll_ping() else {
+    pub(crate) fn ping_stale_members(&mut self, now: Timestamp) {
+        let Some(members) = self.view.stale.poll_ping() else {
             return;
         };
         let is_small = members.len() <= BROADCAST_MEMBERS_MAX;
@@ -225,7 +281,8 @@ impl Swim {
             let member = self.view.members.member(index);
             let uses_udp = member.record().udp && self.local().record().udp;
             if member.is_validated() && (uses_udp || is_small) {
-                self.messages().ping_without_updates(index, seq);
+                let nonce = self.probes(now).nonce(index, PingPurpose::Check);
+                self.messages().ping_without_updates(index, nonce);
             }
         }
     }
@@ -235,9 +292,10 @@ impl Swim {
         match self.leave.step(now, self.context.config.probe_timeout) {
             LeaveStep::NotDue => {}
             LeaveStep::Finished { acks } => self.context.push(SwimAction::LeaveFinished { acks }),
-            LeaveStep::Announce { probe, members } => {
+            LeaveStep::Announce(members) => {
                 for to in members {
-                    self.messages().send_leave(to, probe);
+                    let nonce = self.probes(now).nonce(to, PingPurpose::Leave);
+                    self.messages().send_leave(to, nonce);
                 }
             }
         }

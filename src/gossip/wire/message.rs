@@ -30,7 +30,7 @@ pub type AckMac = [u8; ACK_MAC_LEN];
 pub struct ProbeOrigin<'a> {
     /// The member id of the prober.
     pub requester: &'a str,
-    /// The number from the prober's request.
+    /// The nonce from the prober's request.
     pub probe: u64,
 }
 
@@ -39,7 +39,7 @@ pub struct ProbeOrigin<'a> {
 pub enum GossipMessage<'a> {
     /// The ack to a ping.
     Ack {
-        /// The sequence number of the ping.
+        /// The nonce of the ping or the ping-req.
         probe: u64,
         /// The generation of the prober, from the header of the ping. The prober ignores an ack for
         /// an earlier generation.
@@ -53,15 +53,14 @@ pub enum GossipMessage<'a> {
     Gossip,
     /// A relay tells the prober that it has no ack from the target so far.
     Nack {
-        /// The number from the prober's request.
+        /// The nonce from the prober's request.
         probe: u64,
         /// The generation of the prober.
         generation: Generation,
     },
     /// A ping.
     Ping {
-        /// The sequence number of the ping. No number is used twice in a generation. If the ping
-        /// validates an address, the number has 64 bits that nobody can guess.
+        /// The nonce for the ack. It has 64 bits that nobody can guess.
         probe: u64,
         /// The view hash of the sender.
         view: u64,

@@ -250,7 +250,7 @@ impl Node {
     /// Returns the refusals by this node and by others, by code.
     #[must_use]
     pub fn refusals(&self) -> Vec<RefusalStats> {
-        self.shared.core().connections().refusals()
+        self.shared.core().refusals()
     }
 
     /// Returns the authenticated connections to other members and their encryption, by member.

@@ -12,7 +12,7 @@ use super::link::{ClosedLink, LinkClosure, LinkId, LinkOwner};
 use super::link_table::LinkTable;
 use super::local_identity::LocalIdentity;
 use phalanx_gossip::member::Generation;
-use phalanx_gossip::wire::frame::{Frame, WireKeyring};
+use phalanx_gossip::wire::frame::{Frame, Reply, WireKeyring};
 use phalanx_gossip::wire::hello::{Hello, JoinId};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
@@ -304,7 +304,11 @@ impl Joiner {
             }
             (
                 JoinAttemptStage::Accepted,
-                frame @ (Frame::Identities { .. } | Frame::Page { .. }),
+                frame @ (Frame::Reply {
+                    reply: Reply::Identities(_),
+                    ..
+                }
+                | Frame::Page { .. }),
             ) => {
                 links.restart_deadline(context, link);
                 return Ok(Some(frame));

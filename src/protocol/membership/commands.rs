@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 
-use super::connections::PendingPeerRequest;
 use super::{
     CertificateOffer, ConnectError, ConnectivityCheckError, ContactPoint, ForgetError,
     GossipKeyStatus, KeyRotationError, LinkId, Membership, SharedInterners,
@@ -125,7 +124,7 @@ impl Membership {
         if !parts.local.is_running() {
             return Err(KeyRotationError::NotRunning);
         }
-        parts.keys.rotate(&mut context, &mut parts.connections);
+        parts.keys.rotate(&mut context, &mut parts.peers);
         self.run_to_quiescence();
         self.parts.keys.status().ok_or(KeyRotationError::Plaintext)
     }
@@ -246,7 +245,7 @@ impl Membership {
         if !parts.local.is_running() {
             return Err(ConnectError::NotRunning);
         }
-        let link = parts.connections.connect(&mut context, id)?;
+        let link = parts.peers.table.connect(&mut context, id)?;
         self.run_to_quiescence();
         Ok(link)
     }
@@ -257,7 +256,7 @@ impl Membership {
     pub fn disconnect(&mut self, now: Timestamp, link: LinkId) {
         self.now = now;
         let (mut context, parts) = self.split();
-        parts.connections.close(&mut context, link, None);
+        parts.peers.table.close(&mut context, link, None);
         self.run_to_quiescence();
     }
 
@@ -275,14 +274,13 @@ impl Membership {
         chain: Option<Vec<Vec<u8>>>,
     ) -> Result<(), ConnectivityCheckError> {
         self.now = now;
-        let (context, parts) = self.split();
+        let (mut context, parts) = self.split();
         if !parts.local.is_running() {
             return Err(ConnectivityCheckError::NotRunning);
         }
-        let (request, members) = parts.connectivity.start(&context, chain)?;
-        for id in members {
-            self.with_connection(&id, PendingPeerRequest::PeerCheck(request));
-        }
+        parts
+            .connectivity
+            .start(&mut context, &mut parts.peers, chain)?;
         self.run_to_quiescence();
         Ok(())
     }

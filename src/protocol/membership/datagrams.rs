@@ -205,7 +205,7 @@ impl DatagramCodec {
                 newest,
             };
             let keys = deps.keys;
-            keys.handle_advertised(context, deps.connections, header.sender, advertised);
+            keys.handle_advertised(context, deps.peers, header.sender, advertised);
         }
         let body = GossipBody::decode(datagram.body)?;
         let sender = header.sender;
@@ -242,7 +242,7 @@ impl DatagramCodec {
         };
         if !deps.keys.keyring().contains(key) {
             let keys = &mut deps.keys;
-            keys.handle_unknown(context, deps.connections, from, header.sender);
+            keys.handle_unknown(context, deps.peers, from, header.sender);
             return Err(MacError::UnknownKey { key }.into());
         }
         let secret = deps.identities.pair_secret(local, header.sender);

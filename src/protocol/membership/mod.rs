@@ -22,13 +22,14 @@
 //! | part | owns |
 //! |---|---|
 //! | `local_member` | this node's generation, stage and identity |
-//! | `connections` | all authenticated connections, each with its unfinished work |
+//! | `peers` | all authenticated connections, the dials, and the requests to members |
+//! | `sync` | the syncs that this node has started |
 //! | `identities` | the signatures of records, and the certificates of members |
 //! | `replication::gossip_keys` | the gossip keys, and their rotation |
 //! | `datagrams` | the checks of received datagrams, and the headers and tags of sent ones |
 //! | `replication::metadata` | the metadata of all members |
 //! | `joining` | joins of this node and of others, and the search for members after a partition |
-//! | `connections::connectivity` | the connectivity check, in which all members dial each other |
+//! | `connectivity` | the connectivity check, in which all members dial each other |
 //! | `status::flapping` | flap damping: which deaths and returns are reported to the application |
 //! | `status::quorum` | the voters and their acks |
 //!
@@ -39,7 +40,6 @@
 //! | `commands` | the commands of `Membership` |
 //! | `dispatch`, `dispatch::frames` | the choice of the part for each action of `Swim` and `Admission`, and for each frame |
 //! | `context` | the state that a part may use during a call |
-//! | `replication::fetcher` | requests for contents of which records have only the hash |
 //! | `options`, `output` | the settings of the application, and the requests to the driver |
 //! | `interned` | data that the nodes of one process share |
 //! | `replication::barrier` | waits until an update has reached all live members |
@@ -49,7 +49,7 @@
 #[cfg(any(test, feature = "fault-injection"))]
 mod byzantine;
 mod commands;
-mod connections;
+mod connectivity;
 mod context;
 mod datagrams;
 mod dispatch;
@@ -59,8 +59,10 @@ mod joining;
 mod local_member;
 mod options;
 mod output;
+mod peers;
 mod replication;
 mod status;
+mod sync;
 #[cfg(test)]
 mod tests;
 
@@ -74,16 +76,13 @@ use rand_pcg::Pcg64;
 #[doc(hidden)]
 pub use byzantine::{ByzantineNode, SybilMember, sign_identity, signed_identity_of};
 pub use commands::{AddressStatus, EnvironmentChange};
-pub use connections::connectivity::ConnectivityCheckError;
-pub use connections::{
-    ConnectError, FailedHandshake, MESSAGE_LINKS_MAX, PeerConnections, RefusalStats, SyncStats,
-};
+pub use connectivity::ConnectivityCheckError;
 pub use datagrams::{DatagramError, DatagramStats, TrafficStats};
 #[cfg(any(test, feature = "fault-injection"))]
 #[doc(hidden)]
 pub use identities::IdAvailability;
 pub use identities::{
-    CertificateOffer, EarliestCertExpiry, FETCH_ATTEMPTS_MAX, MemberCertificates,
+    CertificateOffer, EarliestCertExpiry, FETCH_ATTEMPTS_MAX, FETCHES_MAX, MemberCertificates,
     PENDING_PAGE_RECORDS_MAX, PENDING_RECORD_TIMEOUT, PENDING_RECORDS_MAX, PendingCertificate,
     RecordStats, UNVALIDATED_PER_KEY_MAX, UntrustedMember,
 };
@@ -94,14 +93,18 @@ pub use output::{
     ChainToVerify, ChainVerificationId, DryRunOutcome, Event, MembershipOutput, MembershipTimer,
     NextWakeup, PeerCheckReport, TransportChoice,
 };
+pub use peers::{
+    ConnectError, FailedHandshake, MESSAGE_LINKS_MAX, PeerTable, RefusalStats, RoundTrips,
+    STALL_TIMEOUT, hedge_at,
+};
 pub use phalanx_gossip::member::ContactPoint;
 pub use phalanx_gossip::wire::frame::VOTERS_MAX;
 pub use replication::barrier::{BARRIER_SUBJECT, PropagationBarrier};
-pub use replication::fetcher::FETCHES_MAX;
 pub use replication::gossip_keys::{GossipKeyManager, GossipKeyStatus, KeyRotationError};
 pub use replication::metadata::MemberMetadata;
 pub use status::live_view::{LiveChange, LiveMember, LiveView};
 pub use status::quorum::{QuorumCount, QuorumStatus, QuorumTracker, VoterMismatch};
+pub use sync::SyncStats;
 
 use crate::admission::Admission;
 pub use crate::admission::VerifiedIdentity;
@@ -143,7 +146,8 @@ pub struct Membership {
 /// The parts of a node, which own its state. See the [module documentation](self).
 #[derive(Debug)]
 struct MembershipComponents {
-    connections: PeerConnections,
+    peers: peers::Peers,
+    syncs: sync::Syncs,
     datagrams: datagrams::DatagramCodec,
     identities: identities::IdentityVerifier,
     joining: JoinCoordinator,
@@ -151,14 +155,14 @@ struct MembershipComponents {
     local: local_member::LocalNode,
     metadata: replication::metadata::MetadataStore,
     flap_damper: status::flapping::FlapDamper,
-    connectivity: connections::connectivity::ConnectivityCheck,
+    connectivity: connectivity::ConnectivityCheck,
     quorum: QuorumTracker,
 }
 
 /// The parts that datagrams and joins use.
 #[derive(Debug)]
 struct JoinDeps<'a> {
-    connections: &'a mut PeerConnections,
+    peers: &'a mut peers::Peers,
     identities: &'a mut identities::IdentityVerifier,
     keys: &'a mut GossipKeyManager,
 }
@@ -167,7 +171,7 @@ impl MembershipComponents {
     /// Borrows the joins, and the parts that they use.
     const fn for_joining(&mut self) -> (&mut JoinCoordinator, JoinDeps<'_>) {
         let deps = JoinDeps {
-            connections: &mut self.connections,
+            peers: &mut self.peers,
             identities: &mut self.identities,
             keys: &mut self.keys,
         };
@@ -183,7 +187,8 @@ impl MembershipComponents {
         admission: Option<Timestamp>,
     ) -> Option<NextWakeup> {
         let Self {
-            connections,
+            peers,
+            syncs: _,
             identities,
             joining,
             keys,
@@ -201,7 +206,7 @@ impl MembershipComponents {
         let (contacts, healing) = joining.next_timeouts();
         let swim = swim.filter(|_| local.is_active());
         let links = [
-            connections.next_timeout(),
+            peers.next_timeout(),
             connectivity.next_timeout(),
             identities.pending.next_timeout(),
             metadata.next_timeout(),
@@ -275,7 +280,8 @@ impl Membership {
         let admission = Admission::new(admission_options, secrets.fork("admission"));
         let random = secrets.random_seed("cluster").to_be_bytes();
         let parts = MembershipComponents {
-            connections: PeerConnections::default(),
+            peers: peers::Peers::default(),
+            syncs: sync::Syncs::default(),
             datagrams: datagrams::DatagramCodec::new(&options.cluster, generation),
             identities: identities::IdentityVerifier::new(now),
             joining: JoinCoordinator::new(now, &options, random),
@@ -283,7 +289,7 @@ impl Membership {
             local: local_member::LocalNode::new(generation),
             metadata: replication::metadata::MetadataStore::new(options.local.id.clone()),
             flap_damper: status::flapping::FlapDamper::default(),
-            connectivity: connections::connectivity::ConnectivityCheck::default(),
+            connectivity: connectivity::ConnectivityCheck::default(),
             quorum: QuorumTracker::new(now, &options.voters, &options.local.id),
         };
         let mut membership = Self {
@@ -322,7 +328,7 @@ impl Membership {
         self.now = now;
         let (mut context, parts) = self.split();
         let deps = JoinDeps {
-            connections: &mut parts.connections,
+            peers: &mut parts.peers,
             identities: &mut parts.identities,
             keys: &mut parts.keys,
         };
@@ -371,8 +377,19 @@ impl Membership {
             LinkChange::Failed(_) | LinkChange::Opened(_) => None,
         };
         if end.is_some() {
-            self.parts.connections.remove(link, end);
+            self.parts.peers.table.remove(link, end);
+        } else if link.is_dialed() && matches!(change, LinkChange::Opened(_)) {
+            self.parts.peers.table.record_connected(now, link);
         }
+        self.run_to_quiescence();
+    }
+
+    /// Reports that a part of a long frame has arrived. A driver need not call this. But without it,
+    /// a connection on a slow link can count as stalled while such a frame arrives.
+    pub fn handle_partial_frame(&mut self, now: Timestamp, link: LinkId) {
+        self.now = now;
+        let (mut context, parts) = self.split();
+        parts.peers.table.record_received(&mut context, link, false);
         self.run_to_quiescence();
     }
 
@@ -381,8 +398,10 @@ impl Membership {
         self.now = now;
         let (mut context, parts) = self.split();
         let to_output = parts.joining.refusal_output(&mut context, &refused);
-        let connections = &mut parts.connections;
-        connections.record_refusal(&mut context, refused, None, to_output);
+        parts
+            .peers
+            .refusals
+            .record(&mut context, refused, None, to_output);
         self.run_to_quiescence();
     }
 
@@ -439,8 +458,7 @@ impl Membership {
         self.now = now;
         let (mut context, parts) = self.split();
         let connectivity = &mut parts.connectivity;
-        let connections = &parts.connections;
-        connectivity.handle_chain_verified(&mut context, connections, id, fault);
+        connectivity.handle_chain_verified(&mut context, &parts.peers.table, id, fault);
         self.run_to_quiescence();
     }
 
@@ -453,31 +471,23 @@ impl Membership {
         self.admission.handle_timeout(now);
         let (mut context, parts) = self.split();
         let context = &mut context;
-        let connections = &mut parts.connections;
+        let peers = &mut parts.peers;
         parts
             .keys
-            .handle_timeout(context, connections, parts.local.is_running());
+            .handle_timeout(context, peers, parts.local.is_running());
         if parts.local.is_running() {
-            parts.identities.handle_timeout(context, connections);
+            parts.identities.handle_timeout(context, peers);
         }
         if parts.local.is_active() {
             context.swim.handle_timeout(now);
         }
-        for link in connections.overdue(now) {
-            connections.close(context, link, None);
-        }
-        parts
-            .metadata
-            .handle_timeout(context, &mut parts.local, connections);
+        peers.handle_timeout(context);
+        parts.metadata.publish(context, &mut parts.local);
         parts.joining.heal(context, &parts.local);
         parts.flap_damper.handle_timeout(context);
         parts.local.handle_timeout(context);
-        let is_running = parts.local.is_running();
-        for (peer, job) in parts.connections.handle_silence(context) {
-            self.resume_job(&peer, job);
-        }
-        if is_running {
-            self.probe_voters();
+        if parts.local.is_running() {
+            parts.quorum.probe(context, peers);
         }
         self.run_to_quiescence();
     }
@@ -535,8 +545,8 @@ impl Membership {
             swim: *self.swim.stats(),
             datagrams: self.parts.datagrams.stats(),
             records: self.parts.identities.stats(),
-            syncs: self.parts.connections.sync_stats(),
-            links: self.parts.connections.members().count(),
+            syncs: self.parts.syncs.stats,
+            links: self.parts.peers.table.members().count(),
             updates_queued: self.swim.queue().len(),
             awareness: self.swim.prober().awareness(),
         }
@@ -555,8 +565,14 @@ impl Membership {
     }
 
     /// Returns the authenticated connections.
-    pub const fn connections(&self) -> &PeerConnections {
-        &self.parts.connections
+    pub const fn connections(&self) -> &PeerTable {
+        &self.parts.peers.table
+    }
+
+    /// Returns the refusals by this node and of this node, by code.
+    #[must_use]
+    pub fn refusals(&self) -> Vec<RefusalStats> {
+        self.parts.peers.refusals.list()
     }
 
     /// Returns the state of joins, and the cluster of this node.

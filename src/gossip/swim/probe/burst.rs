@@ -24,6 +24,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::order::KeyGroup;
+use super::pings::PingPurpose;
 use super::prober::ProbeHandler;
 use crate::member::MemberState;
 use crate::swim::state::index::MemberIndex;
@@ -70,8 +71,6 @@ pub(crate) struct ProbeBurst {
 
 #[derive(Debug)]
 struct ActiveProbeBurst {
-    /// The sequence number of its pings.
-    seq: u64,
     /// The intended number of members.
     size: usize,
     start: Timestamp,
@@ -108,9 +107,9 @@ impl ProbeBurst {
         }
     }
 
-    /// Handles an ack to a ping. Returns whether the ping belongs to the running probe burst.
-    pub(crate) fn handle_ack(&mut self, seq: u64, from: MemberIndex) -> bool {
-        let Some(burst) = self.running.as_mut().filter(|burst| burst.seq == seq) else {
+    /// Handles the ack to a ping of a burst. Returns whether the running burst has waited for it.
+    pub(crate) fn handle_ack(&mut self, from: MemberIndex, sent_at: Timestamp) -> bool {
+        let Some(burst) = self.running.as_mut().filter(|burst| burst.start <= sent_at) else {
             return false;
         };
         let unacked = burst.unacked.len();
@@ -188,9 +187,7 @@ impl ProbeHandler<'_> {
         }
         self.sender.context.stats.probe_bursts += 1;
         let unacked = self.order.sample(&mut self.sender.context.rng, size);
-        let seq = self.prober.next_seq();
         self.prober.burst.running = Some(ActiveProbeBurst {
-            seq,
             size,
             start: self.now,
             sampled: unacked.len(),
@@ -218,14 +215,15 @@ impl ProbeHandler<'_> {
         burst.next_at = self.now + timeout;
         if burst.pings == 0 {
             for index in &burst.unacked {
-                self.sender.ping(*index, burst.seq);
+                self.ping(*index, PingPurpose::Burst);
             }
         } else if burst.pings < PINGS {
             burst
                 .unacked
                 .retain(|index| self.is_alive(*index) || self.can_confirm(*index));
             for index in &burst.unacked {
-                self.sender.ping_without_updates(*index, burst.seq);
+                let nonce = self.nonce(*index, PingPurpose::Burst);
+                self.sender.ping_without_updates(*index, nonce);
             }
         } else if burst.pings == PINGS {
             // Confirmations shorten suspicions. Without a batch that makes up for it, members that

@@ -24,15 +24,14 @@ use phalanx_time::Timestamp;
 /// One probe of one member.
 #[derive(Clone, Debug)]
 pub(crate) struct Probe {
-    /// The sequence number of the probe. It is unique within a generation.
-    pub(crate) seq: u64,
+    /// The nonce of its direct ping, which identifies it.
+    id: u64,
     pub(crate) target: MemberIndex,
     pub(crate) target_id: MemberId,
     /// The target's version when the probe started. An accusation is about this version.
     pub(crate) version: MemberVersion,
-    /// The members that got a ping-req. The next field has its nonce.
+    /// The members that got a ping-req.
     pub(crate) relays: Vec<MemberIndex>,
-    relay_nonce: Option<u64>,
     nacks: Vec<MemberIndex>,
     has_relayed_ack: bool,
     /// When the ping was sent.
@@ -66,8 +65,8 @@ enum FallbackProbeState {
 pub(crate) enum ProbeStep {
     /// Send ping-reqs, and start a fallback probe over a connection.
     StartIndirect {
-        /// The sequence number of the probe.
-        seq: u64,
+        /// The id of the probe.
+        probe: u64,
         /// The target of the probe.
         target: MemberIndex,
     },
@@ -97,7 +96,7 @@ pub(crate) enum ProbeOutcome {
 impl Probe {
     pub(crate) fn new(
         now: Timestamp,
-        seq: u64,
+        id: u64,
         target: MemberIndex,
         target_id: MemberId,
         version: MemberVersion,
@@ -105,12 +104,11 @@ impl Probe {
         interval: Duration,
     ) -> Self {
         Self {
-            seq,
+            id,
             target,
             target_id,
             version,
             relays: Vec::new(),
-            relay_nonce: None,
             nacks: Vec::new(),
             has_relayed_ack: false,
             started: now,
@@ -190,52 +188,52 @@ impl InFlightProbes {
         self.in_flight.push(probe);
     }
 
-    /// Handles an ack with this sequence number. If it comes from the target itself, the probe ends
-    /// and is returned. If it comes from a relay of the probe, the target counts as alive.
-    pub(crate) fn handle_ack(&mut self, seq: u64, from: MemberIndex) -> Option<Probe> {
-        if let Some(probe) = self.find_by_relay_nonce(seq) {
-            probe.has_relayed_ack |= probe.relays.contains(&from);
-            return None;
-        }
-        let index = self.position(seq)?;
-        let is_target = self.in_flight[index].target == from;
-        is_target.then(|| self.in_flight.remove(index))
+    pub(crate) fn get(&self, id: u64) -> Option<&Probe> {
+        self.in_flight.iter().find(|probe| probe.id == id)
     }
 
-    /// Handles a nack. It shows that a relay is alive, but has no ack from the target so far.
-    pub(crate) fn handle_nack(&mut self, seq: u64, from: MemberIndex) {
-        if let Some(probe) = self.find_by_relay_nonce(seq)
-            && probe.relays.contains(&from)
-            && !probe.nacks.contains(&from)
+    /// Ends a probe, because its target has acked.
+    pub(crate) fn remove(&mut self, id: u64) -> Option<Probe> {
+        let index = self.in_flight.iter().position(|probe| probe.id == id)?;
+        Some(self.in_flight.remove(index))
+    }
+
+    /// Records that a relay has reached the target of a probe. Returns the target.
+    pub(crate) fn handle_relayed_ack(&mut self, id: u64) -> Option<MemberIndex> {
+        let probe = self.get_mut(id)?;
+        probe.has_relayed_ack = true;
+        Some(probe.target)
+    }
+
+    /// Records a nack from a relay of a probe.
+    pub(crate) fn handle_nack(&mut self, id: u64, from: MemberIndex) {
+        if let Some(probe) = self
+            .get_mut(id)
+            .filter(|probe| !probe.nacks.contains(&from))
         {
             probe.nacks.push(from);
         }
     }
 
-    /// Handles the outcome of the probe over a connection. Returns the target if the outcome
-    /// counts.
-    pub(crate) fn handle_fallback(
-        &mut self,
-        seq: u64,
-        outcome: FallbackProbeOutcome,
-    ) -> Option<MemberIndex> {
-        let index = self.position(seq)?;
-        let probe = &mut self.in_flight[index];
-        if probe.fallback != FallbackProbeState::Pending {
-            return None;
-        }
+    /// Handles the outcome of the probe over a connection. Returns whether the probe has waited for
+    /// it.
+    pub(crate) fn handle_fallback(&mut self, id: u64, outcome: FallbackProbeOutcome) -> bool {
+        let is_pending = |probe: &&mut Probe| probe.fallback == FallbackProbeState::Pending;
+        let Some(probe) = self.get_mut(id).filter(is_pending) else {
+            return false;
+        };
         probe.fallback = match outcome {
             FallbackProbeOutcome::Acked { .. } => FallbackProbeState::Acked,
             FallbackProbeOutcome::Failed => FallbackProbeState::Failed,
             FallbackProbeOutcome::Refused => FallbackProbeState::Refused,
         };
-        Some(probe.target)
+        true
     }
 
     /// Records the port check that runs for this probe.
-    pub(crate) fn set_port_check(&mut self, seq: u64, check: Option<u64>) {
-        if let Some(index) = self.position(seq) {
-            self.in_flight[index].port_check = check;
+    pub(crate) fn set_port_check(&mut self, id: u64, check: Option<u64>) {
+        if let Some(probe) = self.get_mut(id) {
+            probe.port_check = check;
         }
     }
 
@@ -255,22 +253,19 @@ impl InFlightProbes {
         self.in_flight.iter().any(|probe| probe.target == target)
     }
 
-    /// Records the chosen relays and the nonce of the ping-req. If the ping-req was late, the end
-    /// of the probe is delayed by the same time.
+    /// Records the chosen relays. If the ping-req was late, the end of the probe is delayed by the
+    /// same time. Returns the latest time at which the probe ends.
     pub(crate) fn set_relays(
         &mut self,
         now: Timestamp,
-        seq: u64,
-        relay_nonce: u64,
+        id: u64,
         relays: Vec<MemberIndex>,
-    ) {
-        if let Some(index) = self.position(seq) {
-            let probe = &mut self.in_flight[index];
-            probe.fallback = FallbackProbeState::Pending;
-            probe.relays = relays;
-            probe.relay_nonce = Some(relay_nonce);
-            probe.ends_at = probe.ends_at.max(now + probe.indirect_timeout);
-        }
+    ) -> Option<Timestamp> {
+        let probe = self.get_mut(id)?;
+        probe.fallback = FallbackProbeState::Pending;
+        probe.relays = relays;
+        probe.ends_at = probe.ends_at.max(now + probe.indirect_timeout);
+        Some(probe.ends_at + probe.interval)
     }
 
     /// Returns the next step that is due by `now`.
@@ -282,27 +277,11 @@ impl InFlightProbes {
         let probe = &self.in_flight[index];
         if probe.fallback == FallbackProbeState::NotStarted {
             return Some(ProbeStep::StartIndirect {
-                seq: probe.seq,
+                probe: probe.id,
                 target: probe.target,
             });
         }
         Some(ProbeStep::Finished(self.in_flight.remove(index)))
-    }
-
-    /// Returns the target of the probe whose ping-req has this nonce.
-    pub(crate) fn relayed_target(&self, seq: u64) -> Option<&MemberId> {
-        let probe = self
-            .in_flight
-            .iter()
-            .find(|probe| probe.relay_nonce == Some(seq))?;
-        Some(&probe.target_id)
-    }
-
-    /// Returns the target of the probe that has sent a ping-req with this nonce to this relay.
-    pub(crate) fn target_of_relay(&self, nonce: u64, relay: MemberIndex) -> Option<MemberIndex> {
-        let is_match =
-            |probe: &&Probe| probe.relay_nonce == Some(nonce) && probe.relays.contains(&relay);
-        Some(self.in_flight.iter().find(is_match)?.target)
     }
 
     /// Returns the target of the latest probe in flight, unless that probe follows a burst.
@@ -329,14 +308,8 @@ impl InFlightProbes {
         self.in_flight.iter().map(Probe::deadline).min()
     }
 
-    fn find_by_relay_nonce(&mut self, seq: u64) -> Option<&mut Probe> {
-        self.in_flight
-            .iter_mut()
-            .find(|probe| probe.relay_nonce == Some(seq))
-    }
-
-    fn position(&self, seq: u64) -> Option<usize> {
-        self.in_flight.iter().position(|probe| probe.seq == seq)
+    fn get_mut(&mut self, id: u64) -> Option<&mut Probe> {
+        self.in_flight.iter_mut().find(|probe| probe.id == id)
     }
 }
 
@@ -378,11 +351,11 @@ mod tests {
         assert!(matches!(
             step,
             Some(ProbeStep::StartIndirect {
-                seq: 7,
+                probe: 7,
                 target: TARGET
             })
         ));
-        probes.set_relays(millis(100), 7, 70, RELAYS.to_vec());
+        probes.set_relays(millis(100), 7, RELAYS.to_vec());
         probes
     }
 
@@ -396,24 +369,16 @@ mod tests {
     #[test]
     fn direct_ack_ends_probe() {
         let mut probes = indirect_probe();
-        assert!(
-            probes.handle_ack(8, TARGET).is_none(),
-            "another probe's number"
-        );
-        assert!(probes.handle_ack(7, TARGET).is_some());
+        assert!(probes.remove(8).is_none(), "another probe");
+        assert!(probes.remove(7).is_some());
         assert_eq!(probes.next_timeout(), None);
-        assert!(probes.handle_ack(7, TARGET).is_none(), "twice");
     }
 
     #[test]
-    fn indirect_ack_counts_only_from_chosen_relay() {
+    fn relayed_ack_makes_probe_succeed() {
         let mut probes = indirect_probe();
-        probes.handle_ack(70, MemberIndex(9));
-        probes.handle_ack(7, RELAYS[1]);
         probes.handle_fallback(7, FallbackProbeOutcome::Failed);
-        assert_eq!(probes.relayed_target(7), None);
-        assert!(probes.relayed_target(70).is_some());
-        probes.handle_ack(70, RELAYS[0]);
+        assert_eq!(probes.handle_relayed_ack(7), Some(TARGET));
         assert!(poll_outcome(&mut probes, millis(999)).is_none());
         let expected = ProbeOutcome::Indirect {
             udp_unreachable: false,
@@ -427,14 +392,11 @@ mod tests {
             (&[][..], 2),
             (&[RELAYS[0]], 1),
             (&[RELAYS[0], RELAYS[0]], 1),
-            (&[MemberIndex(9)], 2),
             (&RELAYS, 0),
         ] {
             let mut probes = indirect_probe();
             probes.handle_fallback(7, FallbackProbeOutcome::Failed);
-            nacks
-                .iter()
-                .for_each(|relay| probes.handle_nack(70, *relay));
+            nacks.iter().for_each(|relay| probes.handle_nack(7, *relay));
             let expected = ProbeOutcome::Failed { nacks_missing };
             assert_eq!(
                 poll_outcome(&mut probes, millis(1_000)),
@@ -453,20 +415,13 @@ mod tests {
 
         let mut probes = indirect_probe();
         assert!(poll_outcome(&mut probes, millis(1_500)).is_none());
-        assert_eq!(
-            probes.handle_fallback(7, FallbackProbeOutcome::Failed),
-            Some(TARGET)
-        );
+        assert!(probes.handle_fallback(7, FallbackProbeOutcome::Failed));
         assert_eq!(poll_outcome(&mut probes, millis(1_500)), Some(failed));
 
         let mut probes = indirect_probe();
-        assert_eq!(
-            probes.handle_fallback(7, FallbackProbeOutcome::Acked { view: 0 }),
-            Some(TARGET)
-        );
-        assert_eq!(
-            probes.handle_fallback(7, FallbackProbeOutcome::Failed),
-            None,
+        assert!(probes.handle_fallback(7, FallbackProbeOutcome::Acked { view: 0 }));
+        assert!(
+            !probes.handle_fallback(7, FallbackProbeOutcome::Failed),
             "only one outcome counts"
         );
         let expected = ProbeOutcome::Indirect {
@@ -478,7 +433,7 @@ mod tests {
     #[test]
     fn late_ping_req_extends_probe_deadline() {
         let mut probes = indirect_probe();
-        probes.set_relays(millis(5_000), 7, 70, RELAYS.to_vec());
+        probes.set_relays(millis(5_000), 7, RELAYS.to_vec());
         probes.handle_fallback(7, FallbackProbeOutcome::Failed);
         assert_eq!(probes.next_timeout(), Some(millis(5_900)));
     }

@@ -5,6 +5,7 @@ mod awareness;
 mod burst;
 mod in_flight;
 pub(super) mod order;
+pub(super) mod pings;
 pub(super) mod port_check;
 pub(super) mod prober;
 pub(super) mod relay;

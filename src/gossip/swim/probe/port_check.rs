@@ -35,6 +35,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::pings::PingPurpose;
 use super::prober::{ProbeHandler, ProbeResult};
 use crate::member::Generation;
 use crate::swim::state::index::MemberIndex;
@@ -50,8 +51,9 @@ const WITNESSES: usize = 3;
 /// The running port checks, and the evidence about each member.
 #[derive(Debug, Default)]
 pub(crate) struct PortChecks {
-    /// The checked members, by the numbers of the checks.
-    running: BTreeMap<u64, MemberIndex>,
+    /// The checked members and the starts of their checks, by the numbers of the checks.
+    running: BTreeMap<u64, (MemberIndex, Timestamp)>,
+    last_check: u64,
     evidence: BTreeMap<MemberIndex, ProcessExitEvidence>,
 }
 
@@ -62,9 +64,8 @@ struct ProcessExitEvidence {
     /// True if a refused port proves that the process has ended.
     is_proof: bool,
     until: Timestamp,
-    /// The latest sequence number at the time of the evidence. Only an ack with a higher one shows
-    /// that the member still runs.
-    seq: u64,
+    /// When it appeared. Only an ack to a ping from then on shows that the member still runs.
+    since: Timestamp,
     witness: WitnessAckState,
 }
 
@@ -73,14 +74,14 @@ struct ProcessExitEvidence {
 enum WitnessAckState {
     NotNeeded,
     Awaited,
-    /// Its ack has arrived. Port checks with a higher sequence number than this one count.
-    Acked(u64),
+    /// Its ack has arrived at this time. Port checks from then on count.
+    Acked(Timestamp),
 }
 
 impl PortChecks {
     /// Removes a forgotten member.
     pub(crate) fn forget(&mut self, index: MemberIndex) {
-        self.running.retain(|_, target| *target != index);
+        self.running.retain(|_, (target, _)| *target != index);
         self.evidence.remove(&index);
     }
 }
@@ -162,24 +163,24 @@ impl ProbeHandler<'_> {
     }
 
     /// Handles the result of a check.
-    pub(crate) fn handle_port(&mut self, seq: u64, state: PortState) -> Option<ProbeResult> {
-        self.prober.probes.handle_port(seq, state);
-        let member = self.prober.ports.running.remove(&seq)?;
+    pub(crate) fn handle_port(&mut self, check: u64, state: PortState) -> Option<ProbeResult> {
+        self.prober.probes.handle_port(check, state);
+        let (member, started_at) = self.prober.ports.running.remove(&check)?;
         let is_proof = self
             .evidence(member)
             .is_some_and(|evidence| evidence.is_proof);
         let is_live = self.sender.view.members.version(member).state.is_live();
         if state == PortState::Open {
-            self.record_alive(member, seq);
+            self.record_alive(member, started_at);
         }
         let has_ended = state == PortState::Refused && is_proof && is_live;
-        (has_ended && self.rule_out_own_proxy(member, seq))
+        (has_ended && self.rule_out_own_proxy(member, started_at))
             .then_some(ProbeResult::ProcessEnded(member))
     }
 
     /// Returns whether a refused port check can count, although this node's own proxy may have
     /// refused it. If that needs a witness, probes some members.
-    fn rule_out_own_proxy(&mut self, member: MemberIndex, check: u64) -> bool {
+    fn rule_out_own_proxy(&mut self, member: MemberIndex, checked_at: Timestamp) -> bool {
         let view = self.sender.view;
         let target = view.members.member(member);
         if view.local.member().record().udp && target.record().udp && !target.is_udp_unreachable() {
@@ -187,13 +188,12 @@ impl ProbeHandler<'_> {
         }
         match self.prober.ports.evidence.get_mut(&member) {
             Some(ProcessExitEvidence {
-                witness: WitnessAckState::Acked(seq),
+                witness: WitnessAckState::Acked(acked_at),
                 ..
-            }) => return check > *seq,
+            }) => return checked_at >= *acked_at,
             Some(evidence) => evidence.witness = WitnessAckState::Awaited,
             None => return false,
         }
-        let probe = self.prober.next_seq();
         let sampled = self
             .order
             .sample(&mut self.sender.context.rng, 4 * WITNESSES);
@@ -202,38 +202,34 @@ impl ProbeHandler<'_> {
             .filter(|other| self.evidence(*other).is_none_or(|it| !it.is_proof))
             .take(WITNESSES)
             .collect();
+        let deadline = self.now + self.sender.context.config.failure_timeout;
         for witness in witnesses {
-            let to = view.members.member(witness).id().clone();
-            self.sender
-                .context
-                .push(SwimAction::FallbackProbe { to, probe });
+            self.ping_over_connection(witness, PingPurpose::Witness, deadline);
         }
         false
     }
 
-    /// Handles the ack to a probe frame. Checks the ports again whose evidence has waited for it.
-    pub(crate) fn handle_witness(&mut self, probe: u64) {
-        if !self.prober.is_sequence(probe) {
-            return;
-        }
+    /// Handles the ack to a ping over a connection. Checks the ports again whose evidence has waited
+    /// for it.
+    pub(crate) fn handle_witness(&mut self, sent_at: Timestamp) {
         let evidence = self.prober.ports.evidence.iter();
         let witnessed: Vec<_> = evidence
-            .filter(|(_, it)| it.witness == WitnessAckState::Awaited && it.seq < probe)
+            .filter(|(_, it)| it.witness == WitnessAckState::Awaited && it.since <= sent_at)
             .map(|(member, _)| *member)
             .collect();
         for member in witnessed {
-            let witness = WitnessAckState::Acked(self.prober.next_seq());
+            let witness = WitnessAckState::Acked(self.now);
             let evidence = self.prober.ports.evidence.entry(member);
             evidence.and_modify(|evidence| evidence.witness = witness);
             self.recheck_port(member);
         }
     }
 
-    /// Records that a member still runs, because it has responded to this sequence number. Do not
-    /// pass a nonce, because the numbers are compared by size.
-    pub(crate) fn record_alive(&mut self, member: MemberIndex, seq: u64) {
+    /// Records that a member still runs, because it has responded to something that was sent at this
+    /// time.
+    pub(crate) fn record_alive(&mut self, member: MemberIndex, sent_at: Timestamp) {
         let evidence = self.prober.ports.evidence.get(&member);
-        if evidence.is_some_and(|evidence| evidence.is_proof && evidence.seq < seq) {
+        if evidence.is_some_and(|evidence| evidence.is_proof && evidence.since <= sent_at) {
             let ttl = self.sender.context.config.effective_probe_interval();
             self.record_evidence(member, false, ttl);
         }
@@ -244,7 +240,7 @@ impl ProbeHandler<'_> {
             generation: self.sender.view.members.version(member).generation,
             is_proof,
             until: self.now + ttl,
-            seq: self.prober.next_seq(),
+            since: self.now,
             witness: WitnessAckState::NotNeeded,
         };
         self.prober.ports.evidence.insert(member, evidence);
@@ -266,14 +262,15 @@ impl ProbeHandler<'_> {
             .ports
             .running
             .values()
-            .filter(|other| order.key_group(**other) == key_group);
+            .filter(|(other, _)| order.key_group(*other) == key_group);
         let has_capacity = self.prober.ports.running.len() < PORT_CHECKS_MAX
             && in_group.count() < PORT_CHECKS_MAX / 4;
         let is_live = view.members.version(member).state.is_live();
         if !is_live || view.local.has_left() || !has_capacity {
             return None;
         }
-        let check = self.prober.next_seq();
+        self.prober.ports.last_check += 1;
+        let check = self.prober.ports.last_check;
         let to = view.members.member(member).id().clone();
         let action = SwimAction::CheckPort {
             to,
@@ -281,7 +278,7 @@ impl ProbeHandler<'_> {
             is_remote_accusation,
         };
         self.sender.context.push(action);
-        self.prober.ports.running.insert(check, member);
+        self.prober.ports.running.insert(check, (member, self.now));
         Some(check)
     }
 }

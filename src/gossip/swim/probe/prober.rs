@@ -19,7 +19,7 @@
 //! tick, directly and through a relay, and probes the target again soon. A death can be private too, for similar reasons (see
 //! [`Prober::may_accuse`]).
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use rand::RngExt;
@@ -28,6 +28,7 @@ use super::awareness::LocalHealth;
 use super::burst::ProbeBurst;
 use super::in_flight::{InFlightProbes, Probe, ProbeOutcome, ProbeStep};
 use super::order::{KeyGroup, ProbeOrder};
+use super::pings::{Ping, PingPurpose, Pings};
 use super::port_check::PortChecks;
 use super::relay::{RelayRequest, RelayedProbes};
 use super::rtt::{PeerProbeStats, ProbeStats};
@@ -37,7 +38,6 @@ use crate::swim::context::SwimContext;
 use crate::swim::spread::dissemination::GossipSender;
 use crate::swim::state::index::MemberIndex;
 use crate::swim::{SwimAction, SwimConfig};
-use crate::wire::hash::sha256;
 use crate::wire::message::{AckMac, GossipMessage, ProbeOrigin};
 use phalanx_time::Timestamp;
 
@@ -45,12 +45,11 @@ use phalanx_time::Timestamp;
 const UNHEALTHY_SCORE: u32 = 3;
 /// The number of members in [`Prober::responders`].
 const RESPONDERS_MAX: usize = 4;
-/// The number of nonces in [`Prober::voter_nonces`]. It covers all quorum probes that still count.
-const VOTER_NONCES_MAX: usize = 8;
 
 /// The failure detector: this node's own probes, relayed probes, and local health.
 #[derive(Debug)]
 pub struct Prober {
+    pub(crate) pings: Pings,
     pub(crate) probes: InFlightProbes,
     pub(crate) relays: RelayedProbes,
     pub(crate) awareness: LocalHealth,
@@ -72,14 +71,6 @@ pub struct Prober {
     responders: Vec<MemberIndex>,
     /// For each member that direct pings do not reach, the relay that has last reached it.
     known_relays: BTreeMap<MemberIndex, MemberIndex>,
-    /// The nonces of the latest pings to voters.
-    voter_nonces: VecDeque<u64>,
-    /// The last sequence number that was used.
-    last_seq: u64,
-    /// The nonces of ping-reqs.
-    relay_nonces: ProbeNonces,
-    /// The nonces of pings that validate an address.
-    pub(crate) challenge_nonces: ProbeNonces,
     /// When the next probe starts, if there is a member to probe.
     next_at: Timestamp,
 }
@@ -87,6 +78,7 @@ pub struct Prober {
 impl Prober {
     pub(crate) fn new(now: Timestamp, config: &SwimConfig, seed: u64) -> Self {
         Self {
+            pings: Pings::new(config, seed),
             probes: InFlightProbes::default(),
             relays: RelayedProbes::default(),
             awareness: LocalHealth::new(config.awareness_max),
@@ -101,10 +93,6 @@ impl Prober {
             refuted_at: None,
             responders: Vec::new(),
             known_relays: BTreeMap::new(),
-            voter_nonces: VecDeque::new(),
-            last_seq: 0,
-            relay_nonces: ProbeNonces::new(b"Phalanx probe v1", seed),
-            challenge_nonces: ProbeNonces::new(b"Phalanx reach v1", seed),
             next_at: now,
         }
     }
@@ -122,45 +110,28 @@ impl Prober {
         self.next_at = at;
     }
 
-    /// Returns a new sequence number. All kinds of probes and checks share this counter, so no
-    /// number is used twice.
-    pub(crate) const fn next_seq(&mut self) -> u64 {
-        self.last_seq += 1;
-        self.last_seq
-    }
-
-    /// Returns the sequence number that an ack refers to, if there is one. A nonce is random, so
-    /// its value does not show when it was sent.
-    fn sequence_of(&self, seq: u64, from: MemberIndex) -> Option<u64> {
-        let counted = self.is_sequence(seq).then_some(seq);
-        self.unvalidated.sequence_of(seq, from).or(counted)
-    }
-
-    /// Returns whether a number has come from [`Prober::next_seq`], and is not a nonce.
-    pub(crate) const fn is_sequence(&self, seq: u64) -> bool {
-        seq <= self.last_seq
-    }
-
-    /// Records the nonce of a ping to a voter.
-    pub(crate) fn record_voter_nonce(&mut self, nonce: u64) {
-        if !self.is_voter_nonce(nonce) {
-            self.voter_nonces.push_front(nonce);
-            self.voter_nonces.truncate(VOTER_NONCES_MAX);
+    /// Returns the target of the probe in flight that has sent a ping-req with this nonce.
+    #[must_use]
+    pub fn relayed_target(&self, nonce: u64) -> Option<&MemberId> {
+        match self.pings.get(nonce)?.purpose {
+            PingPurpose::Indirect { probe } => Some(&self.probes.get(probe)?.target_id),
+            _ => None,
         }
     }
 
-    pub(crate) fn is_voter_nonce(&self, nonce: u64) -> bool {
-        self.voter_nonces.contains(&nonce)
-    }
-
-    /// Returns the target of the probe in flight whose ping-req has this nonce.
-    #[must_use]
-    pub fn relayed_target(&self, seq: u64) -> Option<&MemberId> {
-        self.probes.relayed_target(seq)
+    /// Handles a nack. It shows that a relay is alive, but has no ack from the target so far.
+    pub(crate) fn handle_nack(&mut self, now: Timestamp, nonce: u64, from: MemberIndex) {
+        self.record_response(now);
+        if let Some(ping) = self.pings.get(nonce).filter(|ping| ping.target == from)
+            && let PingPurpose::Indirect { probe } = ping.purpose
+        {
+            self.probes.handle_nack(probe, from);
+        }
     }
 
     /// Removes a forgotten member.
     pub(crate) fn forget(&mut self, index: MemberIndex, id: &MemberId) {
+        self.pings.forget(index);
         self.probes.forget(index);
         self.relays.forget(index);
         self.peer_stats.forget(id);
@@ -247,36 +218,6 @@ impl Prober {
     }
 }
 
-/// Generates unpredictable nonces. With predictable ones, a relay could collect acks in advance and
-/// replay them when the target is dead. A member could also ack a ping that went to a third party.
-#[derive(Debug)]
-pub(crate) struct ProbeNonces {
-    /// Separates the sequences that have the same seed.
-    label: &'static [u8; 16],
-    seed: u64,
-    counter: u64,
-}
-
-impl ProbeNonces {
-    const fn new(label: &'static [u8; 16], seed: u64) -> Self {
-        Self {
-            label,
-            seed,
-            counter: 0,
-        }
-    }
-
-    pub(crate) fn next(&mut self) -> u64 {
-        self.counter += 1;
-        let mut bytes = [0; 32];
-        bytes[..16].copy_from_slice(self.label);
-        bytes[16..24].copy_from_slice(&self.seed.to_be_bytes());
-        bytes[24..].copy_from_slice(&self.counter.to_be_bytes());
-        let hash = sha256(&bytes);
-        u64::from_be_bytes(*hash.first_chunk().expect("SHA-256 has 32 bytes"))
-    }
-}
-
 /// A result of probes. [`Swim`](crate::swim::Swim) acts upon it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProbeResult {
@@ -303,6 +244,18 @@ pub(crate) struct ProbeHandler<'a> {
 }
 
 impl ProbeHandler<'_> {
+    /// Records a ping that the caller sends now, and returns its nonce.
+    pub(crate) fn nonce(&mut self, target: MemberIndex, purpose: PingPurpose) -> u64 {
+        self.prober.pings.insert(self.now, target, purpose)
+    }
+
+    /// Sends a ping with updates, and returns its nonce.
+    pub(crate) fn ping(&mut self, target: MemberIndex, purpose: PingPurpose) -> u64 {
+        let nonce = self.nonce(target, purpose);
+        self.sender.ping(target, nonce);
+        nonce
+    }
+
     /// Starts the next probe, if there is a member to probe.
     pub(crate) fn start(&mut self) {
         let config = &self.sender.context.config;
@@ -336,21 +289,24 @@ impl ProbeHandler<'_> {
         interval: Duration,
         follows_burst: bool,
     ) {
-        let seq = self.prober.next_seq();
+        let nonce = self.ping(target, PingPurpose::Probe);
         let member = self.sender.view.members.member(target);
         let id = member.id().clone();
         let version = member.version();
-        let mut probe = Probe::new(self.now, seq, target, id, version, timeout, interval);
+        let mut probe = Probe::new(self.now, nonce, target, id, version, timeout, interval);
         probe.follows_burst = follows_burst;
         self.prober.probes.start(probe);
         self.sender.context.stats.probes_started += 1;
-        self.sender.ping(target, seq);
     }
 
     /// Runs all steps that are due, such as nacks and ping-reqs. Stops at the first probe that has
     /// a result, and returns it.
     pub(crate) fn advance(&mut self) -> Option<ProbeResult> {
-        while let Some(relay) = self.prober.relays.poll_nack(self.now) {
+        while let Some(relay) = self
+            .prober
+            .relays
+            .poll_nack(self.now, &mut self.prober.pings)
+        {
             let RelayRequest {
                 probe, generation, ..
             } = relay;
@@ -361,7 +317,7 @@ impl ProbeHandler<'_> {
         self.advance_validation();
         while let Some(step) = self.prober.probes.step(self.now) {
             match step {
-                ProbeStep::StartIndirect { seq, target } => self.start_indirect(seq, target),
+                ProbeStep::StartIndirect { probe, target } => self.start_indirect(probe, target),
                 ProbeStep::Finished(probe) => {
                     let result = self.conclude(&probe);
                     if result.is_some() {
@@ -373,43 +329,70 @@ impl ProbeHandler<'_> {
         None
     }
 
-    /// Handles an ack. Returns whether it ends a probe of this node, because the target itself has
-    /// responded.
-    pub(crate) fn handle_ack(&mut self, seq: u64, from: MemberIndex, mac: Option<AckMac>) -> bool {
+    /// Handles an ack. `ping` is `None` if no ping waits for it. Returns whether it ends a probe of
+    /// this node, because the target itself has responded.
+    pub(crate) fn handle_ack(
+        &mut self,
+        nonce: u64,
+        ping: Option<Ping>,
+        mac: Option<AckMac>,
+    ) -> bool {
         self.prober.record_response(self.now);
-        if let Some(sequence) = self.prober.sequence_of(seq, from) {
-            self.record_alive(from, sequence);
-        }
-        let is_burst_ack = self.prober.burst.handle_ack(seq, from);
-        if is_burst_ack {
-            self.prober.record_responder(from);
-        }
-        if let Some(target) = self.prober.probes.target_of_relay(seq, from) {
-            self.prober.known_relays.insert(target, from);
-        }
-        if let Some(probe) = self.prober.probes.handle_ack(seq, from) {
-            self.prober.known_relays.remove(&from);
-            let round_trip = probe.age(self.now);
-            self.sender.context.stats.round_trips.record(round_trip);
-            self.prober
-                .peer_stats
-                .record(&probe.target_id, Some(round_trip));
-            self.record_ack_timing(from, probe.has_started_indirect());
-            self.prober.burst.record_ack();
-            if probe.follows_burst {
-                let interval = self.sender.context.config.effective_probe_interval();
-                self.prober.burst.record_false_alarm(self.now, interval);
-            }
-            self.prober.record_responder(from);
-            return true;
-        }
-        if let Some(relay) = self.prober.relays.handle_ack(seq, from) {
-            self.sender
-                .send_ack(relay.requester, relay.generation, relay.probe, mac);
-        } else if !is_burst_ack {
+        let Some(Ping {
+            target: from,
+            purpose,
+            sent_at,
+        }) = ping
+        else {
             self.prober.late_ack_at = Some(self.now);
+            return false;
+        };
+        self.record_alive(from, sent_at);
+        match purpose {
+            PingPurpose::Probe => {
+                if let Some(probe) = self.prober.probes.remove(nonce) {
+                    self.finish_acked(&probe);
+                    return true;
+                }
+            }
+            PingPurpose::Indirect { probe } => {
+                if let Some(target) = self.prober.probes.handle_relayed_ack(probe) {
+                    self.prober.known_relays.insert(target, from);
+                }
+            }
+            PingPurpose::Relay => {
+                if let Some(relay) = self.prober.relays.handle_ack(nonce) {
+                    self.sender
+                        .send_ack(relay.requester, relay.generation, relay.probe, mac);
+                    return false;
+                }
+            }
+            PingPurpose::Burst if self.prober.burst.handle_ack(from, sent_at) => {
+                self.prober.record_responder(from);
+                return false;
+            }
+            _ => {}
         }
+        self.prober.late_ack_at = Some(self.now);
         false
+    }
+
+    /// Evaluates a probe whose target has acked the direct ping.
+    fn finish_acked(&mut self, probe: &Probe) {
+        let target = probe.target;
+        self.prober.known_relays.remove(&target);
+        let round_trip = probe.age(self.now);
+        self.sender.context.stats.round_trips.record(round_trip);
+        self.prober
+            .peer_stats
+            .record(&probe.target_id, Some(round_trip));
+        self.record_ack_timing(target, probe.has_started_indirect());
+        self.prober.burst.record_ack();
+        if probe.follows_burst {
+            let interval = self.sender.context.config.effective_probe_interval();
+            self.prober.burst.record_false_alarm(self.now, interval);
+        }
+        self.prober.record_responder(target);
     }
 
     /// Updates local health according to whether an ack was on time.
@@ -456,47 +439,58 @@ impl ProbeHandler<'_> {
             probe,
             target,
         };
-        let seq = self.prober.next_seq();
-        let config = &self.sender.context.config;
-        let timeout = config.probe_timeout;
-        let interval = config.effective_probe_interval();
-        if self
-            .prober
-            .relays
-            .start(self.now, seq, relay, timeout, interval)
-        {
-            let origin = ProbeOrigin {
-                requester: view.members.member(requester).id().as_str(),
-                probe,
-            };
-            self.sender.ping_for(Some(origin), target, seq);
-        } else {
+        if !self.prober.relays.has_capacity(relay.key_group) {
             self.sender.context.stats.relays_refused += 1;
+            return;
         }
+        let nonce = self.nonce(target, PingPurpose::Relay);
+        let config = &self.sender.context.config;
+        let (timeout, interval) = (config.probe_timeout, config.effective_probe_interval());
+        self.prober
+            .relays
+            .start(self.now, nonce, relay, timeout, interval);
+        let origin = ProbeOrigin {
+            requester: view.members.member(requester).id().as_str(),
+            probe,
+        };
+        self.sender.ping_for(Some(origin), target, nonce);
     }
 
     /// Sends ping-reqs, starts a fallback probe over a connection, and checks the port of the
     /// target.
-    fn start_indirect(&mut self, seq: u64, target: MemberIndex) {
+    fn start_indirect(&mut self, probe: u64, target: MemberIndex) {
         // The silence of an unvalidated target says nothing about other members or about this node.
         if self.sender.view.members.member(target).is_validated() {
             let check = self.check_port(target);
-            self.prober.probes.set_port_check(seq, check);
+            self.prober.probes.set_port_check(probe, check);
             self.prober
                 .burst
                 .record_timeout(self.order.key_group(target));
             self.start_burst_if_needed();
         }
         let relays = self.choose_relays(target);
-        let to = self.sender.view.members.member(target).id().clone();
-        let nonce = self.prober.relay_nonces.next();
         for relay in &relays {
+            let nonce = self.nonce(*relay, PingPurpose::Indirect { probe });
             self.sender.ping_req(*relay, target, nonce);
         }
-        self.prober.probes.set_relays(self.now, seq, nonce, relays);
-        self.sender
-            .context
-            .push(SwimAction::FallbackProbe { to, probe: seq });
+        if let Some(deadline) = self.prober.probes.set_relays(self.now, probe, relays) {
+            self.ping_over_connection(target, PingPurpose::Fallback { probe }, deadline);
+        }
+    }
+
+    /// Asks the caller to ping a member over a connection.
+    pub(crate) fn ping_over_connection(
+        &mut self,
+        target: MemberIndex,
+        purpose: PingPurpose,
+        deadline: Timestamp,
+    ) {
+        let action = SwimAction::FallbackProbe {
+            to: self.sender.view.members.member(target).id().clone(),
+            probe: self.nonce(target, purpose),
+            deadline,
+        };
+        self.sender.context.push(action);
     }
 
     /// Chooses relays. The first one is the member that has responded most recently, because a
@@ -578,8 +572,8 @@ impl ProbeHandler<'_> {
             .known_relay(suspect)
             .or_else(|| self.sample_alive(suspect))
         {
-            let seq = self.prober.next_seq();
-            self.sender.ping_req(relay, suspect, seq);
+            let nonce = self.nonce(relay, PingPurpose::Check);
+            self.sender.ping_req(relay, suspect, nonce);
         }
     }
 
@@ -596,10 +590,11 @@ impl ProbeHandler<'_> {
                 responder.or_else(|| self.sample_alive(suspect))
             }
         };
-        let seq = self.prober.next_seq();
-        self.sender.check_suspect(suspect, seq);
+        let nonce = self.nonce(suspect, PingPurpose::Check);
+        self.sender.check_suspect(suspect, nonce);
         if let Some(relay) = relay {
-            self.sender.ping_req(relay, suspect, seq);
+            let nonce = self.nonce(relay, PingPurpose::Check);
+            self.sender.ping_req(relay, suspect, nonce);
         }
     }
 

@@ -1,7 +1,7 @@
 //! [`RelayedProbes`] has the indirect probes that this node runs for others (SWIM, DSN 2002,
 //! section 3.1).
 //!
-//! Each of these probes has its own sequence number. If there is no ack after 80 % of the probe
+//! If there is no ack after 80 % of the probe
 //! timeout, the requester gets a nack, which proves that the relay is alive (Lifeguard,
 //! arXiv:1707.00788, section IV-A). Local health does not scale this time. A later ack is still
 //! forwarded, as long as the requester may wait for it.
@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::order::KeyGroup;
+use super::pings::Pings;
 use crate::member::Generation;
 use crate::swim::state::index::MemberIndex;
 use phalanx_time::Timestamp;
@@ -44,7 +45,7 @@ struct RelayedProbe {
     is_acked: bool,
 }
 
-/// The relayed probes, by this node's own sequence numbers.
+/// The relayed probes, by the nonces of their pings.
 #[derive(Debug, Default)]
 pub(crate) struct RelayedProbes {
     running: BTreeMap<u64, RelayedProbe>,
@@ -52,53 +53,54 @@ pub(crate) struct RelayedProbes {
 }
 
 impl RelayedProbes {
-    /// Starts a probe for another member. Returns whether there was capacity for it.
+    /// Returns whether another probe for a member of this key group may start.
+    pub(crate) fn has_capacity(&self, key_group: KeyGroup) -> bool {
+        let running = self.running.values();
+        let in_group = running.filter(|running| running.relay.key_group == key_group);
+        self.running.len() < RELAYS_MAX && in_group.count() < RELAYS_PER_GROUP_MAX
+    }
+
+    /// Starts a probe for another member.
     pub(crate) fn start(
         &mut self,
         now: Timestamp,
-        seq: u64,
+        nonce: u64,
         relay: RelayRequest,
         timeout: Duration,
         interval: Duration,
-    ) -> bool {
-        let running = self.running.values();
-        let in_group = running.filter(|running| running.relay.key_group == relay.key_group);
-        if self.running.len() >= RELAYS_MAX || in_group.count() >= RELAYS_PER_GROUP_MAX {
-            return false;
-        }
+    ) {
         let running = RelayedProbe {
             relay,
             ends_at: now + interval,
             is_acked: false,
         };
-        self.running.insert(seq, running);
-        self.deadlines.insert((now + timeout * 4 / 5, seq));
-        true
+        self.running.insert(nonce, running);
+        self.deadlines.insert((now + timeout * 4 / 5, nonce));
     }
 
-    /// Handles an ack. If it is the first one from the target, returns the request to which it
-    /// belongs.
-    pub(crate) fn handle_ack(&mut self, seq: u64, from: MemberIndex) -> Option<RelayRequest> {
-        let running = self.running.get_mut(&seq)?;
-        let is_first_ack = running.relay.target == from && !running.is_acked;
-        running.is_acked |= is_first_ack;
-        is_first_ack.then_some(running.relay)
+    /// Handles the ack of the target. Returns the request if its requester may still wait.
+    pub(crate) fn handle_ack(&mut self, nonce: u64) -> Option<RelayRequest> {
+        let running = self.running.get_mut(&nonce)?;
+        running.is_acked = true;
+        Some(running.relay)
     }
 
     /// Returns a request for which a nack is due by `now`. Removes the probes whose time is over.
-    pub(crate) fn poll_nack(&mut self, now: Timestamp) -> Option<RelayRequest> {
-        while let Some(&(deadline, seq)) = self.deadlines.first() {
+    pub(crate) fn poll_nack(&mut self, now: Timestamp, pings: &mut Pings) -> Option<RelayRequest> {
+        while let Some(&(deadline, nonce)) = self.deadlines.first() {
             if deadline > now {
                 return None;
             }
             self.deadlines.pop_first();
-            match self.running.get(&seq) {
+            match self.running.get(&nonce) {
                 Some(running) if !running.is_acked && running.ends_at > deadline => {
-                    self.deadlines.insert((running.ends_at, seq));
+                    self.deadlines.insert((running.ends_at, nonce));
                     return Some(running.relay);
                 }
                 _ => {
-                    self.running.remove(&seq);
+                    self.running.remove(&nonce);
+                    // Other members decide how many of these pings there are.
+                    pings.remove(nonce);
                 }
             }
         }
@@ -110,7 +112,7 @@ impl RelayedProbes {
         self.running
             .retain(|_, running| running.relay.requester != index && running.relay.target != index);
         self.deadlines
-            .retain(|(_, seq)| self.running.contains_key(seq));
+            .retain(|(_, nonce)| self.running.contains_key(nonce));
     }
 
     /// Returns when the next nack is due or the next probe ends.
@@ -126,6 +128,10 @@ mod tests {
     const TIMEOUT: Duration = Duration::from_millis(100);
     const INTERVAL: Duration = Duration::from_secs(1);
 
+    fn pings() -> Pings {
+        Pings::new(&crate::swim::SwimConfig::lan(), 1)
+    }
+
     fn relay(target: u32) -> RelayRequest {
         RelayRequest {
             requester: MemberIndex(1),
@@ -139,23 +145,36 @@ mod tests {
     #[test]
     fn relay_sends_nack_then_forwards_late_ack() {
         let mut relays = RelayedProbes::default();
-        assert!(relays.start(Timestamp::ZERO, 3, relay(2), TIMEOUT, INTERVAL));
+        relays.start(Timestamp::ZERO, 3, relay(2), TIMEOUT, INTERVAL);
         assert_eq!(relays.next_timeout(), Some(Timestamp::from_millis(80)));
-        assert_eq!(relays.poll_nack(Timestamp::from_millis(79)), None);
-        assert_eq!(relays.poll_nack(Timestamp::from_millis(80)), Some(relay(2)));
-        assert_eq!(relays.poll_nack(Timestamp::from_millis(999)), None);
-        assert_eq!(relays.handle_ack(3, MemberIndex(9)), None, "not the target");
-        assert_eq!(relays.handle_ack(3, MemberIndex(2)), Some(relay(2)));
-        assert_eq!(relays.handle_ack(3, MemberIndex(2)), None, "twice");
+        assert_eq!(
+            relays.poll_nack(Timestamp::from_millis(79), &mut pings()),
+            None
+        );
+        assert_eq!(
+            relays.poll_nack(Timestamp::from_millis(80), &mut pings()),
+            Some(relay(2))
+        );
+        assert_eq!(
+            relays.poll_nack(Timestamp::from_millis(999), &mut pings()),
+            None
+        );
+        assert_eq!(relays.handle_ack(3), Some(relay(2)));
     }
 
     #[test]
     fn relayed_probe_expires_after_interval() {
         let mut relays = RelayedProbes::default();
         relays.start(Timestamp::ZERO, 3, relay(2), TIMEOUT, INTERVAL);
-        assert_eq!(relays.poll_nack(Timestamp::from_secs(1)), Some(relay(2)));
-        assert_eq!(relays.poll_nack(Timestamp::from_secs(1)), None);
-        assert_eq!(relays.handle_ack(3, MemberIndex(2)), None);
+        assert_eq!(
+            relays.poll_nack(Timestamp::from_secs(1), &mut pings()),
+            Some(relay(2))
+        );
+        assert_eq!(
+            relays.poll_nack(Timestamp::from_secs(1), &mut pings()),
+            None
+        );
+        assert_eq!(relays.handle_ack(3), None);
         assert_eq!(relays.next_timeout(), None);
     }
 
@@ -167,22 +186,21 @@ mod tests {
             key_group: KeyGroup::Member(requester),
             ..relay(99)
         };
-        for seq in 0..RELAYS_MAX {
-            let requester = of((seq / RELAYS_PER_GROUP_MAX) as u32);
-            assert!(relays.start(Timestamp::ZERO, seq as u64, requester, TIMEOUT, INTERVAL));
-            let has_capacity = seq + 1 < RELAYS_PER_GROUP_MAX;
-            assert_eq!(
-                relays.start(Timestamp::ZERO, u64::MAX, of(0), TIMEOUT, INTERVAL),
-                has_capacity,
-                "{seq}"
-            );
+        for nonce in 0..RELAYS_MAX {
+            let requester = of((nonce / RELAYS_PER_GROUP_MAX) as u32);
+            assert!(relays.has_capacity(requester.key_group));
+            relays.start(Timestamp::ZERO, nonce as u64, requester, TIMEOUT, INTERVAL);
             // An ack does not free the slot of its probe at once.
-            relays.handle_ack(seq as u64, MemberIndex(99));
-            relays.running.remove(&u64::MAX);
-            relays.deadlines.retain(|(_, seq)| *seq != u64::MAX);
+            relays.handle_ack(nonce as u64);
+            let has_capacity = nonce + 1 < RELAYS_PER_GROUP_MAX;
+            assert_eq!(
+                relays.has_capacity(of(0).key_group),
+                has_capacity,
+                "{nonce}"
+            );
         }
-        assert!(!relays.start(Timestamp::ZERO, 9_999, of(9), TIMEOUT, INTERVAL));
+        assert!(!relays.has_capacity(of(9).key_group));
         relays.forget(MemberIndex(1));
-        assert!(relays.start(Timestamp::ZERO, 9_999, of(9), TIMEOUT, INTERVAL));
+        assert!(relays.has_capacity(of(9).key_group));
     }
 }

@@ -27,7 +27,8 @@ use std::net::SocketAddr;
 
 use foldhash::HashMap;
 
-use super::prober::ProbeHandler;
+use super::pings::PingPurpose;
+use super::prober::{ProbeHandler, Prober};
 use crate::swim::SwimConfig;
 use crate::swim::state::index::MemberIndex;
 use phalanx_time::Timestamp;
@@ -54,20 +55,11 @@ pub(crate) struct UnvalidatedMembers {
 struct UnvalidatedMember {
     /// The address of the member. A proof is valid for one address only.
     addr: SocketAddr,
-    /// The challenge of all pings to it. The first ping sets it.
-    challenge: Option<AddressChallenge>,
+    /// The nonce of the last ping.
+    nonce: Option<u64>,
     steps: u32,
     next_at: Timestamp,
     pinged_at: Option<Timestamp>,
-}
-
-/// The challenge that validates an address.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct AddressChallenge {
-    /// The nonce in the pings. It is sent only to that address, and never to a relay.
-    nonce: u64,
-    /// The sequence number at the time of the first ping.
-    sequence: u64,
 }
 
 /// The next step of an address validation.
@@ -89,7 +81,7 @@ impl UnvalidatedMembers {
         self.remove(index);
         let entry = UnvalidatedMember {
             addr,
-            challenge: None,
+            nonce: None,
             steps: 0,
             next_at: at,
             pinged_at: None,
@@ -109,18 +101,6 @@ impl UnvalidatedMembers {
         }
     }
 
-    /// Returns whether an ack proves that a member is at its address.
-    pub(crate) fn validates(&self, nonce: u64, from: MemberIndex) -> bool {
-        self.sequence_of(nonce, from).is_some()
-    }
-
-    /// Returns the sequence number of the first ping to this member, if `nonce` matches its
-    /// challenge.
-    pub(crate) fn sequence_of(&self, nonce: u64, from: MemberIndex) -> Option<u64> {
-        let challenge = self.waiting.get(&from)?.challenge?;
-        (challenge.nonce == nonce).then_some(challenge.sequence)
-    }
-
     /// Returns whether to ping back a member that has pinged this node. That is the case if the
     /// member is not validated yet and was not pinged within the last probe timeout.
     pub(crate) fn should_ping_back(
@@ -138,13 +118,6 @@ impl UnvalidatedMembers {
             entry.pinged_at = Some(now);
         }
         is_due
-    }
-
-    /// Returns the nonce for pings to a member. Before the first ping, `next` becomes the
-    /// challenge.
-    fn nonce(&mut self, index: MemberIndex, next: AddressChallenge) -> Option<u64> {
-        let entry = self.waiting.get_mut(&index)?;
-        Some(entry.challenge.get_or_insert(next).nonce)
     }
 
     /// Runs the next step that is due by `now`.
@@ -254,19 +227,27 @@ impl ProbeHandler<'_> {
     }
 
     fn send_validation_ping(&mut self, index: MemberIndex) {
-        let sequence = self.prober.next_seq();
         let view = self.sender.view;
-        if !(view.local.member().record().udp && view.members.member(index).record().udp) {
-            // This ping goes over a connection, which the member may have opened from anywhere. So
-            // it must not carry the nonce. A dial to the address validates such a member.
-            self.sender.ping(index, sequence);
+        let record = view.members.member(index).record();
+        // Without UDP, the ping goes over a connection, which the member may have opened from
+        // anywhere. So its ack proves nothing, and a dial to the address validates such a member.
+        let purpose = if view.local.member().record().udp && record.udp {
+            PingPurpose::Validation(record.addr)
+        } else {
+            PingPurpose::Check
+        };
+        let Prober {
+            pings, unvalidated, ..
+        } = &mut *self.prober;
+        let Some(entry) = unvalidated.waiting.get_mut(&index) else {
             return;
-        }
-        let nonce = self.prober.challenge_nonces.next();
-        let challenge = AddressChallenge { nonce, sequence };
-        if let Some(nonce) = self.prober.unvalidated.nonce(index, challenge) {
-            self.sender.ping(index, nonce);
-        }
+        };
+        // A member can cause a ping in each probe timeout. They share a nonce while it is not
+        // acked, so that the member cannot fill the table.
+        let nonce = entry.nonce.filter(|nonce| pings.get(*nonce).is_some());
+        let nonce = nonce.unwrap_or_else(|| pings.insert(self.now, index, purpose));
+        entry.nonce = Some(nonce);
+        self.sender.ping(index, nonce);
     }
 }
 
@@ -278,10 +259,6 @@ mod tests {
 
     fn addr(port: u16) -> SocketAddr {
         SocketAddr::from(([10, 0, 0, 1], port))
-    }
-
-    fn challenge(nonce: u64) -> AddressChallenge {
-        AddressChallenge { nonce, sequence: 1 }
     }
 
     fn waiting() -> UnvalidatedMembers {
@@ -306,24 +283,6 @@ mod tests {
         assert_eq!(steps[4..], probes);
         unvalidated.remove(MEMBER);
         assert_eq!(unvalidated.next_timeout(), None);
-    }
-
-    #[test]
-    fn ack_proves_reachability_of_pinged_address_only() {
-        let mut unvalidated = waiting();
-        assert!(!unvalidated.validates(7, MEMBER), "no ping was sent");
-        assert_eq!(unvalidated.nonce(MEMBER, challenge(7)), Some(7));
-        assert!(unvalidated.validates(7, MEMBER));
-        assert!(!unvalidated.validates(8, MEMBER) && !unvalidated.validates(7, MemberIndex(2)));
-        unvalidated.insert(Timestamp::ZERO, MEMBER, addr(1));
-        assert_eq!(
-            unvalidated.nonce(MEMBER, challenge(8)),
-            Some(7),
-            "the same address"
-        );
-        unvalidated.insert(Timestamp::ZERO, MEMBER, addr(2));
-        assert!(!unvalidated.validates(7, MEMBER));
-        assert_eq!(unvalidated.nonce(MEMBER, challenge(9)), Some(9));
     }
 
     #[test]

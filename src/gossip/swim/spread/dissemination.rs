@@ -154,7 +154,7 @@ impl GossipSender<'_> {
         self.push_bodies(to, bodies, by_frame);
     }
 
-    /// Sends a ping with this sequence number.
+    /// Sends a ping with this nonce.
     pub(crate) fn ping(&mut self, to: MemberIndex, probe: u64) {
         self.ping_for(None, to, probe);
     }
@@ -188,7 +188,7 @@ impl GossipSender<'_> {
         );
     }
 
-    /// Sends the ack for the ping with this sequence number.
+    /// Sends the ack for the ping with this nonce.
     pub(crate) fn send_ack(
         &mut self,
         to: MemberIndex,

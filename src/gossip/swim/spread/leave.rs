@@ -19,8 +19,6 @@ pub const LEAVE_ACKS: usize = 3;
 /// The progress of this node's leave. The default value is idle, like a finished leave.
 #[derive(Debug, Default)]
 pub(crate) struct LeaveAnnouncer {
-    /// The sequence number of all its pings.
-    probe: u64,
     unacked: BTreeSet<MemberIndex>,
     acks: usize,
     acks_needed: usize,
@@ -30,9 +28,8 @@ pub(crate) struct LeaveAnnouncer {
 
 impl LeaveAnnouncer {
     /// Starts announcing the leave to these members. The first round is due at once.
-    pub(crate) fn new(now: Timestamp, probe: u64, to: &[MemberIndex]) -> Self {
+    pub(crate) fn new(now: Timestamp, to: &[MemberIndex]) -> Self {
         Self {
-            probe,
             unacked: to.iter().copied().collect(),
             acks: 0,
             acks_needed: to.len().min(LEAVE_ACKS),
@@ -43,8 +40,8 @@ impl LeaveAnnouncer {
 
     /// Counts an acknowledgement. If this was the last one needed, returns the number of
     /// acknowledgements.
-    pub(crate) fn handle_ack(&mut self, probe: u64, from: MemberIndex) -> Option<usize> {
-        if probe != self.probe || !self.unacked.remove(&from) {
+    pub(crate) fn handle_ack(&mut self, from: MemberIndex) -> Option<usize> {
+        if !self.unacked.remove(&from) {
             return None;
         }
         self.acks += 1;
@@ -66,10 +63,7 @@ impl LeaveAnnouncer {
         }
         self.rounds += 1;
         self.next_at = Some(now + interval);
-        LeaveStep::Announce {
-            probe: self.probe,
-            members: self.unacked.iter().copied().collect(),
-        }
+        LeaveStep::Announce(self.unacked.iter().copied().collect())
     }
 
     /// Removes a member that is no longer live.
@@ -89,11 +83,8 @@ pub(crate) enum LeaveStep {
     NotDue,
     /// The leave has just finished. `acks` members have acknowledged it.
     Finished { acks: usize },
-    /// Announce the leave to these members, in a ping with this sequence number.
-    Announce {
-        probe: u64,
-        members: Vec<MemberIndex>,
-    },
+    /// Announce the leave to these members.
+    Announce(Vec<MemberIndex>),
 }
 
 #[cfg(test)]
@@ -106,21 +97,19 @@ mod tests {
         (0..n).map(MemberIndex).collect()
     }
 
-    fn announce(members: Vec<MemberIndex>) -> LeaveStep {
-        LeaveStep::Announce { probe: 1, members }
-    }
-
     #[test]
     fn leave_finishes_after_enough_acks() {
         for (n, needed) in [(1, 1), (2, 2), (3, 3), (10, 3)] {
-            let mut leave = LeaveAnnouncer::new(Timestamp::ZERO, 1, &members(n));
-            assert_eq!(leave.step(Timestamp::ZERO, INTERVAL), announce(members(n)));
+            let mut leave = LeaveAnnouncer::new(Timestamp::ZERO, &members(n));
+            assert_eq!(
+                leave.step(Timestamp::ZERO, INTERVAL),
+                LeaveStep::Announce(members(n))
+            );
             for row in 0..needed {
                 let member = MemberIndex(row);
                 let last = (row + 1 == needed).then_some(needed as usize);
-                assert_eq!(leave.handle_ack(2, member), None, "another number");
-                assert_eq!(leave.handle_ack(1, member), last, "{row} of {n}");
-                assert_eq!(leave.handle_ack(1, member), None, "twice");
+                assert_eq!(leave.handle_ack(member), last, "{row} of {n}");
+                assert_eq!(leave.handle_ack(member), None, "twice");
             }
             assert_eq!(leave.next_timeout(), None);
         }
@@ -128,14 +117,17 @@ mod tests {
 
     #[test]
     fn leave_retries_unacked_members_up_to_limit() {
-        let mut leave = LeaveAnnouncer::new(Timestamp::ZERO, 1, &members(2));
+        let mut leave = LeaveAnnouncer::new(Timestamp::ZERO, &members(2));
         let mut now = Timestamp::ZERO;
-        assert_eq!(leave.step(now, INTERVAL), announce(members(2)));
+        assert_eq!(leave.step(now, INTERVAL), LeaveStep::Announce(members(2)));
         assert_eq!(leave.step(now, INTERVAL), LeaveStep::NotDue);
-        leave.handle_ack(1, MemberIndex(0));
+        leave.handle_ack(MemberIndex(0));
         for _ in 1..LEAVE_ATTEMPTS_MAX {
             now += INTERVAL;
-            assert_eq!(leave.step(now, INTERVAL), announce(vec![MemberIndex(1)]));
+            assert_eq!(
+                leave.step(now, INTERVAL),
+                LeaveStep::Announce(vec![MemberIndex(1)])
+            );
         }
         now += INTERVAL;
         assert_eq!(leave.step(now, INTERVAL), LeaveStep::Finished { acks: 1 });

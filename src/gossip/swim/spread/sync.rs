@@ -31,9 +31,6 @@ use crate::wire::frame::SyncPageEntry;
 use crate::wire::update::{AccusationKind, AccusationRef, UpdateRef};
 use phalanx_time::Timestamp;
 
-/// The most syncs that run at the same time because views differ.
-pub const SYNCS_MAX: usize = 4;
-
 /// Returns how long an update takes to reach `n` members. This is ⌈log2 n⌉ gossip ticks, because
 /// each tick doubles the number of members that have it.
 fn spread_time(n: usize, gossip_interval: Duration) -> Duration {
@@ -42,13 +39,10 @@ fn spread_time(n: usize, gossip_interval: Duration) -> Duration {
     gossip_interval.saturating_mul(ticks as u32)
 }
 
-/// The schedule of syncs, and the running ones.
+/// The schedule of syncs.
 #[derive(Debug)]
 pub(crate) struct SyncScheduler {
     due: Timestamp,
-    /// The members with which a sync runs. Each has the time from which the sync counts as
-    /// abandoned.
-    running: BTreeMap<MemberIndex, Timestamp>,
     /// This node's view hash and the other member's, when they last caused a sync.
     tried: BTreeMap<MemberIndex, (u64, u64)>,
     view_hash: u64,
@@ -59,7 +53,6 @@ impl SyncScheduler {
     pub(crate) fn new(now: Timestamp, due: Timestamp, view_hash: u64) -> Self {
         Self {
             due,
-            running: BTreeMap::new(),
             tried: BTreeMap::new(),
             view_hash,
             stable_since: now,
@@ -90,23 +83,10 @@ impl SyncScheduler {
     ) -> bool {
         theirs != self.view_hash
             && self.is_stable(now, spread)
-            && self.running.len() < SYNCS_MAX
-            && !self.is_running(now, with)
             && self.tried.get(&with) != Some(&(self.view_hash, theirs))
     }
 
-    /// Records the start of a sync because views differ.
-    pub(crate) fn start_on_difference(
-        &mut self,
-        with: MemberIndex,
-        theirs: u64,
-        expires_at: Timestamp,
-    ) {
-        self.tried.insert(with, (self.view_hash, theirs));
-        self.running.insert(with, expires_at);
-    }
-
-    /// Starts the scheduled sync with the randomly chosen member, unless one with it runs already.
+    /// Starts the scheduled sync with the randomly chosen member.
     /// In a large cluster with a stable view, any connected member replaces it.
     pub(crate) fn start_scheduled(
         &mut self,
@@ -117,15 +97,13 @@ impl SyncScheduler {
     ) {
         let interval = context.config.sync_interval;
         self.schedule(now + interval);
-        self.expire(now);
         self.record_view_hash(now, view.hash());
         let live_len = view.live_len();
         let spread = spread_time(live_len, context.config.gossip_interval);
         if live_len > BROADCAST_MEMBERS_MAX && self.is_stable(now, spread) {
             context.push(SwimAction::StartSyncWithConnected);
-        } else if let Some(with) = peer.filter(|with| !self.is_running(now, *with)) {
-            self.start(with, now + interval * 2);
-            request_sync(context, view, with);
+        } else if let Some(with) = peer {
+            request_sync(context, view, with, true);
         }
     }
 
@@ -146,33 +124,14 @@ impl SyncScheduler {
         let live_len = view.live_len();
         let spread = spread_time(live_len, context.config.gossip_interval);
         if self.is_needed(now, with, theirs, spread) {
-            let expires_at = now + context.config.sync_interval * 2;
-            self.start_on_difference(with, theirs, expires_at);
-            request_sync(context, view, with);
+            self.tried.insert(with, (self.view_hash, theirs));
+            request_sync(context, view, with, false);
         }
     }
 
-    /// Records the start of a scheduled sync.
-    pub(crate) fn start(&mut self, with: MemberIndex, expires_at: Timestamp) {
-        self.running.insert(with, expires_at);
-    }
-
-    /// Records the end of a sync. After a failure, the same hashes can cause another one.
-    pub(crate) fn end(&mut self, with: MemberIndex, done: bool) {
-        self.running.remove(&with);
-        if !done {
-            self.tried.remove(&with);
-        }
-    }
-
-    /// Drops the syncs whose end was never reported.
-    pub(crate) fn expire(&mut self, now: Timestamp) {
-        self.running.retain(|_, expires_at| *expires_at > now);
-    }
-
-    /// Removes a member that is no longer live.
+    /// Lets the same hashes cause another sync with a member, because the last one has failed or the
+    /// member is no longer live.
     pub(crate) fn forget(&mut self, index: MemberIndex) {
-        self.running.remove(&index);
         self.tried.remove(&index);
     }
 
@@ -184,13 +143,6 @@ impl SyncScheduler {
     /// Makes the next scheduled sync start at `due`, if that is sooner.
     pub(crate) fn reschedule_earlier(&mut self, due: Timestamp) {
         self.due = self.due.min(due);
-    }
-
-    /// Returns whether a sync with this member runs.
-    pub(crate) fn is_running(&self, now: Timestamp, with: MemberIndex) -> bool {
-        self.running
-            .get(&with)
-            .is_some_and(|expires_at| *expires_at > now)
     }
 
     /// Returns the time of the next scheduled sync.
@@ -253,9 +205,14 @@ impl Swim {
     }
 }
 
-fn request_sync(context: &mut SwimContext, view: &MembershipView, with: MemberIndex) {
+fn request_sync(
+    context: &mut SwimContext,
+    view: &MembershipView,
+    with: MemberIndex,
+    is_scheduled: bool,
+) {
     let with = view.members.member(with).id().clone();
-    context.push(SwimAction::StartSync { with });
+    context.push(SwimAction::StartSync { with, is_scheduled });
 }
 
 #[cfg(test)]
@@ -301,24 +258,10 @@ mod tests {
     #[test]
     fn same_view_mismatch_resyncs_only_after_failed_sync() {
         let mut syncs = SyncScheduler::new(secs(0), secs(10), 1);
-        syncs.start_on_difference(PEER, 2, secs(20));
-        assert!(!syncs.is_needed(secs(6), PEER, 3, SPREAD), "one runs");
-        syncs.end(PEER, true);
+        syncs.tried.insert(PEER, (1, 2));
         assert!(!syncs.is_needed(secs(6), PEER, 2, SPREAD), "tried");
         assert!(syncs.is_needed(secs(6), PEER, 3, SPREAD), "other hashes");
-        syncs.start_on_difference(PEER, 2, secs(20));
-        syncs.end(PEER, false);
+        syncs.forget(PEER);
         assert!(syncs.is_needed(secs(6), PEER, 2, SPREAD), "failed");
-    }
-
-    #[test]
-    fn concurrent_syncs_are_limited_and_expire() {
-        let mut syncs = SyncScheduler::new(secs(0), secs(10), 1);
-        for row in 0..SYNCS_MAX as u32 {
-            syncs.start(MemberIndex(100 + row), secs(20));
-        }
-        assert!(!syncs.is_needed(secs(6), PEER, 2, SPREAD));
-        syncs.expire(secs(20));
-        assert!(syncs.is_needed(secs(20), PEER, 2, SPREAD));
     }
 }

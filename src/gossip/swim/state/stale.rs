@@ -16,33 +16,33 @@ use phalanx_time::Timestamp;
 #[derive(Debug, Default)]
 pub(crate) struct StaleMembers {
     members: BTreeSet<MemberIndex>,
-    /// The first sequence number after the suspension. Acks to earlier pings may be minutes old.
-    first_seq: u64,
+    /// The end of the suspension. Acks to earlier pings may be minutes old.
+    resumed_at: Timestamp,
     /// Records that arrive before this time may have waited during the suspension.
     backlog_until: Timestamp,
     is_ping_due: bool,
 }
 
 impl StaleMembers {
-    /// Marks members as stale until they ack a ping with at least this sequence number.
+    /// Marks members as stale until they ack a ping that was sent at `resumed_at` or later.
     pub(crate) fn mark(
         &mut self,
         members: impl Iterator<Item = MemberIndex>,
-        first_seq: u64,
+        resumed_at: Timestamp,
         backlog_until: Timestamp,
     ) {
         *self = Self {
             members: members.collect(),
-            first_seq,
+            resumed_at,
             backlog_until,
             is_ping_due: true,
         };
     }
 
-    /// Returns the members to ping and the sequence number, once after each suspension.
-    pub(crate) fn poll_ping(&mut self) -> Option<(Vec<MemberIndex>, u64)> {
+    /// Returns the members to ping, once after each suspension.
+    pub(crate) fn poll_ping(&mut self) -> Option<Vec<MemberIndex>> {
         let is_due = std::mem::take(&mut self.is_ping_due);
-        is_due.then(|| (self.members.iter().copied().collect(), self.first_seq))
+        is_due.then(|| self.members.iter().copied().collect())
     }
 
     /// Handles a newer record of a live member. `is_new` is true if the member was not live in this
@@ -61,8 +61,8 @@ impl StaleMembers {
         self.contains(index)
     }
 
-    pub(crate) fn handle_ack(&mut self, from: MemberIndex, seq: u64) {
-        if seq >= self.first_seq {
+    pub(crate) fn handle_ack(&mut self, from: MemberIndex, sent_at: Timestamp) {
+        if sent_at >= self.resumed_at {
             self.remove(from);
         }
     }

@@ -715,9 +715,9 @@ mod tests {
             is_short: false,
         };
         let steps = [
-            ping(true),
-            ping(false),
-            ping(false),
+            ping(0),
+            ping(1),
+            ping(2),
             SuspicionStep::DeclareDead(suspect),
         ];
         at.into_iter().zip(steps).collect()

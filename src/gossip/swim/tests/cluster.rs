@@ -299,18 +299,11 @@ impl SwimCluster {
                 self.with(from, |swim| swim.handle_port(now, check, state));
             }
             NetworkEvent::Sync { from, to } => {
-                let is_reachable = self.can_dial(from, to);
-                if is_reachable {
+                if self.can_dial(from, to) {
                     self.sync(from, to);
-                }
-                let outcome = if is_reachable {
-                    SyncOutcome::Done
                 } else {
-                    SyncOutcome::Failed
-                };
-                self.with(from, |swim| {
-                    swim.handle_sync_end(now, &id(&name(to)), outcome)
-                });
+                    self.with(from, |swim| swim.handle_sync_failed(&id(&name(to))));
+                }
             }
         }
     }
@@ -340,7 +333,7 @@ impl SwimCluster {
                 SwimAction::Event(event)
                 | SwimAction::MetadataUpdated(event)
                 | SwimAction::ProcessEnded(event) => self.record_event(from, event),
-                SwimAction::FallbackProbe { to, probe } => {
+                SwimAction::FallbackProbe { to, probe, .. } => {
                     let to = index(&to);
                     let (delay, arrival) = if self.can_dial(from, to) {
                         (
@@ -357,7 +350,7 @@ impl SwimCluster {
                     self.nodes[from].left = true;
                     self.nodes[from].up = false;
                 }
-                SwimAction::StartSync { with } => {
+                SwimAction::StartSync { with, .. } => {
                     let to = index(&with);
                     self.schedule(self.latency * 2, NetworkEvent::Sync { from, to });
                 }

@@ -157,16 +157,16 @@ fn closed_connection_stops_implying_crash_after_ack_or_timeout() {
         (true, SECOND, false),
     ] {
         let mut swim = swim_with_four_peers();
-        let early = swim.prober.next_seq();
+        let index = swim.view.members.find("a").unwrap();
+        let early = swim.probes(START - SECOND).nonce(index, PingPurpose::Check);
         lose_link(&mut swim, START, Closed);
         assert!(!is_proven(&mut swim, START, NoResponse));
-        let late = swim.prober.next_seq();
+        let late = swim.probes(START).nonce(index, PingPurpose::Check);
         for (seq, is_sent) in [(early, true), (late, acks)] {
             if is_sent {
                 receive(&mut swim, START, "a", &ack(seq), &[]);
             }
         }
-        let index = swim.view.members.find("a").unwrap();
         let now = START + later;
         swim.probes(now).check_port(index);
         assert_eq!(is_proven(&mut swim, now, Refused), expected, "{later:?}");
@@ -203,14 +203,15 @@ fn only_ping_sent_after_disconnect_disproves_crash() {
         let GossipMessage::Ping { probe, .. } = GossipBody::decode(ping).unwrap().message else {
             panic!("a new member gets a ping");
         };
+        let now = START + Duration::from_millis(1);
         if is_pinged_first {
-            lose_link(&mut swim, START, Closed);
-            assert!(!is_proven(&mut swim, START, NoResponse));
+            lose_link(&mut swim, now, Closed);
+            assert!(!is_proven(&mut swim, now, NoResponse));
         }
-        receive(&mut swim, START, "a", &ack(probe), &[]);
+        receive(&mut swim, now, "a", &ack(probe), &[]);
         let index = swim.view.members.find("a").unwrap();
-        swim.probes(START).check_port(index);
-        assert_eq!(is_proven(&mut swim, START, Refused), is_pinged_first);
+        swim.probes(now).check_port(index);
+        assert_eq!(is_proven(&mut swim, now, Refused), is_pinged_first);
     }
 }
 
@@ -230,11 +231,14 @@ fn proof_without_udp_needs_later_witness() {
         ..record(name, 1, 0)
     };
     let mut swim = swim_with_members(SwimConfig::lan(), &["a", "b"].map(without_udp));
-    let earlier = swim.prober.next_seq();
+    let witness = swim.view.members.find("b").unwrap();
+    let earlier = swim
+        .probes(START - SECOND)
+        .nonce(witness, PingPurpose::Witness);
     lose_link(&mut swim, START, Closed);
     assert!(!is_proven(&mut swim, START, Refused));
     let probe = drain(&mut swim).iter().find_map(|action| match action {
-        SwimAction::FallbackProbe { to, probe } if to.as_str() == "b" => Some(*probe),
+        SwimAction::FallbackProbe { to, probe, .. } if to.as_str() == "b" => Some(*probe),
         _ => None,
     });
     let acked = FallbackProbeOutcome::Acked { view: 0 };
@@ -248,12 +252,16 @@ fn proof_without_udp_needs_later_witness() {
 fn voter_ack_does_not_reach_failure_detection() {
     let mut swim = swim_with_four_peers();
     let later = START + SECOND;
-    swim.ping_voter(&id("a"), u64::MAX / 3);
-    drain(&mut swim);
-    receive(&mut swim, later, "a", &ack(u64::MAX / 3), &[]);
+    swim.ping_voter(START, &id("a"));
+    let actions = drain(&mut swim);
+    let ping = GossipBody::decode(sends(&actions)[0].1).unwrap();
+    let GossipMessage::Ping { probe, .. } = ping.message else {
+        panic!("a voter gets a ping");
+    };
+    receive(&mut swim, later, "a", &ack(probe), &[]);
     let acked = SwimAction::VoterAcked {
         from: id("a"),
-        nonce: u64::MAX / 3,
+        sent_at: START,
     };
     assert_eq!(drain(&mut swim), [acked]);
     assert!(!swim.prober.may_accuse(later));

@@ -264,31 +264,6 @@ fn malformed_sync_entry_fails_without_effect() {
 }
 
 #[test]
-fn periodic_sync_waits_for_unfinished_sync_to_expire() {
-    for (ended, expected) in [(true, 8..=9), (false, 4..=5)] {
-        let config = SwimConfig {
-            sync_interval: Duration::from_secs(1),
-            // The other member acks no probe in this test, and must stay alive.
-            suspicion_confirmations: 0,
-            ..SwimConfig::lan()
-        };
-        let mut swim = swim_with_members(config, &[record("b", 1, 0)]);
-        let mut count = 0;
-        for secs in 1..=9 {
-            let now = START + Duration::from_secs(secs);
-            let actions = run_until(&mut swim, now);
-            if actions.contains(&SwimAction::StartSync { with: id("b") }) {
-                count += 1;
-                if ended {
-                    swim.handle_sync_end(now, &id("b"), SyncOutcome::Done);
-                }
-            }
-        }
-        assert!(expected.contains(&count), "{count} where ended is {ended}");
-    }
-}
-
-#[test]
 fn periodic_sync_dials_only_while_view_changes() {
     let others: Vec<_> = (0..100).map(|n| record(&format!("m{n}"), 1, 0)).collect();
     let mut swim = swim_with_members(SwimConfig::lan(), &others);

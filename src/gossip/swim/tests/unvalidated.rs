@@ -245,3 +245,25 @@ fn address_gossiped_during_join_stays_unconfirmed() {
     admit_record(&mut swim, START, &moved);
     assert!(swim.member("b").unwrap().is_validated());
 }
+
+#[test]
+fn ack_validates_only_the_pinged_address() {
+    for has_moved in [false, true] {
+        let mut swim = swim_with_members(SwimConfig::lan(), &[record("b", 1, 0)]);
+        let update = encode_record(&record("a", 1, 0), &[]);
+        receive(&mut swim, START, "b", &GossipMessage::Gossip, &[update]);
+        let actions = run_until(&mut swim, START);
+        let sent = sends(&actions);
+        let (_, ping) = sent.iter().find(|(to, _)| *to == "a").unwrap();
+        let GossipMessage::Ping { probe, .. } = GossipBody::decode(ping).unwrap().message else {
+            panic!("a new member gets a ping");
+        };
+        let moved = MemberRecord {
+            addr: "10.0.0.2:26502".parse().unwrap(),
+            ..record("a", 1, 1)
+        };
+        let updates = Vec::from_iter(has_moved.then(|| encode_record(&moved, &[])));
+        receive(&mut swim, START, "a", &ack(probe), &updates);
+        assert_eq!(swim.member("a").unwrap().is_validated(), !has_moved);
+    }
+}

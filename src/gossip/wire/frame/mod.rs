@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `peer_check` | the results of a member's connectivity checks |
 //! | `payloads` | the entries of digests and pages, and gossip keys |
+//! | `request` | what members ask each other, and what they reply |
 //! | `tests` | an example of each frame |
 //!
 //! | offset | bytes | field | meaning |
@@ -19,6 +20,7 @@
 
 mod payloads;
 mod peer_check;
+mod request;
 
 use std::net::SocketAddr;
 
@@ -26,13 +28,13 @@ use bincode::{BorrowDecode, Encode};
 
 pub use payloads::{DigestEntry, SyncPageEntry, WireAccusationKind, WireKey, WireKeyring};
 pub use peer_check::{DETAIL_LEN_MAX, PeerCheck, PeerCheckFailure};
+pub use request::{Reply, Request};
 
 pub use super::codec::FRAME_LEN_MAX;
 use super::codec::{self, DecodeError};
 use super::hello::{CHAIN_LEN_MAX, JoinId, SignedIdentity};
-use super::metadata::{MetadataDelta, MetadataDeltaRequest, SaltedMetadata};
 use super::refusal::RefusalCode;
-use crate::member::{ClusterOrigin, IdentityDigest, MEMBER_ID_LEN_MAX, MemberId, MetadataDigest};
+use crate::member::{ClusterOrigin, MemberId};
 
 /// The first two bytes of every frame.
 pub const FRAME_MAGIC: [u8; 2] = *b"PH";
@@ -47,7 +49,7 @@ pub const PEER_CHECKS_MAX: usize = 128;
 /// The most signed identities in one request.
 pub const WANTED_IDENTITIES_MAX: usize = 128;
 
-/// The most members that a node asks for in one [`Frame::Want`]. An id hash takes up to 9 bytes.
+/// The most members that a node asks for in one [`Request::WantMembers`]. An id hash takes up to 9 bytes.
 pub const WANTED_MEMBERS_MAX: usize = PAGE_LEN_MAX / 9;
 /// The most members in one request for metadata.
 pub const WANTED_METADATA_MAX: usize = 32;
@@ -61,39 +63,26 @@ const REFUSED: u8 = 0x02;
 
 /// The kind and the name of each frame. The order is that of the variants of [`Frame`], because
 /// bincode encodes a variant as its index.
-const KINDS: [(u8, &str); 32] = [
+const KINDS: [(u8, &str); 19] = [
     (0x32, "Body"),
     (0x06, "Bye"),
-    (0x23, "Digest"),
-    (0x40, "CheckPeers"),
-    (0x42, "PeerCheckReport"),
     (0x01, "Hello"),
     (0x04, "Identity"),
-    (0x27, "Identities"),
     (0x13, "JoinAccept"),
     (0x14, "JoinDone"),
     (0x12, "JoinRefused"),
     (0x10, "JoinRequest"),
     (0x11, "JoinRetry"),
-    (0x41, "VerifyChain"),
     (0x20, "Keys"),
-    (0x29, "Metadata"),
     (0x25, "Page"),
-    (0x30, "Probe"),
-    (0x31, "ProbeAck"),
     (0x05, "Ready"),
     (0x02, "Refused"),
     (0x15, "DryRunJoin"),
     (0x16, "DryRunResult"),
-    (0x22, "Same"),
-    (0x21, "Sync"),
-    (0x24, "Want"),
     (0x03, "WantIdentity"),
-    (0x26, "WantIdentities"),
-    (0x28, "WantMetadata"),
-    (0x38, "WantMetadataDelta"),
-    (0x39, "MetadataDelta"),
     (0x33, "Voters"),
+    (0x30, "Request"),
+    (0x31, "Reply"),
 ];
 
 /// One message on a connection.
@@ -105,28 +94,6 @@ pub enum Frame {
     /// The sender closes this connection, but its process continues. So the end of the connection
     /// is not a sign of a crash.
     Bye,
-    /// A part of a sync, with the live members in the sender's view and their versions.
-    Digest {
-        /// The live members, in any order.
-        entries: Vec<DigestEntry>,
-        /// True if this is the last frame of the digest.
-        last: bool,
-    },
-    /// Asks a member to dial all live members of its view over new connections, and to report the
-    /// results.
-    CheckPeers {
-        /// The number of the request. The response repeats it.
-        request: u64,
-    },
-    /// The response to `CheckPeers` or `VerifyChain`.
-    PeerCheckReport {
-        /// The number of the request.
-        request: u64,
-        /// The reason why the chain is refused, or why no member was dialed.
-        failure: Option<PeerCheckFailure>,
-        /// The result for each member that was dialed, at most [`PEER_CHECKS_MAX`].
-        checks: Vec<PeerCheck>,
-    },
     /// The first frame from each end.
     Hello {
         /// The encoded [`super::hello::Hello`].
@@ -137,13 +104,6 @@ pub enum Frame {
     },
     /// The response to `WantIdentity`.
     Identity(SignedIdentity),
-    /// The response to `WantIdentities`. It has only the signed identities that the sender knows.
-    Identities {
-        /// The signed identities.
-        entries: Vec<SignedIdentity>,
-        /// True if this is the last frame of the response.
-        last: bool,
-    },
     /// The contact point accepts the joining node. Pages of its view follow.
     JoinAccept {
         /// The id of the join.
@@ -190,42 +150,14 @@ pub enum Frame {
         /// The lowest possible generation.
         generation: u64,
     },
-    /// Asks a member whether it would accept certificates that the requester does not use yet.
-    VerifyChain {
-        /// The number of the request. The response repeats it.
-        request: u64,
-        /// 1 to 16 certificates that the requester would present, beginning with its own.
-        chain: Vec<Vec<u8>>,
-    },
     /// The gossip keys of the sender.
     Keys(WireKeyring),
-    /// The response to `WantMetadata`. It has only the metadata that the sender knows.
-    Metadata {
-        /// The metadata.
-        entries: Vec<SaltedMetadata>,
-        /// True if this is the last frame of the response.
-        last: bool,
-    },
-    /// Members that the receiver asked for with `Want`, or that its view lacks.
+    /// Members that the receiver's view lacks. It is sent in a join, in a sync, or as a correction.
     Page {
         /// The members.
         entries: Vec<SyncPageEntry>,
         /// True if this is the last page from this side.
         last: bool,
-    },
-    /// A probe over a connection.
-    Probe {
-        /// The sequence number of the probe.
-        probe: u64,
-        /// The view hash of the sender.
-        view: u64,
-    },
-    /// The response to `Probe`.
-    ProbeAck {
-        /// The sequence number of the probe.
-        probe: u64,
-        /// The view hash of the sender.
-        view: u64,
     },
     /// The dialer has verified the listener. The connection is ready.
     Ready,
@@ -259,38 +191,27 @@ pub enum Frame {
         /// The address to which the contact point tried to connect back.
         address: Option<SocketAddr>,
     },
-    /// A part of a sync. Both views are equal.
-    Same,
-    /// The start of a sync.
-    Sync {
-        /// The ids of the sender's gossip keys.
-        key_ids: Vec<u64>,
-        /// The view hash of the sender.
-        view: u64,
-        /// The cluster of the sender.
-        origin: ClusterOrigin,
-    },
-    /// A part of a sync. It asks for members by [`super::hash::id_hash`].
-    Want(Vec<u64>),
     /// Asks for the signed identity of the other end.
     WantIdentity,
-    /// Asks for signed identities of other members, by the hashes in their records.
-    WantIdentities(Vec<IdentityDigest>),
-    /// Asks for metadata of up to [`WANTED_METADATA_MAX`] members, by the hashes in their records.
-    WantMetadata(Vec<MetadataDigest>),
-    /// Asks for newer metadata of up to [`WANTED_METADATA_MAX`] members.
-    WantMetadataDelta(Vec<MetadataDeltaRequest>),
-    /// The response to `WantMetadataDelta`. It has only the members of which the sender has newer
-    /// metadata.
-    MetadataDelta {
-        /// The deltas, at most [`WANTED_METADATA_MAX`].
-        deltas: Vec<MetadataDelta>,
-        /// True if this is the last frame of the response.
-        last: bool,
-    },
     /// The voters of the sender, at most [`VOTERS_MAX`]. A node that has voters sends them on each
     /// new connection between members.
     Voters(Vec<MemberId>),
+    /// A request of one member to another.
+    Request {
+        /// The number that each part of the reply repeats.
+        id: u64,
+        /// What the sender asks for.
+        request: Request,
+    },
+    /// A part of the reply to a request.
+    Reply {
+        /// The id of the request.
+        id: u64,
+        /// True if no further part follows.
+        last: bool,
+        /// The content.
+        reply: Reply,
+    },
 }
 
 /// A frame is too long to be sent. Close its connection, because the peer may wait for it.
@@ -425,74 +346,38 @@ impl Frame {
         )
     }
 
-    /// Returns the name of the frame for logs.
+    /// Returns the name of the frame for logs. That of a request or a reply is the name of its body.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         match self {
             Self::Body(_) => "Body",
             Self::Bye => "Bye",
-            Self::Digest { .. } => "Digest",
-            Self::CheckPeers { .. } => "CheckPeers",
-            Self::PeerCheckReport { .. } => "PeerCheckReport",
             Self::Hello { .. } => "Hello",
             Self::Identity(_) => "Identity",
-            Self::Identities { .. } => "Identities",
             Self::JoinAccept { .. } => "JoinAccept",
             Self::JoinDone { .. } => "JoinDone",
             Self::JoinRefused { .. } => "JoinRefused",
             Self::JoinRequest { .. } => "JoinRequest",
             Self::JoinRetry { .. } => "JoinRetry",
-            Self::VerifyChain { .. } => "VerifyChain",
             Self::Keys(_) => "Keys",
-            Self::Metadata { .. } => "Metadata",
             Self::Page { .. } => "Page",
-            Self::Probe { .. } => "Probe",
-            Self::ProbeAck { .. } => "ProbeAck",
             Self::Ready => "Ready",
             Self::Refused { .. } => "Refused",
             Self::DryRunJoin { .. } => "DryRunJoin",
             Self::DryRunResult { .. } => "DryRunResult",
-            Self::Same => "Same",
-            Self::Sync { .. } => "Sync",
-            Self::Want(_) => "Want",
             Self::WantIdentity => "WantIdentity",
-            Self::WantIdentities(_) => "WantIdentities",
-            Self::WantMetadata(_) => "WantMetadata",
-            Self::WantMetadataDelta(_) => "WantMetadataDelta",
-            Self::MetadataDelta { .. } => "MetadataDelta",
             Self::Voters(_) => "Voters",
+            Self::Request { request, .. } => request.name(),
+            Self::Reply { reply, .. } => reply.name(),
         }
     }
 
     /// Checks the limits of a received frame, and removes control characters from its texts.
     fn validate(mut self) -> Result<Self, DecodeError> {
-        let has_chain = |chain: &[Vec<u8>]| (1..=CHAIN_LEN_MAX).contains(&chain.len());
         let is_valid = match &mut self {
-            Self::PeerCheckReport {
-                failure, checks, ..
-            } => {
-                checks
-                    .iter_mut()
-                    .flat_map(|check| &mut check.failure)
-                    .chain(failure)
-                    .for_each(PeerCheckFailure::sanitize);
-                checks.len() <= PEER_CHECKS_MAX
-            }
-            Self::Identity(identity) => has_chain(&identity.chain),
-            Self::Identities { entries, .. } => {
-                entries.iter().all(|identity| has_chain(&identity.chain))
-            }
-            Self::VerifyChain { chain, .. } => has_chain(chain),
-            Self::WantIdentities(digests) => digests.len() <= WANTED_IDENTITIES_MAX,
-            Self::WantMetadata(digests) => digests.len() <= WANTED_METADATA_MAX,
-            Self::WantMetadataDelta(requests) => {
-                let has_valid_id =
-                    |request: &MetadataDeltaRequest| request.id.len() <= MEMBER_ID_LEN_MAX;
-                requests.len() <= WANTED_METADATA_MAX && requests.iter().all(has_valid_id)
-            }
-            Self::MetadataDelta { deltas, .. } => {
-                deltas.len() <= WANTED_METADATA_MAX && deltas.iter().all(MetadataDelta::is_valid)
-            }
+            Self::Identity(identity) => is_chain(&identity.chain),
+            Self::Request { request, .. } => request.is_valid(),
+            Self::Reply { reply, .. } => reply.validate(),
             Self::Voters(ids) => ids.len() <= VOTERS_MAX,
             _ => true,
         };
@@ -501,6 +386,10 @@ impl Frame {
             .then_some(self)
             .ok_or(DecodeError::Malformed { what })
     }
+}
+
+fn is_chain(chain: &[Vec<u8>]) -> bool {
+    (1..=CHAIN_LEN_MAX).contains(&chain.len())
 }
 
 fn decode_refused(payload: &[u8]) -> Result<Frame, DecodeError> {

@@ -19,7 +19,7 @@ use super::identities::IdentityCache;
 use super::link::{AuthenticatedLink, LinkClosure, LinkId, LinkOwner};
 use super::link_table::LinkTable;
 use phalanx_gossip::member::{ClusterOrigin, Generation, MemberRecord};
-use phalanx_gossip::wire::frame::{Frame, WireKeyring};
+use phalanx_gossip::wire::frame::{Frame, Request, WireKeyring};
 use phalanx_gossip::wire::hello::JoinId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
@@ -273,7 +273,10 @@ impl JoinAcceptor {
             }
             Frame::JoinDone { join, ring } => self.commit(context, links, link, join, ring)?,
             // The joiner has this node's view, but lacks identities of some members in it.
-            Frame::WantIdentities(_) if self.has_accepted(link) => return Ok(Some(frame)),
+            Frame::Request {
+                request: Request::WantIdentities(_),
+                ..
+            } if self.has_accepted(link) => return Ok(Some(frame)),
             _ => return Err(RefusalCode::ProtocolViolation),
         }
         Ok(None)

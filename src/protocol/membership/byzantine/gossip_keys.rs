@@ -10,7 +10,7 @@ impl ByzantineNode<'_> {
     /// Sends keys to a member over an existing connection. Returns whether there was one.
     pub fn send_keys(&mut self, to: &MemberId, keys: Vec<WireKey>) -> bool {
         let (mut context, parts) = self.0.split();
-        let mut links = parts.connections.members();
+        let mut links = parts.peers.table.members();
         let link = links
             .find(|(_, member)| *member == to)
             .map(|(link, _)| link);

@@ -10,7 +10,6 @@ use phalanx_time::Timestamp;
 
 pub use sybil::SybilMember;
 
-use super::connections::PendingPeerRequest;
 use super::identities::IdAvailability;
 use super::{GossipKeyManager, LinkId, MemberCertificates, Membership, VerifiedIdentity};
 use crate::admission::PeerInfo;
@@ -136,13 +135,15 @@ impl<'a> ByzantineNode<'a> {
 
     /// Starts a sync with a member.
     pub fn sync(&mut self, with: &MemberId) {
-        self.0.with_connection(with, PendingPeerRequest::Sync);
+        let (mut context, parts) = self.0.split();
+        parts.keys.sync_with(&mut context, &mut parts.peers, with);
         self.0.run_to_quiescence();
     }
 
     /// Sends a gossip body to a member over a connection.
     pub fn gossip(&mut self, to: &MemberId, body: Vec<u8>) {
-        self.0.with_connection(to, PendingPeerRequest::Body(body));
+        let (mut context, parts) = self.0.split();
+        parts.peers.table.send_body(&mut context, to, body);
         self.0.run_to_quiescence();
     }
 

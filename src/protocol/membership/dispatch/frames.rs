@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use crate::admission::{FrameError, LinkId};
 use crate::crypto::AdvertisedKeys;
-use crate::membership::Membership;
-use crate::membership::connections::{ConnectionWork, SyncDigestStep, reply_to_sync, send_pages};
-use phalanx_gossip::swim::{FallbackProbeOutcome, GossipBodyError, SyncOutcome};
-use phalanx_gossip::wire::frame::Frame;
+use crate::membership::context::MembershipContext;
+use crate::membership::peers::{PendingRequest, ProtocolViolation, ReplyTo, RequestOwner};
+use crate::membership::{Membership, MembershipComponents, sync};
+use phalanx_gossip::member::{Generation, MemberId};
+use phalanx_gossip::swim::{FallbackProbeOutcome, GossipBodyError};
+use phalanx_gossip::wire::frame::{Frame, Reply, Request, SyncPageEntry};
 use phalanx_gossip::wire::message::GossipBody;
 use phalanx_gossip::wire::refusal::RefusalCode;
 
@@ -20,174 +22,245 @@ impl Membership {
     ) -> Result<(), FrameError> {
         let name = frame.name();
         let (mut context, parts) = self.split();
-        let context = &mut context;
-        let connections = &mut parts.connections;
-        if frame == Frame::Bye {
-            connections.handle_bye(context, link);
-            return Ok(());
-        }
-        if let (Frame::WantIdentities(digests), true) = (&frame, context.is_tls()) {
-            // Every authenticated peer may ask for them, including a joiner that this one has
-            // accepted.
-            parts
-                .identities
-                .handle_request(context, &parts.local, link, digests);
-            return Ok(());
-        }
-        let Some((peer, generation)) = connections.peer(link) else {
-            return Ok(());
-        };
-        let peer = peer.clone();
-        connections.record_frame(context, link, &peer, &frame);
-        let is_joining = connections.join(link).is_some();
-        let identities = &mut parts.identities;
-        let is_valid = match frame {
-            Frame::Identities { entries, last } => identities
-                .pending
-                .receive(context, connections, link, entries, last)
-                .is_some(),
-            Frame::Page { entries, last } => {
-                let local = &parts.local;
-                let corrections = identities.receive_page(context, local, &peer, link, entries);
-                let is_valid = corrections.is_some();
-                connections.reply_to_page(context, link, corrections.unwrap_or_default());
-                if connections.receive_page(link, last, context.deadline()) {
-                    connections.finish_sync(context, link, SyncOutcome::Done);
+        parts
+            .handle_frame(&mut context, link, frame)
+            .map_err(|ProtocolViolation| {
+                let code = RefusalCode::ProtocolViolation;
+                parts.peers.table.close(&mut context, link, Some(code));
+                FrameError { frame: name, code }
+            })
+    }
+}
+
+impl MembershipComponents {
+    fn handle_frame(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        link: LinkId,
+        frame: Frame,
+    ) -> Result<(), ProtocolViolation> {
+        let table = &mut self.peers.table;
+        let is_ack = matches!(
+            frame,
+            Frame::Reply {
+                reply: Reply::Ack { .. },
+                ..
+            }
+        );
+        table.record_received(context, link, is_ack);
+        let peer = table
+            .peer(link)
+            .map(|(id, generation)| (id.clone(), generation));
+        match (frame, peer) {
+            (Frame::Bye, _) => table.handle_bye(context, link),
+            // A joiner may ask for identities too, although its connection is not in the table yet.
+            (
+                Frame::Request {
+                    id,
+                    request: Request::WantIdentities(digests),
+                },
+                _,
+            ) if context.is_tls() => {
+                let reply_to = ReplyTo { link, id };
+                self.identities
+                    .handle_request(context, &self.local, reply_to, &digests);
+            }
+            (_, None) => {}
+            (Frame::Reply { id, last, reply }, _) => {
+                if let Some(request) = self
+                    .peers
+                    .requests
+                    .receive(context, link, id, &reply, last)?
+                {
+                    self.handle_reply(context, link, &request, reply, last)?;
                 }
-                is_valid
+            }
+            (Frame::Page { entries, last }, Some((peer, _))) => {
+                self.merge_page(context, link, &peer, entries)?;
+                if last {
+                    self.joining.handle_last_page(link);
+                }
             }
             // A contact point sends nothing else before this node has joined.
-            _ if is_joining => false,
-            Frame::Body(body) => match GossipBody::decode(&body) {
-                Ok(body) => {
-                    let local = &parts.local;
-                    let from = peer.as_str();
-                    let result = identities.receive_body(context, local, from, generation, &body);
-                    // A sender that is no longer a member violates no rule. It will learn its state
-                    // later.
-                    !matches!(result, Err(GossipBodyError::Malformed(_)))
-                }
-                Err(_) => false,
-            },
-            Frame::Digest { entries, last } => {
-                match connections.receive_digest(link, entries, last, context.deadline()) {
-                    SyncDigestStep::Complete(theirs) => {
-                        let diff = context.swim.view().compare(&theirs);
-                        context.send(link, Frame::Want(diff.want));
-                        send_pages(context, link, diff.give);
-                        true
-                    }
-                    SyncDigestStep::More => true,
-                    SyncDigestStep::Unexpected => false,
-                }
+            _ if self.joining.is_joining(link) => return Err(ProtocolViolation),
+            (Frame::Request { id, request }, Some((peer, generation))) => {
+                self.handle_request(context, ReplyTo { link, id }, &peer, generation, request)?;
             }
-            Frame::CheckPeers { request } => {
-                parts
-                    .connectivity
-                    .handle_check_peers(context, connections, link, &peer, request);
-                true
-            }
-            Frame::PeerCheckReport {
-                request,
-                failure,
-                checks,
-            } => {
-                connections.finish(link, |work| matches!(work, ConnectionWork::PeerCheck(_)));
-                let reply = failure.map_or(Ok(checks), Err);
-                parts.connectivity.receive(&peer, request, reply);
-                true
-            }
-            Frame::VerifyChain { request, chain } => {
-                let verified = identities.of(&peer).map(Arc::as_ref);
-                parts.connectivity.handle_verify_chain(
+            (Frame::Body(body), Some((peer, generation))) => {
+                let body = GossipBody::decode(&body).map_err(|_| ProtocolViolation)?;
+                let result = self.identities.receive_body(
                     context,
-                    connections,
-                    link,
-                    verified,
-                    request,
-                    chain,
+                    &self.local,
+                    peer.as_str(),
+                    generation,
+                    &body,
                 );
-                true
+                // A sender that is no longer a member violates no rule. It will learn its state later.
+                if matches!(result, Err(GossipBodyError::Malformed(_))) {
+                    return Err(ProtocolViolation);
+                }
             }
-            Frame::Metadata { entries, last } => parts
-                .metadata
-                .receive(context, connections, link, entries, last)
-                .is_some(),
-            Frame::MetadataDelta { deltas, last } => parts
-                .metadata
-                .receive_deltas(context, connections, identities, link, deltas, last)
-                .is_some(),
-            Frame::Keys(ring) => {
-                let keys = &mut parts.keys;
-                keys.receive(context, connections, identities, link, &peer, &ring);
-                true
+            (Frame::Keys(ring), Some((peer, _))) => {
+                self.keys.install(context, &mut self.peers, &peer, &ring)
             }
-            Frame::Probe { probe, .. } => {
+            (Frame::Voters(ids), Some((peer, generation))) => {
+                self.quorum.compare_voters(&peer, generation, ids)
+            }
+            _ => return Err(ProtocolViolation),
+        }
+        Ok(())
+    }
+
+    /// Answers the request of a member.
+    fn handle_request(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        reply_to: ReplyTo,
+        from: &MemberId,
+        generation: Generation,
+        request: Request,
+    ) -> Result<(), ProtocolViolation> {
+        match request {
+            Request::Ping => {
                 context
                     .swim
-                    .handle_contact(context.now, peer.as_str(), generation);
+                    .handle_contact(context.now, from.as_str(), generation);
                 let view = context.swim.view().hash();
-                context.send(link, Frame::ProbeAck { probe, view });
-                true
+                reply_to.send(context, Reply::Ack { view });
             }
-            Frame::ProbeAck { probe, view } => {
-                if context.is_live(&peer) {
-                    parts.quorum.handle_ack(&peer, probe);
-                } else if parts.quorum.is_probe(probe) {
-                    // A dead voter responds. In a sync, each end refutes its death.
-                    parts.keys.start_sync(context, connections, link);
-                }
-                let outcome = FallbackProbeOutcome::Acked { view };
-                context.swim.handle_fallback(context.now, probe, outcome);
-                true
-            }
-            Frame::Same => {
-                connections.finish_sync(context, link, SyncOutcome::Done);
-                true
-            }
-            Frame::Sync {
+            Request::Sync {
                 key_ids,
                 view,
                 origin,
             } => {
-                parts.joining.cluster.observe_cluster(context, origin, None);
+                self.joining.cluster.observe_cluster(context, origin, None);
                 context
                     .swim
-                    .handle_contact(context.now, peer.as_str(), generation);
+                    .handle_contact(context.now, from.as_str(), generation);
                 if let Some(advertised) = AdvertisedKeys::from_ids(&key_ids) {
-                    let keys = &mut parts.keys;
-                    keys.handle_advertised(context, connections, peer.as_str(), advertised);
+                    self.keys.handle_advertised(
+                        context,
+                        &mut self.peers,
+                        from.as_str(),
+                        advertised,
+                    );
                 }
-                parts.keys.offer(context, identities, link, &peer, &key_ids);
-                reply_to_sync(context, link, view);
-                true
+                self.keys
+                    .reply_to_sync(context, &self.identities, reply_to, from, &key_ids);
+                sync::reply_to_sync(context, reply_to, view);
             }
-            Frame::Voters(ids) => {
-                parts.quorum.compare_voters(&peer, generation, ids);
-                true
+            Request::WantMembers(ids) => sync::reply_with_members(context, reply_to, &ids),
+            Request::WantMetadata(wanted) => {
+                self.metadata.handle_request(context, reply_to, &wanted)
             }
-            Frame::WantMetadata(digests) => {
-                parts.metadata.handle_request(context, link, &digests);
-                true
+            Request::CheckPeers => self
+                .connectivity
+                .handle_check_peers(context, reply_to, from),
+            Request::VerifyChain(chain) => {
+                let verified = self.identities.of(from).map(Arc::as_ref);
+                self.connectivity
+                    .handle_verify_chain(context, reply_to, verified, chain);
             }
-            Frame::WantMetadataDelta(requests) => {
-                parts
-                    .metadata
-                    .handle_delta_request(context, link, &requests);
-                true
-            }
-            Frame::Want(ids) => {
-                let entries = context.swim.view().pages_for(&ids);
-                send_pages(context, link, entries);
-                true
-            }
-            _ => false,
-        };
-        if is_valid {
-            return Ok(());
+            // Without TLS, there are no identities.
+            Request::WantIdentities(_) => return Err(ProtocolViolation),
         }
-        let code = RefusalCode::ProtocolViolation;
-        parts.connections.close(context, link, Some(code));
-        Err(FrameError { frame: name, code })
+        Ok(())
+    }
+
+    /// Passes a part of a reply to the owner of its request.
+    fn handle_reply(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        link: LinkId,
+        request: &PendingRequest,
+        reply: Reply,
+        last: bool,
+    ) -> Result<(), ProtocolViolation> {
+        let (from, peers) = (&request.peer, &mut self.peers);
+        let ends_sync = last && matches!(reply, Reply::Same | Reply::Members(_));
+        let result = match reply {
+            Reply::Ack { view } => {
+                self.handle_ack(context, request, view);
+                Ok(())
+            }
+            Reply::Keyring(ring) => {
+                self.keys
+                    .receive_reply(context, peers, &self.identities, link, from, &ring);
+                Ok(())
+            }
+            Reply::Same => Ok(()),
+            Reply::Digest(entries) => self
+                .syncs
+                .receive_digest(context, peers, link, request.id, entries, last),
+            Reply::Members(entries) => self.merge_page(context, link, from, entries),
+            Reply::Identities(entries) => {
+                self.identities.pending.receive(context, request, entries)
+            }
+            Reply::Metadata(deltas) => self.metadata.receive(
+                context,
+                &peers.table,
+                &mut self.identities,
+                request,
+                &deltas,
+            ),
+            Reply::PeerChecks { failure, checks } => {
+                self.connectivity
+                    .handle_outcome(request.id, Ok(failure.map_or(Ok(checks), Err)));
+                Ok(())
+            }
+        };
+        match request.owner {
+            // After an invalid part, the request fails when its connection is closed.
+            _ if !last => {}
+            _ if result.is_err() => {
+                self.handle_failure(context, request, RefusalCode::ProtocolViolation)
+            }
+            RequestOwner::Sync if ends_sync => self.syncs.handle_done(request.id),
+            RequestOwner::Identities => {
+                self.identities.pending.handle_miss(context, request, false)
+            }
+            RequestOwner::Metadata => {
+                self.metadata
+                    .handle_miss(context, &self.peers.table, request, true)
+            }
+            _ => {}
+        }
+        result
+    }
+
+    fn handle_ack(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        request: &PendingRequest,
+        view: u64,
+    ) {
+        match request.owner {
+            RequestOwner::Probe(probe) => {
+                let outcome = FallbackProbeOutcome::Acked { view };
+                context.swim.handle_fallback(context.now, probe, outcome);
+            }
+            RequestOwner::Quorum { sent_at } if context.is_live(&request.peer) => {
+                self.quorum.handle_ack(&request.peer, sent_at);
+            }
+            // A dead voter responds. In a sync, each end refutes its death.
+            _ => drop(self.keys.sync_with(context, &mut self.peers, &request.peer)),
+        }
+    }
+
+    /// Merges entries of another member's view, and corrects the outdated ones.
+    fn merge_page(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        link: LinkId,
+        from: &MemberId,
+        entries: Vec<SyncPageEntry>,
+    ) -> Result<(), ProtocolViolation> {
+        let corrections = self
+            .identities
+            .receive_page(context, &self.local, from, link, entries);
+        let corrections = corrections.ok_or(ProtocolViolation)?;
+        self.joining
+            .send_corrections(context, &self.peers.table, link, corrections);
+        Ok(())
     }
 }

@@ -8,18 +8,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::connections::{
-    ConnectionWork, FailedDialPurpose, FailedHandshake, FetchRequest, FetchableKind,
-    PendingPeerRequest, UnfinishedWork,
-};
 use super::context::MembershipContext;
 use super::identities::{RenewalStep, refuses_certificate};
 use super::joining::{authorize_joiner, authorize_listener, authorize_member};
+use super::peers::{FailedHandshake, PeerEvent, PendingRequest, RequestOwner};
+use super::sync::SYNCS_MAX;
 use super::{Event, Membership, MembershipComponents, MembershipOutput, TransportChoice};
 use crate::admission::{AdmissionAction, JoinVerdict, LinkId, PeerInfo};
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::swim::{self, FallbackProbeOutcome, Member, PortState, SyncOutcome};
-use phalanx_gossip::wire::frame::{Frame, PeerCheckFailure};
+use phalanx_gossip::swim::{self, FallbackProbeOutcome, Member, PortState};
+use phalanx_gossip::wire::frame::{Frame, Request};
 use phalanx_gossip::wire::hello::{ConnectionSide, LinkPurpose};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_gossip::wire::update::decode_record;
@@ -48,8 +46,8 @@ impl Membership {
     ///
     /// 1. A late wakeup is reported first, so that failure detection knows about the delay before
     ///    it acts on anything.
-    /// 2. The work of closed connections goes back to its parts, so that the later steps can retry
-    ///    it on another connection.
+    /// 2. Failed and delayed requests go back to their owners, so that the later steps can ask
+    ///    other members.
     /// 3. A new generation starts before joins advance, because only a running node can join.
     /// 4. Each round dispatches one action, because it can close a connection or change the view,
     ///    and the next action must see that. Admission comes first, so that failure detection
@@ -58,20 +56,21 @@ impl Membership {
     ///    requests are batched, and are based on the final view.
     ///
     /// The loop ends because nothing in it waits for the network or advances the clock. Each round
-    /// consumes an action or unfinished work, and these cause only finitely many others. A dial or
+    /// consumes an action or an event, and these cause only finitely many others. A dial or
     /// a request stays in flight until a later input ends it. If one fails immediately, it uses up
     /// one of a limited number of attempts, or its retry has a deadline in the future.
     pub(super) fn run_to_quiescence(&mut self) {
         self.report_late_wakeup();
         loop {
             let (mut context, parts) = self.split();
-            parts.fail_unfinished_work(&mut context);
+            while let Some(event) = parts.peers.poll(&mut context) {
+                parts.handle_peer_event(&mut context, event);
+            }
             if parts.local.try_start(&mut context, parts.metadata.own()) {
                 context.admission.set_key_ids(parts.keys.key_ids());
                 parts.joining.retry(&mut context);
             }
-            let (joining, deps) = parts.for_joining();
-            joining.finish(&mut context, deps);
+            parts.joining.finish(&mut context, &parts.identities);
             parts.joining.advance(&mut context, &mut parts.local);
             if let Some(action) = context.admission.poll() {
                 self.dispatch_admission(action);
@@ -81,15 +80,14 @@ impl Membership {
                 let (mut context, parts) = self.split();
                 parts
                     .connectivity
-                    .advance(&mut context, &mut parts.connections);
+                    .advance(&mut context, &mut parts.peers.table);
                 self.send_requests();
                 let (mut context, parts) = self.split();
                 // A join may have waited only for a record that has just been accepted.
-                let (joining, deps) = parts.for_joining();
-                joining.finish(&mut context, deps);
-                joining.report_ready(&mut context);
+                parts.joining.finish(&mut context, &parts.identities);
+                parts.joining.report_ready(&mut context);
                 let is_quiescent = context.admission.is_quiescent() && context.swim.is_idle();
-                if is_quiescent && !parts.connections.has_unfinished() {
+                if is_quiescent && parts.peers.is_idle() {
                     break;
                 }
             }
@@ -111,17 +109,16 @@ impl Membership {
     /// certificate of this node.
     fn send_requests(&mut self) {
         let (mut context, parts) = self.split();
-        // A node that leaves must end its poll too, or the deadline of the poll would stay due.
-        let verdicts = parts.connectivity.take_verdicts(context.now);
+        let verdicts = parts.connectivity.take_verdicts();
         if !parts.local.is_leaving_or_stopped() {
             match parts.identities.renew(&mut context, verdicts) {
                 RenewalStep::Poll(chain, members) => {
-                    let request = parts
-                        .connectivity
-                        .start_chain_poll(&context, chain, &members);
-                    for id in members {
-                        self.with_connection(&id, PendingPeerRequest::PeerCheck(request));
-                    }
+                    parts.connectivity.start_chain_poll(
+                        &mut context,
+                        &mut parts.peers,
+                        chain,
+                        members,
+                    );
                 }
                 RenewalStep::Present(certificate) => {
                     self.options.certificate = Some(certificate);
@@ -133,70 +130,11 @@ impl Membership {
             }
         }
         let (mut context, parts) = self.split();
-        let identities = &mut parts.identities;
-        identities.fetch(&mut context, &parts.local, &mut parts.connections);
-        while let (mut context, parts) = self.split()
-            && let Some(peer) = parts
-                .identities
-                .pending
-                .next_peer(&mut context, &parts.connections)
-        {
-            self.with_connection(&peer, PendingPeerRequest::Identities);
-        }
-        while let (mut context, parts) = self.split()
-            && let Some(peer) = parts.metadata.next_peer(&mut context, &parts.connections)
-        {
-            self.with_connection(&peer, PendingPeerRequest::Metadata);
-        }
-    }
-
-    /// Sends the next quorum probe to the voters, if it is due.
-    pub(super) fn probe_voters(&mut self) {
-        let (mut context, parts) = self.split();
-        for (voter, nonce) in parts.quorum.probe(&mut context) {
-            self.with_connection(&voter, PendingPeerRequest::VoterProbe(nonce));
-        }
-    }
-
-    /// Does a job on a connection to a member. If there is no connection, it opens one. If the
-    /// connection stalls, the job is repeated once on another.
-    pub(super) fn with_connection(&mut self, id: &MemberId, job: PendingPeerRequest) {
-        let (mut context, parts) = self.split();
-        if let Some((link, job)) = parts.connections.with_connection(&mut context, id, job) {
-            parts.connections.watch_job(&mut context, link, &job);
-            self.start_job(link, job);
-        }
-    }
-
-    /// Does a job that is not repeated, because it has already waited for a new connection or is a
-    /// repetition itself.
-    pub(super) fn resume_job(&mut self, id: &MemberId, job: PendingPeerRequest) {
-        let (mut context, parts) = self.split();
-        if let Some((link, job)) = parts.connections.with_connection(&mut context, id, job) {
-            self.start_job(link, job);
-        }
-    }
-
-    fn start_job(&mut self, link: LinkId, job: PendingPeerRequest) {
-        let (mut context, parts) = self.split();
-        let context = &mut context;
-        let connections = &mut parts.connections;
-        match job {
-            PendingPeerRequest::Body(body) => context.send(link, Frame::Body(body)),
-            PendingPeerRequest::Identities => {
-                parts.identities.pending.request(context, connections, link)
-            }
-            PendingPeerRequest::Metadata => parts.metadata.request(context, connections, link),
-            PendingPeerRequest::Probe(probe) | PendingPeerRequest::VoterProbe(probe) => {
-                connections.send_probe(context, link, probe)
-            }
-            PendingPeerRequest::Sync => parts.keys.start_sync(context, connections, link),
-            PendingPeerRequest::PeerCheck(request) => {
-                parts
-                    .connectivity
-                    .send_request(context, connections, link, request)
-            }
-        }
+        parts
+            .identities
+            .fetch(&mut context, &parts.local, &mut parts.peers);
+        parts.send_corrections(&mut context);
+        parts.metadata.send_requests(&mut context, &mut parts.peers);
     }
 }
 
@@ -219,7 +157,7 @@ impl Membership {
                 parts.connectivity.handle_checked(check, fault)
             }
             AdmissionAction::Close(link) => {
-                parts.connections.remove(link, None);
+                parts.peers.table.remove(link, None);
                 context.emit(MembershipOutput::Close(link));
             }
             AdmissionAction::Committed {
@@ -259,16 +197,15 @@ impl Membership {
                 outcome,
                 fields: claims,
             } => {
-                let local = &parts.local;
-                let connections = &mut parts.connections;
                 parts.identities.handle_verified(
                     context,
-                    local,
-                    connections,
+                    &parts.local,
+                    &mut parts.peers,
                     digest,
                     outcome,
                     claims,
                 );
+                parts.send_corrections(context);
             }
             AdmissionAction::AuthorizeJoin { join, peer, record } => {
                 let verdict = if parts.joining.is_dry_run() {
@@ -293,8 +230,8 @@ impl Membership {
             }
             AdmissionAction::Open { link, addr, .. } => {
                 // A member that was never validated may have named the port of a third party for
-                // QUIC.
-                let to = parts.connections.dials.for_messages(link);
+                // QUIC. A hedged dial uses TCP, because the first one may be slow for lack of UDP.
+                let to = parts.peers.table.first_message_dial(link);
                 let transport = match to.filter(|id| is_validated(context, id)) {
                     Some(id) => TransportChoice::QuicOrTcp(parts.identities.quic_port(context, id)),
                     None => TransportChoice::Tcp,
@@ -316,8 +253,10 @@ impl Membership {
                     correlation: refusal.correlation,
                 };
                 let to_output = parts.joining.refusal_output(context, &refused);
-                let connections = &mut parts.connections;
-                connections.record_refusal(context, refused, refusal.id, to_output);
+                parts
+                    .peers
+                    .refusals
+                    .record(context, refused, refusal.id, to_output);
             }
             AdmissionAction::Send(link, frame) => context.send(link, frame),
             AdmissionAction::Verify {
@@ -332,30 +271,23 @@ impl Membership {
         }
     }
 
-    /// Starts to use a connection between members, first for the jobs that have waited for it.
+    /// Starts to use a connection between members.
     fn handle_authenticated(&mut self, link: LinkId, peer: &PeerInfo) {
         let (mut context, parts) = self.split();
-        let now = context.now;
-        let id = &peer.id;
         record_address_validated(&mut context, link, peer);
-        let connections = &mut parts.connections;
-        let jobs = connections.open_member(now, link, id, peer.generation);
+        // The keys come first, so that the member can verify the datagrams of this node.
         if parts.identities.certificates(&context).is_member(peer) {
-            let keys = &mut parts.keys;
-            keys.offer(&mut context, &parts.identities, link, id, &peer.key_ids);
+            parts.keys.offer(
+                &mut context,
+                &parts.identities,
+                link,
+                &peer.id,
+                &peer.key_ids,
+            );
         }
         parts.quorum.send_voters(&mut context, link);
-        for job in jobs {
-            self.resume_job(id, job);
-        }
-        let (mut context, parts) = self.split();
-        let connections = &mut parts.connections;
-        let surplus = connections.surplus_with(id);
-        if let Some(surplus) = surplus.or_else(|| connections.eviction_candidate(context.swim)) {
-            connections.close(&mut context, surplus, None);
-        }
-        connections.check_older_links(&mut context, id);
-        parts.joining.send_view(&mut context, connections, link);
+        parts.peers.handle_opened(&mut context, link, peer);
+        parts.joining.send_view(&mut context, link);
     }
 }
 
@@ -371,11 +303,11 @@ impl Membership {
                 check,
                 is_remote_accusation,
             } => {
-                if is_remote_accusation && parts.connections.is_connected(&to) {
+                if is_remote_accusation && parts.peers.table.is_connected(&to) {
                     context
                         .swim
                         .handle_port(context.now, check, PortState::Open);
-                } else if let Some(addr) = parts.connections.dials.reserve_dial(context, &to) {
+                } else if let Some(addr) = parts.peers.table.reserve_dial(context, &to) {
                     context.emit(MembershipOutput::CheckPort { check, addr });
                 } else {
                     context
@@ -384,8 +316,12 @@ impl Membership {
                 }
             }
             SwimAction::Connect { to } => {
-                parts.connections.ensure_monitored(context, &to);
-                parts.connections.close_unneeded(context);
+                parts.peers.table.ensure_monitored(context, &to);
+                let requests = &parts.peers.requests;
+                parts
+                    .peers
+                    .table
+                    .close_unneeded(context, |link| requests.uses(link));
             }
             SwimAction::Event(event) => parts.handle_event(context, event, false),
             SwimAction::MetadataUpdated(event) => {
@@ -393,15 +329,25 @@ impl Membership {
                 context.emit(MembershipOutput::SuppressedEvent(event));
             }
             SwimAction::ProcessEnded(event) => parts.handle_event(context, event, true),
-            SwimAction::FallbackProbe { to, probe } => {
-                self.with_connection(&to, PendingPeerRequest::Probe(probe))
+            SwimAction::FallbackProbe {
+                to,
+                probe,
+                deadline,
+            } => {
+                parts.peers.request(
+                    context,
+                    &to,
+                    RequestOwner::Probe(probe),
+                    Request::Ping,
+                    deadline,
+                );
             }
             SwimAction::TombstoneRemoved(ref id) | SwimAction::TombstoneExpired(ref id) => {
                 if matches!(action, SwimAction::TombstoneRemoved(_)) {
                     parts.joining.forget(id);
                 }
                 parts.identities.forget(id);
-                parts.connections.forget(id);
+                parts.peers.table.forget(id);
                 parts.datagrams.forget(id);
                 parts.metadata.forget(id);
                 parts.quorum.forget(id);
@@ -417,11 +363,17 @@ impl Membership {
                         .stop(context, RefusalCode::MemberIdInUse, None, None);
                 }
             }
-            SwimAction::StartSync { with } => self.with_connection(&with, PendingPeerRequest::Sync),
+            SwimAction::StartSync { with, is_scheduled } => {
+                let running = parts.peers.requests.peers(RequestOwner::Sync).count();
+                let may_start = is_scheduled || running < SYNCS_MAX;
+                if !(may_start && parts.keys.sync_with(context, &mut parts.peers, &with)) {
+                    context.swim.handle_sync_failed(&with);
+                }
+            }
             SwimAction::StartSyncWithConnected => {
-                let connected = parts.connections.random_connected(context);
+                let connected = parts.peers.table.random_connected(context);
                 if let Some(with) = connected.or_else(|| context.swim.sample(1).pop()) {
-                    self.with_connection(&with, PendingPeerRequest::Sync);
+                    parts.keys.sync_with(context, &mut parts.peers, &with);
                 }
             }
             SwimAction::Validated(id) => {
@@ -429,9 +381,9 @@ impl Membership {
                     parts.joining.handle_found(member.record());
                 }
             }
-            SwimAction::VoterAcked { from, nonce } => {
+            SwimAction::VoterAcked { from, sent_at } => {
                 if context.is_live(&from) {
-                    parts.quorum.handle_datagram_ack(&from, nonce);
+                    parts.quorum.handle_datagram_ack(&from, sent_at);
                 }
             }
             SwimAction::Send { to, body } => {
@@ -440,99 +392,85 @@ impl Membership {
                 let datagrams = &mut parts.datagrams;
                 let unsent = datagrams.send(context, &parts.local, identities, keys, &to, body);
                 if let Some(body) = unsent {
-                    parts.connections.validate_address(context, &to);
-                    self.with_connection(&to, PendingPeerRequest::Body(body));
+                    parts.peers.table.validate_address(context, &to);
+                    parts.peers.table.send_body(context, &to, body);
                 }
             }
-            SwimAction::SendFrame { to, body } => {
-                self.with_connection(&to, PendingPeerRequest::Body(body))
-            }
+            SwimAction::SendFrame { to, body } => parts.peers.table.send_body(context, &to, body),
         }
     }
 }
 
 // Steps that need several parts.
 impl MembershipComponents {
-    /// Gives unfinished work of closed connections, and jobs that got no connection, back to their
-    /// parts.
-    fn fail_unfinished_work(&mut self, context: &mut MembershipContext<'_>) {
-        while let Some(unfinished) = self.connections.next_unfinished() {
-            let UnfinishedWork {
-                peer,
-                code,
-                lost,
-                work,
-                jobs,
-            } = unfinished;
-            for work in work {
-                match work {
-                    // Admission reports the end of the attempt.
-                    ConnectionWork::Join(_) => {}
-                    ConnectionWork::Sync(_) => {
-                        let outcome = SyncOutcome::Failed;
-                        self.connections.record_sync(context, &peer, outcome);
-                    }
-                    ConnectionWork::PeerCheck(request) => {
-                        let fault =
-                            PeerCheckFailure::new(code, "the connection ended before it responded");
-                        self.connectivity.handle_no_reply(&peer, request, fault);
-                    }
-                    ConnectionWork::Fetch(FetchRequest { kind, digests, .. }) => match kind {
-                        FetchableKind::Identities => {
-                            self.identities.pending.retry(context, digests)
-                        }
-                        FetchableKind::Metadata => {
-                            self.metadata.retry(context, &self.connections, digests);
-                        }
-                    },
-                    ConnectionWork::InboundCheck => self.connectivity.abandon(&peer),
+    fn handle_peer_event(&mut self, context: &mut MembershipContext<'_>, event: PeerEvent) {
+        match event {
+            PeerEvent::Closed(closed) => {
+                self.joining.handle_closed(closed.link);
+                self.connectivity.handle_closed(closed.link);
+                if let Some((generation, end)) = closed.lost {
+                    context.swim.handle_link_lost(
+                        context.now,
+                        closed.peer.as_str(),
+                        generation,
+                        end,
+                    );
                 }
             }
-            for job in jobs {
-                match job {
-                    // Gossip sends it again.
-                    PendingPeerRequest::Body(_) => {}
-                    PendingPeerRequest::Identities => {
-                        self.identities.pending.handle_unreachable(context, &peer);
-                    }
-                    PendingPeerRequest::Metadata => {
-                        self.metadata
-                            .handle_unreachable(context, &self.connections, &peer)
-                    }
-                    PendingPeerRequest::Probe(probe) => {
-                        // A member that refuses is up, unless another node is known to have its
-                        // address.
-                        let is_up = matches!(code, RefusalCode::Busy | RefusalCode::JoinFirst)
-                            && !self.connections.dials.is_address_reused(&peer);
-                        let outcome = if is_up {
-                            FallbackProbeOutcome::Refused
-                        } else {
-                            FallbackProbeOutcome::Failed
-                        };
-                        context.swim.handle_fallback(context.now, probe, outcome);
-                    }
-                    PendingPeerRequest::Sync => {
-                        let outcome = SyncOutcome::Failed;
-                        self.connections.record_sync(context, &peer, outcome);
-                    }
-                    PendingPeerRequest::PeerCheck(request) => {
-                        let fault = PeerCheckFailure::new(code, "it could not be asked");
-                        self.connectivity.handle_no_reply(&peer, request, fault);
-                    }
-                    PendingPeerRequest::VoterProbe(_) => {
-                        self.quorum.handle_dial_failed(&peer, code)
-                    }
+            PeerEvent::Delayed(request) => match request.owner {
+                RequestOwner::Identities => {
+                    self.identities.pending.handle_miss(context, &request, true)
                 }
-            }
-            if let Some((generation, end)) = lost {
-                context
-                    .swim
-                    .handle_link_lost(context.now, peer.as_str(), generation, end);
-            }
+                RequestOwner::Metadata => {
+                    self.metadata
+                        .handle_miss(context, &self.peers.table, &request, false)
+                }
+                // The others need exactly this member.
+                _ => {}
+            },
+            PeerEvent::Failed(request, code) => self.handle_failure(context, &request, code),
         }
     }
 
-    /// Gives up the jobs that waited for a dial. If the member does not know this node, joins
+    /// Tells the owner of a request that it has failed.
+    fn handle_failure(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        request: &PendingRequest,
+        code: RefusalCode,
+    ) {
+        let table = &self.peers.table;
+        match request.owner {
+            RequestOwner::Probe(probe) => {
+                // A member that refuses is up, unless another node is known to have its address.
+                let is_up = matches!(code, RefusalCode::Busy | RefusalCode::JoinFirst)
+                    && !table.address_reused.contains(&request.peer);
+                let outcome = if is_up {
+                    FallbackProbeOutcome::Refused
+                } else {
+                    FallbackProbeOutcome::Failed
+                };
+                context.swim.handle_fallback(context.now, probe, outcome);
+            }
+            RequestOwner::Quorum { .. } => self.quorum.handle_failure(&request.peer, code),
+            RequestOwner::Sync => self.syncs.handle_failure(context, request),
+            RequestOwner::Identities => {
+                self.identities.pending.handle_miss(context, request, false)
+            }
+            RequestOwner::Metadata => self.metadata.handle_miss(context, table, request, false),
+            RequestOwner::Connectivity => self.connectivity.handle_outcome(request.id, Err(code)),
+        }
+    }
+
+    /// Corrects the outdated records that have waited for their identities.
+    fn send_corrections(&mut self, context: &mut MembershipContext<'_>) {
+        for (link, entry) in std::mem::take(&mut self.identities.corrections) {
+            self.joining
+                .send_corrections(context, &self.peers.table, link, vec![entry]);
+        }
+    }
+
+    /// Fails the requests that waited for a dial. If the member does not know this node, joins
     /// through the member's address.
     fn handle_dial_failed(
         &mut self,
@@ -542,14 +480,13 @@ impl MembershipComponents {
         addr: SocketAddr,
         code: RefusalCode,
     ) {
-        let Some(failed) = self.connections.fail_dial(link, code) else {
+        if self.peers.table.finish_message_dial(link) {
+            context.emit(MembershipOutput::ConnectFailed { link, code });
+        } else if !self.peers.handle_dial_failed(link, id, code) {
             return;
-        };
+        }
         if refuses_certificate(code) {
             self.identities.renewal.poll_soon(context.now);
-        }
-        if failed == FailedDialPurpose::Messages {
-            context.emit(MembershipOutput::ConnectFailed { link, code });
         }
         if code == RefusalCode::JoinFirst && self.local.is_running() {
             let identities = &self.identities;
@@ -567,11 +504,11 @@ impl MembershipComponents {
         side: ConnectionSide,
         first: Option<Frame>,
     ) {
-        let is_dialed = self.connections.dials.finish_for_messages(link);
+        let is_dialed = self.peers.table.finish_message_dial(link);
         match self.authorize_member(context, &peer, LinkPurpose::Messages) {
             Ok(()) => {
                 record_address_validated(context, link, &peer);
-                self.connections.hand_over(context, link, peer, side, first);
+                self.peers.table.hand_over(context, link, peer, side, first);
             }
             Err(code) => {
                 if is_dialed {
@@ -592,18 +529,16 @@ impl MembershipComponents {
     ) {
         let now = context.now;
         let identities = &self.identities;
-        let connections = &mut self.connections;
+        let table = &mut self.peers.table;
         let joining = &mut self.joining;
-        if purpose == LinkPurpose::Join
-            && !joining.should_join(context, connections, identities, &peer)
-        {
+        if purpose == LinkPurpose::Join && !joining.should_join(context, table, identities, &peer) {
             return context.admission.close(now, link, None);
         }
         let verdict = authorize_listener(context, identities, &peer, purpose);
         let member = context.swim.member(peer.id.as_str());
         let is_at_address = member.is_some_and(|member| member.record().addr == peer.addr);
         if verdict == Err(RefusalCode::MemberIdInUse) && is_at_address {
-            connections.dials.mark_address_reused(peer.id);
+            table.address_reused.insert(peer.id);
         }
         context
             .admission
@@ -616,7 +551,7 @@ impl MembershipComponents {
         peer: &PeerInfo,
         purpose: LinkPurpose,
     ) -> Result<(), RefusalCode> {
-        authorize_member(context, &self.connections, &self.identities, peer, purpose)
+        authorize_member(context, &self.peers.table, &self.identities, peer, purpose)
     }
 
     /// Updates the parts after a change of a member, and tells the application. `has_ended` is true
@@ -635,11 +570,12 @@ impl MembershipComponents {
                 if is_validated(context, id) {
                     self.joining.handle_found(record);
                 }
-                self.connections
+                self.peers
+                    .table
                     .close_outdated_message_links(context, id, generation);
                 // Another node may have responded at its address before. Now the member may be
                 // there again.
-                self.connections.dials.forget(id);
+                self.peers.table.address_reused.remove(id);
                 self.quorum.forget_before(id, generation);
                 if matches!(event, Event::MemberJoined(_)) {
                     self.joining.handle_peer_joined();
@@ -648,7 +584,7 @@ impl MembershipComponents {
                 let source = self.identities.source();
                 self.metadata.update_from(
                     context,
-                    &self.connections,
+                    &self.peers.table,
                     source,
                     &record.id,
                     is_broadcast,
@@ -659,7 +595,7 @@ impl MembershipComponents {
                 let source = self.identities.source();
                 self.metadata.update_from(
                     context,
-                    &self.connections,
+                    &self.peers.table,
                     source,
                     &record.id,
                     is_broadcast,
@@ -680,7 +616,8 @@ impl MembershipComponents {
                 if has_ended || matches!(event, Event::MemberLeft(_)) {
                     self.quorum.forget(&record.id);
                 }
-                self.connections
+                self.peers
+                    .table
                     .close_all(context, &record.id, record.generation);
                 self.joining.resume_if_alone(context, &self.local);
                 self.keys.forget(&record.id);

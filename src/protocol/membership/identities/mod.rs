@@ -37,14 +37,14 @@ mod verified;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::connections::{PeerConnections, paginate};
 use super::context::MembershipContext;
 use super::local_member::LocalNode;
+use super::peers::{Peers, ReplyTo};
 use crate::admission::{LinkId, VerifiedIdentity};
 use crate::crypto;
 use phalanx_gossip::member::{Generation, IdentityDigest, MemberId};
 use phalanx_gossip::swim::GossipBodyError;
-use phalanx_gossip::wire::frame::{Frame, SyncPageEntry};
+use phalanx_gossip::wire::frame::{Reply, SyncPageEntry};
 use phalanx_gossip::wire::hello::SignedIdentity;
 use phalanx_gossip::wire::message::GossipBody;
 use phalanx_gossip::wire::update::{RecordRef, UpdateRef, decode_record, record_statement};
@@ -59,7 +59,8 @@ pub use certificates::{
     EarliestCertExpiry, MemberCertificates, UNVALIDATED_PER_KEY_MAX, UntrustedMember,
 };
 pub use pending_records::{
-    FETCH_ATTEMPTS_MAX, PENDING_PAGE_RECORDS_MAX, PENDING_RECORD_TIMEOUT, PENDING_RECORDS_MAX,
+    FETCH_ATTEMPTS_MAX, FETCHES_MAX, PENDING_PAGE_RECORDS_MAX, PENDING_RECORD_TIMEOUT,
+    PENDING_RECORDS_MAX,
 };
 pub use renewal::{CertificateOffer, PendingCertificate};
 pub(super) use renewal::{ChainVerdict, RenewalStep, refuses_certificate};
@@ -100,6 +101,9 @@ pub(super) struct IdentityVerifier {
     /// Signatures that other nodes of this process have verified.
     signatures: Option<SignatureCache>,
     source: RecordSource,
+    /// This node's entries that supersede pending records, each with the connection on which the
+    /// record has arrived. The caller sends them.
+    pub(super) corrections: Vec<(LinkId, SyncPageEntry)>,
     stats: RecordStats,
 }
 
@@ -148,6 +152,7 @@ impl IdentityVerifier {
             renewal: CertRenewal::default(),
             signatures: None,
             source: RecordSource::default(),
+            corrections: Vec::new(),
             stats: RecordStats::default(),
         }
     }
@@ -486,13 +491,12 @@ impl IdentityVerifier {
 
 // Pending records.
 impl IdentityVerifier {
-    /// Accepts the pending records whose identities are known now, and asks for missing identities
-    /// on the connections on which their records arrived.
+    /// Accepts the pending records whose identities are known now, and asks for the missing ones.
     pub(super) fn fetch(
         &mut self,
         context: &mut MembershipContext<'_>,
         local: &LocalNode,
-        connections: &mut PeerConnections,
+        peers: &mut Peers,
     ) {
         if self.pending.is_empty() {
             return;
@@ -504,9 +508,9 @@ impl IdentityVerifier {
             .filter(|digest| certificates.find(digest).is_some())
             .collect();
         for digest in known {
-            self.release(context, local, connections, &digest);
+            self.release(context, local, &digest);
         }
-        self.pending.request_all(context, connections);
+        self.pending.send_requests(context, peers);
     }
 
     /// Accepts the records that have waited for this identity.
@@ -514,7 +518,6 @@ impl IdentityVerifier {
         &mut self,
         context: &mut MembershipContext<'_>,
         local: &LocalNode,
-        connections: &mut PeerConnections,
         digest: &IdentityDigest,
     ) {
         for PendingRecord {
@@ -522,9 +525,7 @@ impl IdentityVerifier {
         } in self.pending.release(digest)
         {
             let correction = self.receive_entry(context, local, from, via, entry);
-            if let (Some(link), Some(Some(correction))) = (via, correction) {
-                connections.reply_to_page(context, link, vec![correction]);
-            }
+            self.corrections.extend(via.zip(correction.flatten()));
         }
     }
 
@@ -533,7 +534,7 @@ impl IdentityVerifier {
         &self,
         context: &mut MembershipContext<'_>,
         local: &LocalNode,
-        link: LinkId,
+        reply_to: ReplyTo,
         digests: &[IdentityDigest],
     ) {
         let own = local.signed_identity();
@@ -548,10 +549,12 @@ impl IdentityVerifier {
             .filter(|digest| seen.insert(**digest))
             .filter_map(find)
             .collect();
-        let frame = |entries, last| Frame::Identities { entries, last };
-        for frame in paginate(found, SignedIdentity::encoded_len, frame) {
-            context.send(link, frame);
-        }
+        reply_to.send_list(
+            context,
+            found,
+            SignedIdentity::encoded_len,
+            Reply::Identities,
+        );
     }
 }
 

@@ -14,11 +14,10 @@ use std::time::Duration;
 
 use super::RecordStats;
 use crate::admission::{LinkId, UNAUTHENTICATED_LEN_MAX};
-use crate::membership::connections::{ContentDigest, FetchableKind, PeerConnections};
 use crate::membership::context::MembershipContext;
-use crate::membership::replication::fetcher::{ContentFetcher, FetchPolicy};
+use crate::membership::peers::{Peers, PendingRequest, ProtocolViolation, RequestId, RequestOwner};
 use phalanx_gossip::member::{IdentityDigest, MemberId};
-use phalanx_gossip::wire::frame::{Frame, SyncPageEntry, WANTED_IDENTITIES_MAX};
+use phalanx_gossip::wire::frame::{Request, SyncPageEntry, WANTED_IDENTITIES_MAX};
 use phalanx_gossip::wire::hello::SignedIdentity;
 use phalanx_time::Timestamp;
 
@@ -35,14 +34,17 @@ pub const PENDING_RECORD_TIMEOUT: Duration = Duration::from_secs(30);
 const LINKS_PER_RECORD_MAX: usize = 32;
 /// The maximum number of requests for one identity.
 pub const FETCH_ATTEMPTS_MAX: u32 = 4;
+/// The maximum number of members that are asked concurrently for identities.
+pub const FETCHES_MAX: usize = 4;
 
 /// The pending records, and the identities for which they wait.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(in crate::membership) struct PendingRecords {
     records: BTreeMap<MemberId, PendingRecord>,
     oldest_first: BTreeSet<(Timestamp, MemberId)>,
-    waiting_for: BTreeMap<IdentityDigest, BTreeSet<MemberId>>,
-    fetcher: ContentFetcher,
+    missing: BTreeMap<IdentityDigest, MissingIdentity>,
+    /// The missing identities that need a request.
+    idle: BTreeSet<IdentityDigest>,
     /// The number of records that had to wait, since the start.
     deferred_total: u64,
     /// The number of fetched identities, since the start.
@@ -64,21 +66,22 @@ pub(super) struct PendingRecord {
     at: Timestamp,
 }
 
-impl Default for PendingRecords {
-    fn default() -> Self {
-        Self {
-            records: BTreeMap::new(),
-            oldest_first: BTreeSet::new(),
-            waiting_for: BTreeMap::new(),
-            fetcher: ContentFetcher::new(
-                FetchableKind::Identities,
-                WANTED_IDENTITIES_MAX,
-                FetchPolicy::AnyMember,
-            ),
-            deferred_total: 0,
-            fetched_total: 0,
-        }
-    }
+/// An identity for which records wait.
+#[derive(Debug)]
+struct MissingIdentity {
+    /// The members of these records.
+    members: BTreeSet<MemberId>,
+    /// The next member to ask.
+    peer: MemberId,
+    /// The connection on which a record has arrived. It is used first, because a joiner can reach
+    /// its contact point on no other.
+    via: Option<LinkId>,
+    /// The number of requests that have failed.
+    attempts: u32,
+    /// The request on which it relies.
+    request: Option<RequestId>,
+    /// True if it has arrived, and is being verified.
+    has_arrived: bool,
 }
 
 impl PendingRecords {
@@ -108,11 +111,19 @@ impl PendingRecords {
         } else {
             self.drop_record(&id)
         };
-        self.fetcher.want(digest.0, &from, via);
-        self.waiting_for
-            .entry(digest)
-            .or_default()
-            .insert(id.clone());
+        let missing = self.missing.entry(digest).or_insert_with(|| {
+            self.idle.insert(digest);
+            MissingIdentity {
+                members: BTreeSet::new(),
+                peer: from.clone(),
+                via,
+                attempts: 0,
+                request: None,
+                has_arrived: false,
+            }
+        });
+        missing.via = missing.via.or(via);
+        missing.members.insert(id.clone());
         links.extend(via.filter(|link| link.is_dialed() && !links.contains(link)));
         if links.len() > LINKS_PER_RECORD_MAX {
             links.remove(0);
@@ -133,9 +144,13 @@ impl PendingRecords {
     /// Removes and returns the records that have waited for a signed identity. Call this when the
     /// identity is known, or cannot be found.
     pub(super) fn release(&mut self, digest: &IdentityDigest) -> Vec<PendingRecord> {
-        self.fetcher.forget(&digest.0);
-        let ids = self.waiting_for.remove(digest).unwrap_or_default();
-        ids.into_iter().filter_map(|id| self.take(&id)).collect()
+        self.idle.remove(digest);
+        let ids = self
+            .missing
+            .remove(digest)
+            .into_iter()
+            .flat_map(|it| it.members);
+        ids.filter_map(|id| self.take(&id)).collect()
     }
 
     /// Drops the records that have waited for too long.
@@ -154,11 +169,11 @@ impl PendingRecords {
         let Some(PendingRecord { digest, links, .. }) = self.take(id) else {
             return Vec::new();
         };
-        if let Some(ids) = self.waiting_for.get_mut(&digest) {
-            ids.remove(id);
-            if ids.is_empty() {
-                self.waiting_for.remove(&digest);
-                self.fetcher.forget(&digest.0);
+        if let Some(missing) = self.missing.get_mut(&digest) {
+            missing.members.remove(id);
+            if missing.members.is_empty() {
+                self.missing.remove(&digest);
+                self.idle.remove(&digest);
             }
         }
         links
@@ -187,13 +202,11 @@ impl PendingRecords {
         pending.any(|pending| pending.links.contains(&link))
     }
 
-    /// Returns when the next record is dropped, or the next identity is requested again.
+    /// Returns when the next record is dropped.
     pub(in crate::membership) fn next_timeout(&self) -> Option<Timestamp> {
-        let oldest = self
-            .oldest_first
+        self.oldest_first
             .first()
-            .map(|(at, _)| *at + PENDING_RECORD_TIMEOUT);
-        self.fetcher.next_timeout().into_iter().chain(oldest).min()
+            .map(|(at, _)| *at + PENDING_RECORD_TIMEOUT)
     }
 }
 
@@ -201,112 +214,147 @@ impl PendingRecords {
 impl PendingRecords {
     /// Returns the missing identities for which no request runs.
     pub(super) fn idle(&self) -> impl Iterator<Item = IdentityDigest> {
-        self.fetcher.idle().copied().map(IdentityDigest)
+        self.idle.iter().copied()
     }
 
-    /// Asks for identities on the connections on which their records have arrived.
-    pub(super) fn request_all(
-        &mut self,
-        context: &mut MembershipContext<'_>,
-        connections: &mut PeerConnections,
-    ) {
-        for link in self.fetcher.links_to_request(connections) {
-            self.request(context, connections, link);
-        }
-    }
-
-    /// Returns the next member to ask, if a connection to it is needed.
-    pub(in crate::membership) fn next_peer(
-        &mut self,
-        context: &mut MembershipContext<'_>,
-        connections: &PeerConnections,
-    ) -> Option<MemberId> {
-        while let Some(peer) = self.fetcher.next_peer(context.now, connections) {
-            if context.is_live(&peer) {
-                return Some(peer);
+    /// Asks for missing identities, with at most one request to each member at a time.
+    pub(super) fn send_requests(&mut self, context: &mut MembershipContext<'_>, peers: &mut Peers) {
+        const OWNER: RequestOwner = RequestOwner::Identities;
+        let sources: BTreeSet<_> = self
+            .idle
+            .iter()
+            .map(|it| self.missing[it].source(peers))
+            .collect();
+        let sources: Vec<_> = sources
+            .into_iter()
+            .map(|(peer, via)| (peer.clone(), via))
+            .collect();
+        for (peer, via) in sources {
+            let is_own =
+                |digest: &&IdentityDigest| self.missing[*digest].source(peers) == (&peer, via);
+            let is_useless = via.is_none()
+                && (!context.is_live(&peer) || peers.requests.is_delayed(OWNER, &peer));
+            let is_free = match via {
+                Some(link) => !peers.requests.has_on(OWNER, link),
+                None => peers.requests.has_slot(context, OWNER, &peer, FETCHES_MAX),
+            };
+            if !is_useless && !is_free {
+                continue;
             }
-            self.handle_unreachable(context, &peer);
+            let (mut digests, others): (Vec<_>, Vec<_>) = self.idle.iter().partition(is_own);
+            if is_useless {
+                self.retry(context, &peer, digests, false);
+                // The members that were chosen instead are not among the sources.
+                return self.send_requests(context, peers);
+            }
+            if digests.is_empty() {
+                continue;
+            }
+            // Every member that knows a record has its identity, so one request can save many dials.
+            digests.extend(others);
+            digests.truncate(WANTED_IDENTITIES_MAX);
+            let body = Request::WantIdentities(digests.clone());
+            let request = match via {
+                Some(link) => peers.request_on(context, link, OWNER, body),
+                None => peers.request(context, &peer, OWNER, body, context.deadline()),
+            };
+            for digest in digests {
+                self.idle.remove(&digest);
+                self.missing
+                    .entry(digest)
+                    .and_modify(|it| it.request = Some(request));
+            }
         }
-        None
     }
 
-    /// Asks the other end of a connection for missing identities.
-    pub(in crate::membership) fn request(
-        &mut self,
-        context: &mut MembershipContext<'_>,
-        connections: &mut PeerConnections,
-        link: LinkId,
-    ) {
-        let digests = self.fetcher.request(context, connections, link);
-        if !digests.is_empty() {
-            let digests = digests.into_iter().map(IdentityDigest).collect();
-            context.send(link, Frame::WantIdentities(digests));
-        }
-    }
-
-    /// Handles a reply or a part of one. Returns `None` if this node has not asked for it.
+    /// Handles a part of a reply.
     pub(in crate::membership) fn receive(
         &mut self,
         context: &mut MembershipContext<'_>,
-        connections: &mut PeerConnections,
-        link: LinkId,
+        request: &PendingRequest,
         entries: Vec<SignedIdentity>,
-        last: bool,
-    ) -> Option<()> {
-        let request = connections.request(link, FetchableKind::Identities)?;
+    ) -> Result<(), ProtocolViolation> {
         for signed_identity in entries {
+            let digest = signed_identity.hash().digest();
             let is_short = signed_identity.encoded_len() <= UNAUTHENTICATED_LEN_MAX;
-            if !is_short || !request.digests.remove(&signed_identity.hash().digest().0) {
-                return None;
+            if !is_short || !wanted(request).contains(&digest) {
+                return Err(ProtocolViolation);
             }
-            self.fetched_total += 1;
-            context.admission.verify_fetched(signed_identity);
-        }
-        request.deadline = context.deadline();
-        if last {
-            let missing = connections.finish_request(link, FetchableKind::Identities);
-            self.retry(context, missing);
-        }
-        Some(())
-    }
-
-    /// Asks another member for the identities that a request did not get.
-    pub(in crate::membership) fn retry(
-        &mut self,
-        context: &mut MembershipContext<'_>,
-        missing: BTreeSet<ContentDigest>,
-    ) {
-        let other = context.random_live(1).pop();
-        let missing = self.fetcher.record_miss(missing);
-        self.retry_with(context.now, missing, other.as_ref());
-    }
-
-    /// Asks another member, because this one cannot be reached.
-    pub(in crate::membership) fn handle_unreachable(
-        &mut self,
-        context: &mut MembershipContext<'_>,
-        peer: &MemberId,
-    ) {
-        if self.fetcher.is_dialing(peer) {
-            let mut others = context.random_live(2);
-            others.retain(|other| other != peer);
-            let missing = self.fetcher.fail_dial(peer);
-            self.retry_with(context.now, missing, others.first());
-        }
-    }
-
-    fn retry_with(
-        &mut self,
-        now: Timestamp,
-        missing: Vec<(ContentDigest, u32)>,
-        other: Option<&MemberId>,
-    ) {
-        for (digest, attempts) in missing {
-            match other.filter(|_| attempts < FETCH_ATTEMPTS_MAX) {
-                Some(peer) => self.fetcher.retry(digest, peer.clone(), now),
-                None => drop(self.release(&IdentityDigest(digest))),
+            // Verification is expensive, so a copy is ignored.
+            if let Some(missing) = self.missing.get_mut(&digest).filter(|it| !it.has_arrived) {
+                (missing.has_arrived, missing.request) = (true, None);
+                self.idle.remove(&digest);
+                self.fetched_total += 1;
+                context.admission.verify_fetched(signed_identity);
             }
         }
+        Ok(())
+    }
+
+    /// Asks another member for the identities that a request has not brought. `is_pending` is true
+    /// if the request is only delayed.
+    pub(in crate::membership) fn handle_miss(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        request: &PendingRequest,
+        is_pending: bool,
+    ) {
+        let is_missed = |digest: &IdentityDigest| {
+            self.missing
+                .get(digest)
+                .is_some_and(|it| it.request == Some(request.id))
+        };
+        let digests = wanted(request).iter().copied().filter(is_missed).collect();
+        self.retry(context, &request.peer, digests, is_pending);
+    }
+
+    /// Chooses another member than `failed` for these identities. If there is none, or after the last
+    /// attempt, their records are dropped, unless a request for them is still pending.
+    fn retry(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        failed: &MemberId,
+        digests: Vec<IdentityDigest>,
+        is_pending: bool,
+    ) {
+        if digests.is_empty() {
+            return;
+        }
+        let mut others = context.random_live(2);
+        others.sort_by_key(|other| other == failed);
+        let other = others
+            .first()
+            .filter(|other| !is_pending || *other != failed);
+        for digest in digests {
+            let missing = self.missing.get_mut(&digest).expect("records wait for it");
+            missing.attempts += 1;
+            match other.filter(|_| missing.attempts < FETCH_ATTEMPTS_MAX) {
+                Some(peer) => {
+                    (missing.peer, missing.via, missing.request) = (peer.clone(), None, None);
+                    self.idle.insert(digest);
+                }
+                None if is_pending => {}
+                None => drop(self.release(&digest)),
+            }
+        }
+    }
+}
+
+impl MissingIdentity {
+    /// Returns the member to ask, and the connection to use if that matters.
+    fn source<'a>(&'a self, peers: &'a Peers) -> (&'a MemberId, Option<LinkId>) {
+        match self.via.and_then(|link| peers.table.peer(link)) {
+            Some((peer, _)) => (peer, self.via),
+            None => (&self.peer, None),
+        }
+    }
+}
+
+/// Returns what a request for identities asks for.
+fn wanted(request: &PendingRequest) -> &[IdentityDigest] {
+    match &*request.body {
+        Request::WantIdentities(digests) => digests,
+        _ => &[],
     }
 }
 
@@ -314,8 +362,9 @@ impl PendingRecords {
 mod tests {
     use super::*;
     use crate::membership::MembershipOutput;
-    use crate::membership::tests::{NOW, node, record};
+    use crate::membership::tests::{NOW, add_member, node, record};
     use phalanx_gossip::member::Generation;
+    use phalanx_gossip::wire::frame::Reply;
     use phalanx_gossip::wire::update::encode_record;
 
     /// Two contact points send the same view. Both joins must wait until the record in it is
@@ -358,11 +407,13 @@ mod tests {
     #[test]
     fn duplicate_member_records_trigger_one_identity_fetch() {
         let mut records = PendingRecords::default();
-        let mut connections = PeerConnections::default();
+        let mut peers = Peers::default();
         let link = LinkId::dialed(0);
         let digest = IdentityDigest([1; 16]);
         let from = MemberId::new("3").unwrap();
-        connections.open_member(NOW, link, &from, Generation::new(1));
+        peers
+            .table
+            .open_member(NOW, link, &from, Generation::new(1));
         let mut node = node(None);
         let (mut context, _) = node.split();
         for _ in 0..2 {
@@ -371,14 +422,49 @@ mod tests {
                 accusation: None,
             };
             records.insert(NOW, digest, from.clone(), Some(link), entry);
-            records.request_all(&mut context, &mut connections);
+            records.send_requests(&mut context, &mut peers);
             assert_eq!(records.idle().count(), 0, "it is asked for");
-            connections.finish_request(link, FetchableKind::Identities);
         }
         let sent = context
             .outbox
             .iter()
             .filter(|output| matches!(output, MembershipOutput::Send(..)));
         assert_eq!(sent.count(), 1);
+    }
+
+    #[test]
+    fn identity_fetch_asks_sender_first_then_other_members() {
+        let mut node = node(None);
+        let ids = ["a", "b"].map(|id| MemberId::new(id).unwrap());
+        let mut peers = Peers::default();
+        for (n, id) in (0..).zip(&ids) {
+            add_member(&mut node, &record(id.as_str(), 7 + n, 1));
+            peers
+                .table
+                .open_member(NOW, LinkId::dialed(n.into()), id, Generation::new(1));
+        }
+        let (mut context, _) = node.split();
+        let mut records = PendingRecords::default();
+        let entry = SyncPageEntry {
+            record: encode_record(&record("2", 2, 5), &[]),
+            accusation: None,
+        };
+        records.insert(NOW, IdentityDigest([1; 16]), ids[0].clone(), None, entry);
+        for attempt in 0..u64::from(FETCH_ATTEMPTS_MAX) {
+            records.send_requests(&mut context, &mut peers);
+            let (link, empty) = (LinkId::dialed(attempt % 2), Reply::Identities(Vec::new()));
+            let request = peers
+                .requests
+                .receive(&context, link, attempt + 1, &empty, true);
+            records.handle_miss(
+                &mut context,
+                &request.unwrap().expect("it was asked"),
+                false,
+            );
+        }
+        assert!(
+            records.is_empty(),
+            "the record is dropped after the last attempt"
+        );
     }
 }

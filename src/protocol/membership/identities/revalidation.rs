@@ -6,11 +6,11 @@ use std::sync::Arc;
 use super::IdentityVerifier;
 use super::renewal::{ChainVerdict, RenewalStep};
 use super::verified::RejectedIdentities;
-use crate::membership::connections::{FailedHandshake, PeerConnections};
 use crate::membership::context::MembershipContext;
 use crate::membership::local_member::LocalNode;
 use crate::membership::options::{CertExpiryPolicy, MembershipOptions};
 use crate::membership::output::{Event, MembershipOutput};
+use crate::membership::peers::{FailedHandshake, Peers};
 use phalanx_gossip::member::{IdentityDigest, MemberId};
 use phalanx_gossip::wire::hello::IdentityClaims;
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -22,13 +22,13 @@ impl IdentityVerifier {
         &mut self,
         context: &mut MembershipContext<'_>,
         local: &LocalNode,
-        connections: &mut PeerConnections,
+        peers: &mut Peers,
         digest: IdentityDigest,
         outcome: Result<(), RefusalCode>,
         claims: Option<Box<IdentityClaims>>,
     ) {
         if let (Err(code), Some(claims)) = (outcome, claims) {
-            self.reject(context, connections, digest, code, *claims);
+            self.reject(context, peers, digest, code, *claims);
         }
         if let Some(renewed) = context.admission.verified_identity(context.now, &digest)
             && self.verified.find(&digest).is_some()
@@ -36,7 +36,7 @@ impl IdentityVerifier {
             self.verified.insert(Arc::clone(renewed));
         }
         if outcome.is_ok() || self.rejected.get(&digest).is_some() {
-            self.release(context, local, connections, &digest)
+            self.release(context, local, &digest)
         } else {
             drop(self.pending.release(&digest))
         }
@@ -47,15 +47,13 @@ impl IdentityVerifier {
     fn reject(
         &mut self,
         context: &mut MembershipContext<'_>,
-        connections: &mut PeerConnections,
+        peers: &mut Peers,
         digest: IdentityDigest,
         code: RefusalCode,
         claims: IdentityClaims,
     ) {
         let id = claims.id.clone();
-        if code == RefusalCode::CertificateExpired
-            && keeps_expired(context, connections, &id, digest)
-        {
+        if code == RefusalCode::CertificateExpired && keeps_expired(context, peers, &id, digest) {
             return;
         }
         // This code is no reason to remove a member. The certificate of a member was valid before,
@@ -73,14 +71,16 @@ impl IdentityVerifier {
             return;
         };
         context.swim.distrust(context.now, id.as_str());
-        connections.close_all(context, &id, generation);
+        peers.table.close_all(context, &id, generation);
         let refused = FailedHandshake {
             peer: addr,
             code,
             by_us: true,
             correlation: None,
         };
-        connections.record_refusal(context, refused, Some(id), Some(MembershipOutput::Event));
+        peers
+            .refusals
+            .record(context, refused, Some(id), Some(MembershipOutput::Event));
     }
 
     /// Returns the next step of the change to another certificate of this node.
@@ -117,14 +117,14 @@ impl IdentityVerifier {
     pub(in crate::membership) fn handle_timeout(
         &mut self,
         context: &mut MembershipContext<'_>,
-        connections: &mut PeerConnections,
+        peers: &mut Peers,
     ) {
         while let Some(expired) = self.verified.next_expired(context.now) {
             let digest = expired.hash().digest();
             let claims = expired.claims().clone();
             self.reject(
                 context,
-                connections,
+                peers,
                 digest,
                 RefusalCode::CertificateExpired,
                 claims,
@@ -152,7 +152,7 @@ impl IdentityVerifier {
 /// closes its connections and tells the application.
 fn keeps_expired(
     context: &mut MembershipContext<'_>,
-    connections: &mut PeerConnections,
+    peers: &mut Peers,
     id: &MemberId,
     digest: IdentityDigest,
 ) -> bool {
@@ -163,7 +163,7 @@ fn keeps_expired(
         return false;
     };
     let record = member.record().clone();
-    connections.close_all(context, id, record.generation);
+    peers.table.close_all(context, id, record.generation);
     context.report(Event::CertificateExpired(record));
     true
 }

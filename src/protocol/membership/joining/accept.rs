@@ -8,9 +8,9 @@ use crate::admission::{
     OldAddressCheck, PeerInfo,
 };
 use crate::membership::JoinDeps;
-use crate::membership::connections::pages;
 use crate::membership::context::MembershipContext;
 use crate::membership::identities::{IdAvailability, IdentityVerifier};
+use crate::membership::sync::pages;
 use phalanx_gossip::member::{MemberRecord, MemberState};
 use phalanx_gossip::wire::frame::WireKeyring;
 use phalanx_gossip::wire::hello::JoinId;
@@ -114,21 +114,21 @@ impl JoinCoordinator {
         ring: &WireKeyring,
     ) {
         let JoinDeps {
-            connections,
+            peers,
             identities,
             keys,
         } = deps;
         let known = context.swim.member(peer.id.as_str());
         let is_outdated = known.is_some_and(|known| known.record().generation > peer.generation);
         if is_outdated || !identities.certificates(context).may_use_id(peer) {
-            return connections.close(context, link, Some(RefusalCode::MemberIdInUse));
+            return peers
+                .table
+                .close(context, link, Some(RefusalCode::MemberIdInUse));
         }
         if context.is_tls() && !ring.keys.is_empty() {
-            keys.install(context, connections, &peer.id, ring);
+            keys.install(context, peers, &peer.id, ring);
         }
-        connections
-            .joins()
-            .for_each(|join| join.is_only_source = false);
+        self.record_other_source();
         let origin = peer
             .origin
             .unwrap_or_else(|| self.cluster.origin_for_join(context.now, None));

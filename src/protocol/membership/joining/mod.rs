@@ -9,6 +9,7 @@
 //! | `origin` | the cluster to which this node belongs, and the test whether a peer belongs to it too |
 //! | `dry_run` | the test whether a join would succeed, for `phalanx doctor` |
 //! | `rejoin` | joins through the addresses of missing members, which may belong to other clusters now |
+//! | `progress` | the last steps of a join, while the view of the contact point arrives |
 //! | `accept` | joins of other nodes through this one |
 //!
 //! These parts take part in a join, in this order:
@@ -16,7 +17,7 @@
 //! ```text
 //! joiner:         ClusterBootstrap chooses an address
 //!                 Admission        dials it, and authenticates both ends
-//!                 PeerConnections  tracks the join while the view of the contact point arrives
+//!                 JoinCoordinator  tracks the join while the view of the contact point arrives
 //!                 IdentityVerifier verifies each record
 //!                 JoinCoordinator  sends JoinDone and this node's view
 //!
@@ -31,6 +32,7 @@ mod bootstrap;
 mod dry_run;
 mod origin;
 mod partition_healing;
+mod progress;
 mod rejoin;
 mod tls_mode;
 
@@ -40,14 +42,13 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use super::connections::{
-    JoinProgress, JoinStage, MESSAGE_LINKS_MAX, PeerConnections, SyncCorrections, send_pages,
-};
 use super::context::MembershipContext;
 use super::identities::IdentityVerifier;
 use super::local_member::LocalNode;
 use super::options::MembershipOptions;
 use super::output::{Event, MembershipOutput};
+use super::peers::{MESSAGE_LINKS_MAX, PeerTable};
+use super::sync::{SyncCorrections, send_pages};
 use super::{AddressStatus, JoinDeps};
 use crate::admission::{AcceptedJoin, JoinOutcome, LinkId, PeerInfo};
 use phalanx_gossip::member::{ClusterInfo, ContactPoint, Generation, MemberId, MemberState};
@@ -64,6 +65,7 @@ use bootstrap::{BootstrapResult, ClusterBootstrap, ContactOutcome, canonical};
 use dry_run::DryRuns;
 use origin::{ClusterOriginTracker, LostMember};
 use partition_healing::{PartitionHealer, RejoinTarget};
+use progress::{JoinProgress, JoinStage};
 use tls_mode::TlsMismatchTracker;
 
 /// The longest time in which nodes that start concurrently find each other.
@@ -85,6 +87,8 @@ pub struct JoinCoordinator {
     has_found_cluster: bool,
     /// The running joins of this node, and the reason for each.
     in_flight: BTreeMap<SocketAddr, JoinReason>,
+    /// Those of them that the contact point has accepted.
+    accepted: BTreeMap<LinkId, JoinProgress>,
     /// The live members at whose address a node of another cluster responds.
     reused_addresses: BTreeMap<SocketAddr, MemberId>,
     is_ready: bool,
@@ -129,6 +133,7 @@ impl JoinCoordinator {
             healer: PartitionHealer::new(now),
             has_found_cluster: false,
             in_flight: BTreeMap::new(),
+            accepted: BTreeMap::new(),
             reused_addresses: BTreeMap::new(),
             is_ready: false,
             awaits_contact: options.ready_members > 1,
@@ -511,7 +516,7 @@ impl JoinCoordinator {
         accepted: AcceptedJoin,
     ) {
         let JoinDeps {
-            connections,
+            peers,
             identities,
             keys,
         } = deps;
@@ -535,12 +540,12 @@ impl JoinCoordinator {
         }
         self.cluster.adopt(context, origin);
         let ours = keys.export_if_shared();
-        keys.adopt(context, connections, &contact.id, &ring);
-        let is_only_source =
-            context.swim.view().live_len() == 1 && connections.joins().count() == 0;
-        connections
-            .joins()
-            .for_each(|join| join.is_only_source = false);
+        keys.adopt(context, peers, &contact.id, &ring);
+        let is_only_source = context.swim.view().live_len() == 1 && self.accepted.is_empty();
+        self.record_other_source();
+        peers
+            .table
+            .open_join(context.now, link, &contact.id, contact.generation);
         let join = JoinProgress {
             id,
             contact,
@@ -550,19 +555,62 @@ impl JoinCoordinator {
             stage: JoinStage::Receiving,
             is_only_source,
         };
-        connections.open_join(link, join);
+        self.accepted.insert(link, join);
+    }
+
+    /// Records that this node has learned of members from another node than its contact points.
+    fn record_other_source(&mut self) {
+        for join in self.accepted.values_mut() {
+            join.is_only_source = false;
+        }
+    }
+
+    /// Returns whether this node is joining over a connection.
+    pub(super) fn is_joining(&self, link: LinkId) -> bool {
+        self.accepted.contains_key(&link)
+    }
+
+    /// Forgets the join on a connection that has ended. Admission reports the end of the attempt.
+    pub(super) fn handle_closed(&mut self, link: LinkId) {
+        self.accepted.remove(&link);
+    }
+
+    /// Records that the last page of a contact point has arrived.
+    pub(super) fn handle_last_page(&mut self, link: LinkId) {
+        let join = self.accepted.get_mut(&link);
+        if let Some(join) = join.filter(|join| join.stage == JoinStage::Receiving) {
+            join.stage = JoinStage::Received;
+        }
+    }
+
+    /// Sends the entries that supersede those of a page. If this node is joining through the other
+    /// end, they are sent later, after this node's own view.
+    pub(super) fn send_corrections(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        table: &PeerTable,
+        link: LinkId,
+        entries: Vec<SyncPageEntry>,
+    ) {
+        if let Some(join) = self.accepted.get_mut(&link) {
+            join.corrections.extend(entries);
+        } else if table.peer(link).is_some() && !entries.is_empty() {
+            let mut unique = SyncCorrections::default();
+            unique.extend(entries);
+            send_pages(context, link, unique.into_entries());
+        }
     }
 
     /// Tells contact points that this node has joined, if all records from their pages are checked.
-    pub(super) fn finish(&mut self, context: &mut MembershipContext<'_>, deps: JoinDeps<'_>) {
-        let connections = deps.connections;
-        let identities = deps.identities;
-        let received = connections.received_joins();
-        let verified = received.filter(|link| !identities.pending.has_from(*link));
-        for link in verified.collect::<Vec<_>>() {
-            let Some(join) = connections.join(link) else {
-                continue;
-            };
+    pub(super) fn finish(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        identities: &IdentityVerifier,
+    ) {
+        self.accepted.retain(|&link, join| {
+            if join.stage != JoinStage::Received || identities.pending.has_from(link) {
+                return true;
+            }
             // The pages may have shown that the id of the contact point belongs to another key.
             match authorize_listener(context, identities, &join.contact, LinkPurpose::Join) {
                 Ok(()) => {
@@ -572,23 +620,19 @@ impl JoinCoordinator {
                     let contact = join.contact.addr;
                     self.cluster.observe_cluster(context, origin, Some(contact));
                     context.admission.finish_join(context.now, join.id, ring);
+                    true
                 }
                 Err(code) => {
-                    connections.finish_join(link);
                     context.admission.refuse_listener(context.now, link, code);
+                    false
                 }
             }
-        }
+        });
     }
 
     /// Sends this node's view to a contact point after the join.
-    pub(super) fn send_view(
-        &mut self,
-        context: &mut MembershipContext<'_>,
-        connections: &mut PeerConnections,
-        link: LinkId,
-    ) {
-        let Some(join) = connections.finish_join(link) else {
+    pub(super) fn send_view(&mut self, context: &mut MembershipContext<'_>, link: LinkId) {
+        let Some(join) = self.accepted.remove(&link) else {
             return;
         };
         let mut entries = if join.is_only_source {
@@ -636,7 +680,7 @@ pub(super) fn authorize_listener(
 /// this view, it may connect to refute that, but not for messages.
 pub(super) fn authorize_member(
     context: &MembershipContext<'_>,
-    connections: &PeerConnections,
+    table: &PeerTable,
     identities: &IdentityVerifier,
     peer: &PeerInfo,
     purpose: LinkPurpose,
@@ -645,7 +689,7 @@ pub(super) fn authorize_member(
     match purpose {
         _ if !is_member => Err(RefusalCode::JoinFirst),
         LinkPurpose::Messages if !context.is_live(&peer.id) => Err(RefusalCode::JoinFirst),
-        LinkPurpose::Messages if connections.messages_len(&peer.id) >= MESSAGE_LINKS_MAX => {
+        LinkPurpose::Messages if table.messages_len(&peer.id) >= MESSAGE_LINKS_MAX => {
             Err(RefusalCode::Busy)
         }
         _ => Ok(()),

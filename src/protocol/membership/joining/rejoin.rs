@@ -12,11 +12,11 @@ use super::origin::{ClusterMatch, LostMember};
 use super::partition_healing::{BACKOFF_MAX, TLS_MISMATCH_BACKOFF_MAX};
 use super::{JoinCoordinator, JoinReason};
 use crate::admission::{JoinOutcome, PeerInfo};
-use crate::membership::connections::{FailedHandshake, PeerConnections};
 use crate::membership::context::MembershipContext;
 use crate::membership::identities::IdentityVerifier;
 use crate::membership::local_member::LocalNode;
 use crate::membership::output::{Event, MembershipOutput};
+use crate::membership::peers::{FailedHandshake, PeerTable};
 use phalanx_gossip::member::{ClusterOrigin, MemberId, MemberRecord};
 use phalanx_gossip::wire::refusal::RefusalCode;
 
@@ -137,7 +137,7 @@ impl JoinCoordinator {
     pub(in crate::membership) fn should_join(
         &mut self,
         context: &mut MembershipContext<'_>,
-        connections: &mut PeerConnections,
+        table: &mut PeerTable,
         identities: &IdentityVerifier,
         peer: &PeerInfo,
     ) -> bool {
@@ -157,7 +157,7 @@ impl JoinCoordinator {
         {
             // If the member is alive in this view, it must become suspect, no matter which node
             // responds at its address.
-            connections.dials.mark_address_reused(lost.id.clone());
+            table.address_reused.insert(lost.id.clone());
         }
         if let ClusterMatch::Other(origin) = cluster_match {
             self.handle_address_reused(context, peer.addr, Some(origin));

@@ -11,12 +11,13 @@ use std::time::Duration;
 
 use crate::admission::LinkId;
 use crate::crypto::{AdvertisedKeys, GossipKey, Keyring};
-use crate::membership::connections::{PeerConnections, PendingPeerRequest};
 use crate::membership::context::MembershipContext;
 use crate::membership::identities::IdentityVerifier;
 use crate::membership::options::MembershipOptions;
+use crate::membership::peers::{Peers, ReplyTo};
+use crate::membership::sync;
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::wire::frame::{Frame, WireKeyring};
+use phalanx_gossip::wire::frame::{Frame, Reply, WireKeyring};
 use phalanx_time::Timestamp;
 
 /// The number of members that get a new key immediately.
@@ -142,21 +143,21 @@ impl GossipKeyManager {
     pub(in crate::membership) fn rotate(
         &mut self,
         context: &mut MembershipContext<'_>,
-        connections: &mut PeerConnections,
+        peers: &mut Peers,
     ) {
         let (_, newest) = self.keyring.epochs();
         self.requested_epoch = Some(newest.wrapping_add(1));
         let fresh = context.secrets.gossip_key();
         if self.keyring.rotate(context.now, &fresh) {
-            self.advance(context, connections);
-            self.spread(context, connections);
+            self.advance(context, peers);
+            self.spread(context, peers);
         }
     }
 
     /// Makes another key active if that is due. If an operator has requested a new key, and an even
     /// newer one becomes active instead, this node makes another one. Otherwise, a Byzantine member
     /// could replace each new key with one that it knows.
-    fn advance(&mut self, context: &mut MembershipContext<'_>, connections: &mut PeerConnections) {
+    fn advance(&mut self, context: &mut MembershipContext<'_>, peers: &mut Peers) {
         let has_changed = self
             .keyring
             .advance(context.now, context.swim.view().live_len());
@@ -164,7 +165,7 @@ impl GossipKeyManager {
         let (active, newest) = self.keyring.epochs();
         match self.requested_epoch.filter(|_| has_changed) {
             Some(wanted) if wanted == active => self.requested_epoch = None,
-            Some(wanted) if wanted != newest => self.rotate(context, connections),
+            Some(wanted) if wanted != newest => self.rotate(context, peers),
             _ => {}
         }
     }
@@ -179,7 +180,7 @@ impl GossipKeyManager {
     pub(in crate::membership) fn handle_timeout(
         &mut self,
         context: &mut MembershipContext<'_>,
-        connections: &mut PeerConnections,
+        peers: &mut Peers,
         is_running: bool,
     ) {
         if self
@@ -188,7 +189,7 @@ impl GossipKeyManager {
             .is_some_and(|at| at <= context.now)
         {
             self.keyring.handle_timeout(context.now);
-            self.advance(context, connections);
+            self.advance(context, peers);
         }
         let next = self.next_rotation(context.options);
         if next.is_none_or(|at| at > context.now) {
@@ -211,7 +212,7 @@ impl GossipKeyManager {
         let is_our_turn = self.keyring.newest_since() + due <= context.now;
         if is_our_turn && context.swim.view().live_len() > 1 {
             if is_running {
-                self.rotate(context, connections);
+                self.rotate(context, peers);
             }
         } else {
             self.postponed_to = context.now + context.options.params.sync_interval;
@@ -221,39 +222,14 @@ impl GossipKeyManager {
 
 // The exchange of keys.
 impl GossipKeyManager {
-    /// Starts a sync with a member as soon as there is a connection.
-    fn sync_with(
+    /// Starts a sync with a member, unless one runs. Returns whether it did.
+    pub(in crate::membership) fn sync_with(
         &self,
         context: &mut MembershipContext<'_>,
-        connections: &mut PeerConnections,
+        peers: &mut Peers,
         with: &MemberId,
-    ) {
-        if let Some((link, _)) =
-            connections.with_connection(context, with, PendingPeerRequest::Sync)
-        {
-            self.start_sync(context, connections, link);
-        }
-    }
-
-    /// Starts a sync on a connection, unless one with the member already runs. The first frame
-    /// names this node's keys.
-    pub(in crate::membership) fn start_sync(
-        &self,
-        context: &mut MembershipContext<'_>,
-        connections: &mut PeerConnections,
-        link: LinkId,
-    ) {
-        // Every node that has met another member has an origin.
-        if let Some(origin) = context.admission.origin()
-            && connections.start_sync(link, context.deadline())
-        {
-            let sync = Frame::Sync {
-                key_ids: self.key_ids(),
-                view: context.swim.view().hash(),
-                origin,
-            };
-            context.send(link, sync);
-        }
+    ) -> bool {
+        sync::start(context, peers, self.key_ids(), with)
     }
 
     /// Returns the keys for a member or a joiner. Call this only if the other node gets them.
@@ -274,7 +250,7 @@ impl GossipKeyManager {
         }
     }
 
-    /// Sends this node's keys to a member that advertises other ones.
+    /// Sends this node's keys to a member that advertises other ones in its hello.
     pub(in crate::membership) fn offer(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -283,42 +259,40 @@ impl GossipKeyManager {
         to: &MemberId,
         theirs: &[u64],
     ) {
-        if self.is_tls && theirs != self.key_ids() {
-            self.send(context, identities, link, to);
-        }
-    }
-
-    /// Sends this node's keys to a member if its certificate is still valid.
-    fn send(
-        &mut self,
-        context: &mut MembershipContext<'_>,
-        identities: &IdentityVerifier,
-        link: LinkId,
-        to: &MemberId,
-    ) {
-        if !identities.has_expired(context.now, to) {
+        if theirs != self.key_ids() && may_get_keys(context, identities, to) {
             context.send(link, Frame::Keys(self.keyring.export()));
         }
     }
 
-    /// Handles the keys of a member. If this node has started the sync and the member lacks some
-    /// keys, this node sends its own. The member does not answer that, so the exchange ends even if
-    /// one of the two does not accept a key.
-    pub(in crate::membership) fn receive(
+    /// Begins the reply to a sync with this node's keys, if the member advertises other ones.
+    pub(in crate::membership) fn reply_to_sync(
         &mut self,
         context: &mut MembershipContext<'_>,
-        connections: &mut PeerConnections,
+        identities: &IdentityVerifier,
+        reply_to: ReplyTo,
+        from: &MemberId,
+        theirs: &[u64],
+    ) {
+        if theirs != self.key_ids() && may_get_keys(context, identities, from) {
+            reply_to.send_part(context, Reply::Keyring(self.keyring.export()), false);
+        }
+    }
+
+    /// Handles the keys in the reply to a sync. If the member lacks some keys, this node sends its
+    /// own. The member does not answer that, so the exchange ends even if one of the two does not
+    /// accept a key.
+    pub(in crate::membership) fn receive_reply(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        peers: &mut Peers,
         identities: &IdentityVerifier,
         link: LinkId,
         from: &MemberId,
         ring: &WireKeyring,
     ) {
-        if self.is_tls {
-            let has_started = connections.sync_round(link).is_some();
-            self.install(context, connections, from, ring);
-            if has_started && self.keyring.has_more_than(ring) {
-                self.send(context, identities, link, from);
-            }
+        self.install(context, peers, from, ring);
+        if self.keyring.has_more_than(ring) && may_get_keys(context, identities, from) {
+            context.send(link, Frame::Keys(self.keyring.export()));
         }
     }
 
@@ -326,15 +300,18 @@ impl GossipKeyManager {
     pub(in crate::membership) fn install(
         &mut self,
         context: &mut MembershipContext<'_>,
-        connections: &mut PeerConnections,
+        peers: &mut Peers,
         from: &MemberId,
         ring: &WireKeyring,
     ) {
+        if !self.is_tls {
+            return;
+        }
         let reporter = (from, context.swim.key_group(from.as_str()));
         let is_newer = self.keyring.install(context.now, reporter, ring);
-        self.advance(context, connections);
+        self.advance(context, peers);
         if is_newer {
-            self.spread(context, connections);
+            self.spread(context, peers);
         }
     }
 
@@ -342,7 +319,7 @@ impl GossipKeyManager {
     pub(in crate::membership) fn adopt(
         &mut self,
         context: &mut MembershipContext<'_>,
-        connections: &mut PeerConnections,
+        peers: &mut Peers,
         from: &MemberId,
         ring: &WireKeyring,
     ) {
@@ -351,19 +328,19 @@ impl GossipKeyManager {
             let is_newer = self.keyring.adopt(context.now, reporter, ring);
             context.admission.set_key_ids(self.key_ids());
             if is_newer {
-                self.spread(context, connections);
+                self.spread(context, peers);
             }
         }
     }
 
     /// Syncs with some members immediately, so that they get a new key.
-    fn spread(&mut self, context: &mut MembershipContext<'_>, connections: &mut PeerConnections) {
+    fn spread(&mut self, context: &mut MembershipContext<'_>, peers: &mut Peers) {
         if context.now < self.spread_at {
             return;
         }
         self.spread_at = context.now + SPREAD_INTERVAL_MIN;
         for id in context.random_live(NEW_KEY_FANOUT) {
-            self.sync_with(context, connections, &id);
+            self.sync_with(context, peers, &id);
         }
     }
 
@@ -372,13 +349,13 @@ impl GossipKeyManager {
     pub(in crate::membership) fn handle_unknown(
         &mut self,
         context: &mut MembershipContext<'_>,
-        connections: &mut PeerConnections,
+        peers: &mut Peers,
         from: SocketAddr,
         sender: &str,
     ) {
         let member = context.swim.member(sender);
         if member.is_some_and(|member| member.record().addr == from) {
-            self.request_keys(context, connections, sender);
+            self.request_keys(context, peers, sender);
         }
     }
 
@@ -387,7 +364,7 @@ impl GossipKeyManager {
     pub(in crate::membership) fn handle_advertised(
         &mut self,
         context: &mut MembershipContext<'_>,
-        connections: &mut PeerConnections,
+        peers: &mut Peers,
         sender: &str,
         advertised: AdvertisedKeys,
     ) {
@@ -395,7 +372,7 @@ impl GossipKeyManager {
             return;
         }
         if !self.keyring.contains(advertised.newest) {
-            self.request_keys(context, connections, sender);
+            self.request_keys(context, peers, sender);
         }
         let member = context.swim.member(sender);
         let member = member.filter(|member| member.state().is_live());
@@ -405,17 +382,12 @@ impl GossipKeyManager {
                 .record_advertised((member.id(), key_group), advertised)
         }) && self.keyring.is_undecided(advertised)
         {
-            self.advance(context, connections);
+            self.advance(context, peers);
         }
     }
 
     /// Asks a live member for a key that this node lacks, but not too often.
-    fn request_keys(
-        &mut self,
-        context: &mut MembershipContext<'_>,
-        connections: &mut PeerConnections,
-        of: &str,
-    ) {
+    fn request_keys(&mut self, context: &mut MembershipContext<'_>, peers: &mut Peers, of: &str) {
         let member = context.swim.member(of);
         let Some(member) = member.filter(|member| member.state().is_live()) else {
             return;
@@ -425,8 +397,17 @@ impl GossipKeyManager {
         self.requested_at
             .retain(|_, at| now.saturating_since(*at) < UNKNOWN_KEY_INTERVAL);
         if !self.requested_at.contains_key(&id) {
-            self.sync_with(context, connections, &id);
+            self.sync_with(context, peers, &id);
             self.requested_at.insert(id, now);
         }
     }
+}
+
+/// Returns whether there are keys, and the certificate of a member is still valid.
+fn may_get_keys(
+    context: &MembershipContext<'_>,
+    identities: &IdentityVerifier,
+    id: &MemberId,
+) -> bool {
+    context.is_tls() && !identities.has_expired(context.now, id)
 }

@@ -2,6 +2,5 @@
 //! that waits until an update has reached all live members.
 
 pub(super) mod barrier;
-pub(super) mod fetcher;
 pub(super) mod gossip_keys;
 pub(super) mod metadata;

@@ -9,7 +9,7 @@
 //!   |<-- Ack, nonce --------------------------|   counts from the time of the probe
 //! ```
 //!
-//! A voter that has not acked the previous ping also gets a `Probe` frame with the nonce, because
+//! A voter that has not acked the previous ping is also pinged over a connection, because
 //! datagrams may not reach it. Dead voters are probed only while no majority acks.
 //!
 //! | the newest probe that a majority has acked | [`QuorumStatus`] |
@@ -35,8 +35,9 @@ use serde::{Deserialize, Serialize};
 use crate::admission::LinkId;
 use crate::membership::Membership;
 use crate::membership::context::MembershipContext;
+use crate::membership::peers::{Peers, RequestOwner};
 use phalanx_gossip::member::{Generation, MemberId, MemberState};
-use phalanx_gossip::wire::frame::Frame;
+use phalanx_gossip::wire::frame::{Frame, Request};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
@@ -134,8 +135,8 @@ pub struct QuorumTracker {
     voters: Vec<Voter>,
     /// The time of the next probe. `None` if this node does not need the quorum status.
     next_at: Option<Timestamp>,
-    /// The latest probes, up to [`PROBES_MAX`]. The newest one is last.
-    probes: VecDeque<QuorumProbe>,
+    /// The times of the latest probes, up to [`PROBES_MAX`]. The newest one is last.
+    probes: VecDeque<Timestamp>,
     /// The time of the newest probe that a majority has acked.
     quorum_at: Option<Timestamp>,
     mismatches: BTreeMap<MemberId, VoterMismatch>,
@@ -151,12 +152,6 @@ struct Voter {
     /// True if a node at its address has refused this one since the voter was last live. The
     /// address may belong to another cluster now, so only partition healing dials it.
     is_refusing: bool,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct QuorumProbe {
-    nonce: u64,
-    sent_at: Timestamp,
 }
 
 impl QuorumTracker {
@@ -199,20 +194,17 @@ impl QuorumTracker {
         }
     }
 
-    /// Pings the voters if a probe is due. Returns those that also need a `Probe` frame, each with
-    /// the nonce.
+    /// Pings the voters if a probe is due.
     pub(in crate::membership) fn probe(
         &mut self,
         context: &mut MembershipContext<'_>,
-    ) -> Vec<(MemberId, u64)> {
-        let previous = self.probes.back().map(|probe| probe.sent_at);
-        let needs_dead = self.quorum_at < previous;
-        let secrets = &mut *context.secrets;
-        let new_nonce = || u64::from_be_bytes(*secrets.nonce().first_chunk().expect("32 bytes"));
-        let Some(nonce) = self.poll_probe(context.now, &context.options.local.id, new_nonce) else {
-            return Vec::new();
-        };
-        let mut by_frame = Vec::new();
+        peers: &mut Peers,
+    ) {
+        let now = context.now;
+        let needs_dead = self.quorum_at < self.probes.back().copied();
+        if !self.poll_probe(now, &context.options.local.id) {
+            return;
+        }
         for voter in &mut self.voters {
             let has_acked_ping = std::mem::take(&mut voter.has_acked_ping);
             let Some(member) = context.swim.member(voter.id.as_str()) else {
@@ -226,61 +218,56 @@ impl QuorumTracker {
                 member.state().is_live()
             };
             if is_probed {
-                context.swim.ping_voter(&voter.id, nonce);
+                context.swim.ping_voter(now, &voter.id);
                 if !has_acked_ping {
-                    by_frame.push((voter.id.clone(), nonce));
+                    let owner = RequestOwner::Quorum { sent_at: now };
+                    peers.request(context, &voter.id, owner, Request::Ping, now + ACK_AGE_MAX);
                 }
             }
         }
-        by_frame
     }
 
-    /// Starts a probe if one is due, and returns its nonce. This node's own ack counts immediately.
-    fn poll_probe(
-        &mut self,
-        now: Timestamp,
-        own: &MemberId,
-        new_nonce: impl FnOnce() -> u64,
-    ) -> Option<u64> {
-        self.next_at.take_if(|at| *at <= now)?;
+    /// Starts a probe if one is due, and returns whether it did. This node's own ack counts
+    /// immediately.
+    fn poll_probe(&mut self, now: Timestamp, own: &MemberId) -> bool {
+        if self.next_at.is_none_or(|at| at > now) {
+            return false;
+        }
         self.next_at = Some(now + PROBE_INTERVAL);
-        let nonce = new_nonce();
-        let sent_at = now;
         if self.probes.len() == PROBES_MAX {
             self.probes.pop_front();
         }
-        self.probes.push_back(QuorumProbe { nonce, sent_at });
-        self.handle_ack(own, nonce);
-        Some(nonce)
+        self.probes.push_back(now);
+        self.handle_ack(own, now);
+        true
     }
 
-    /// Returns whether this is the nonce of a probe whose acks still count.
-    pub(in crate::membership) fn is_probe(&self, nonce: u64) -> bool {
-        self.probes.iter().any(|probe| probe.nonce == nonce)
-    }
-
-    /// Handles an ack. It has no effect if the sender is not a voter, or if the probe is too old or
-    /// was never sent.
-    pub(in crate::membership) fn handle_ack(&mut self, from: &MemberId, nonce: u64) {
-        let probe = self.probes.iter().find(|probe| probe.nonce == nonce);
-        let (Some(probe), Some(voter)) = (probe.copied(), self.voter_mut(from)) else {
+    /// Handles the ack to the probe of this time. It has no effect if the sender is not a voter, or
+    /// if the probe is too old.
+    pub(in crate::membership) fn handle_ack(&mut self, from: &MemberId, sent_at: Timestamp) {
+        let is_recent = self.probes.contains(&sent_at);
+        let Some(voter) = self.voter_mut(from).filter(|_| is_recent) else {
             return;
         };
-        voter.acked = voter.acked.max(Some(probe.sent_at));
+        voter.acked = voter.acked.max(Some(sent_at));
         // The times are sorted, so this is the newest probe that a majority has acked.
         self.quorum_at = self.ack_times().get(self.voters.len() / 2).copied();
     }
 
     /// Handles an ack that has come by datagram.
-    pub(in crate::membership) fn handle_datagram_ack(&mut self, from: &MemberId, nonce: u64) {
+    pub(in crate::membership) fn handle_datagram_ack(
+        &mut self,
+        from: &MemberId,
+        sent_at: Timestamp,
+    ) {
         if let Some(voter) = self.voter_mut(from) {
             voter.has_acked_ping = true;
         }
-        self.handle_ack(from, nonce);
+        self.handle_ack(from, sent_at);
     }
 
-    /// Handles a failed dial for a quorum probe.
-    pub(in crate::membership) fn handle_dial_failed(&mut self, id: &MemberId, code: RefusalCode) {
+    /// Handles a quorum probe that has failed over a connection.
+    pub(in crate::membership) fn handle_failure(&mut self, id: &MemberId, code: RefusalCode) {
         use RefusalCode::{Busy, HandshakeTimeout, Unreachable};
         if let Some(voter) = self.voter_mut(id) {
             voter.is_refusing |= !matches!(code, Busy | HandshakeTimeout | Unreachable);
@@ -378,7 +365,7 @@ impl QuorumTracker {
             return QuorumStatus::Majority;
         }
         let since = self.quorum_at.unwrap_or(Timestamp::ZERO);
-        let unanswered = self.probes.iter().filter(|probe| probe.sent_at >= since);
+        let unanswered = self.probes.iter().filter(|sent_at| **sent_at >= since);
         match unanswered.count() {
             PROBES_MAX => QuorumStatus::Minority,
             _ => QuorumStatus::Unknown,
@@ -446,11 +433,11 @@ mod tests {
                 }
             };
             record(&voters);
-            if let Some(nonce) = voters.poll_probe(now, &ids[0], || millis) {
+            if voters.poll_probe(now, &ids[0]) {
                 record(&voters);
                 let responders = responding.iter().filter(|(when, _)| when.contains(&millis));
                 for row in responders.flat_map(|(_, responders)| *responders) {
-                    voters.handle_ack(&ids[*row], nonce);
+                    voters.handle_ack(&ids[*row], now);
                 }
                 record(&voters);
             }
@@ -563,7 +550,7 @@ mod tests {
     #[test]
     fn quorum_counts_each_voter_id_once() {
         let ids = ids(6);
-        // The voter, and the difference between the nonce of the probe and the acked one.
+        // The voter, and the difference in milliseconds between the probe and the acked one.
         type Ack = (usize, u64);
         let rows: [(&[Ack], usize); 6] = [
             (&[], 1),
@@ -576,9 +563,9 @@ mod tests {
         ];
         for (acks, responding) in rows {
             let mut voters = QuorumTracker::new(START, &ids[..5], &ids[0]);
-            let nonce = voters.poll_probe(START, &ids[0], || 7).unwrap();
+            assert!(voters.poll_probe(START, &ids[0]));
             for (row, difference) in acks {
-                voters.handle_ack(&ids[*row], nonce - difference);
+                voters.handle_ack(&ids[*row], START - Duration::from_millis(*difference));
             }
             let status = if responding > 2 { Majority } else { Unknown };
             let expected = QuorumCount {

@@ -427,7 +427,7 @@ fn harmless_refusals_are_counted_without_emitting_events() {
             correlation: None,
         };
         node.handle_refused(NOW, refused);
-        let refusals = node.connections().refusals();
+        let refusals = node.refusals();
         let counted = refusals.iter().find(|refusal| refusal.code == code);
         assert_eq!(counted.map(|refusal| refusal.count), Some(1));
         let reported = outputs(&mut node);

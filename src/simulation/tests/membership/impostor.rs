@@ -92,7 +92,7 @@ impl ImpostorFixture {
                 assert_eq!(self.membership(member).keys().ids(), self.keys, "{what}");
             }
         }
-        let refusals = self.membership(self.members[0]).connections().refusals();
+        let refusals = self.membership(self.members[0]).refusals();
         let is_refused = |refusal: &RefusalStats| refusal.code == RefusalCode::MemberIdInUse;
         assert!(refusals.iter().any(is_refused), "{what}: {refusals:?}");
     }

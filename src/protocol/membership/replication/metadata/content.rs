@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::MemberMetadata;
 use phalanx_gossip::member::{Metadata, MetadataDigest};
 use phalanx_gossip::wire::metadata::{
-    DELTA_CHANGES_MAX, MetadataDelta, MetadataKeyChange, SaltedMetadata,
+    DELTA_CHANGES_MAX, MetadataDelta, MetadataKeyChange, metadata_digest,
 };
 
 /// Metadata that matches a commitment of its owner.
@@ -25,7 +25,7 @@ impl VerifiedMetadata {
     /// Commits to metadata with a salt. The log is empty.
     pub(super) fn new(metadata: MemberMetadata, salt: [u8; 32]) -> Self {
         Self {
-            digest: SaltedMetadata::new(salt, &metadata.entries).digest(),
+            digest: metadata_digest(salt, &metadata.entries),
             salt,
             changed_in: BTreeMap::new(),
             base_min: metadata.version,
@@ -97,11 +97,6 @@ impl VerifiedMetadata {
             base,
             changes,
         }
-    }
-
-    /// Returns the whole content with its salt.
-    pub(super) fn salted(&self) -> SaltedMetadata {
-        SaltedMetadata::new(self.salt, &self.metadata.entries)
     }
 }
 

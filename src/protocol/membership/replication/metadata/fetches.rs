@@ -7,19 +7,17 @@
 //! and the number of members with the content doubles in each round. The owner is the last resort.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use rand::RngExt;
 use rand::seq::IteratorRandom;
 
-use crate::membership::connections::{ContentDigest, FetchableKind, PeerConnections};
 use crate::membership::context::MembershipContext;
-use crate::membership::replication::fetcher::{ContentFetcher, FetchPolicy};
-use phalanx_gossip::member::{Generation, Incarnation, MemberId, MetadataVersion};
+use crate::membership::peers::{PeerTable, Peers, PendingRequest, RequestId, RequestOwner};
+use phalanx_gossip::member::{Generation, Incarnation, MemberId};
 use phalanx_gossip::swim::{BROADCAST_MEMBERS_MAX, Member};
-use phalanx_gossip::wire::frame::WANTED_METADATA_MAX;
-use phalanx_gossip::wire::hash::sha256;
+use phalanx_gossip::wire::frame::{Request, WANTED_METADATA_MAX};
+use phalanx_gossip::wire::metadata::MetadataDeltaRequest;
 use phalanx_time::Timestamp;
 
 /// The delay before the second request. It grows slowly while the node polls.
@@ -28,18 +26,19 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
 /// The number of requests before the node also dials the owner, and backs off exponentially.
 const POLLS_MAX: u32 = 12;
-/// The time after which the node asks another peer for a delta, although the first has not replied.
-const STALL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The most members that are asked for metadata at the same time.
+const REQUESTS_MAX: usize = 16;
 /// The number of members that ask the same member for content, if the record was broadcast.
 const TREE_FANOUT: usize = 4;
 
 /// The running fetches. There is at most one for each member, and newer records do not restart it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct MetadataFetches {
-    pub(super) fetcher: ContentFetcher,
-    by_key: BTreeMap<ContentDigest, MetadataFetch>,
-    /// No fetch stalls before this time.
-    next_stall: Option<Timestamp>,
+    by_owner: BTreeMap<MemberId, MetadataFetch>,
+    /// The fetches whose next request must wait until a certain time.
+    scheduled: BTreeSet<(Timestamp, MemberId)>,
+    /// The fetches whose next request only waits for a slot.
+    due: BTreeSet<MemberId>,
 }
 
 /// The fetch of one member's metadata.
@@ -50,22 +49,16 @@ pub(super) struct MetadataFetch {
     /// Content is accepted only with a record of at least this incarnation.
     pub(super) incarnation_min: Incarnation,
     /// The version that this node has, or 0 if it needs all entries.
-    pub(super) base: u64,
-    /// The record that started the fetch, and its commitment.
-    pub(super) record: Arc<[u8]>,
-    pub(super) stamp: MetadataVersion,
+    base: u64,
     /// The number of requests that have failed.
-    pub(super) attempts: u32,
+    attempts: u32,
     /// The member that has sent the newest record, unless it has stopped answering.
     sender: Option<MemberId>,
-    /// When the node stops waiting for the current peer.
-    stalls_at: Option<Timestamp>,
-}
-
-/// Returns the key of a member's fetch in requests.
-pub(super) fn fetch_key(id: &str) -> ContentDigest {
-    let hash = sha256(id.as_bytes());
-    *hash.first_chunk().expect("32 bytes hold 16")
+    /// The member to ask next, and the earliest time for that.
+    peer: MemberId,
+    ask_at: Timestamp,
+    /// The request on which the fetch relies.
+    request: Option<RequestId>,
 }
 
 impl MetadataFetch {
@@ -79,132 +72,158 @@ impl MetadataFetch {
             generation: record.generation,
             incarnation_min: next.unwrap_or(record.incarnation),
             base: known.map_or(0, |(_, version)| version),
-            record: Arc::clone(member.encoded()),
-            stamp: record.metadata,
             attempts: 0,
             sender: None,
-            stalls_at: None,
+            peer: record.id.clone(),
+            ask_at: Timestamp::ZERO,
+            request: None,
+        }
+    }
+
+    fn to_request(&self) -> MetadataDeltaRequest {
+        MetadataDeltaRequest {
+            id: self.owner.to_string(),
+            generation: self.generation.get(),
+            incarnation_min: self.incarnation_min,
+            base: self.base,
         }
     }
 }
 
 impl MetadataFetches {
-    pub(super) const fn new() -> Self {
-        Self {
-            fetcher: ContentFetcher::new(
-                FetchableKind::Metadata,
-                WANTED_METADATA_MAX,
-                FetchPolicy::SenderOnly,
-            ),
-            by_key: BTreeMap::new(),
-            next_stall: None,
-        }
-    }
-
-    pub(super) fn get(&self, key: &ContentDigest) -> Option<&MetadataFetch> {
-        self.by_key.get(key)
+    pub(super) fn get(&self, owner: &str) -> Option<&MetadataFetch> {
+        self.by_owner.get(owner)
     }
 
     pub(super) fn next_timeout(&self) -> Option<Timestamp> {
-        let timeouts = [self.fetcher.next_timeout(), self.next_stall];
-        timeouts.into_iter().flatten().min()
+        self.scheduled.first().map(|(at, _)| *at)
     }
 
     /// Starts a fetch, unless one is running for this generation. `sender` has sent the record.
     pub(super) fn start(
         &mut self,
         context: &mut MembershipContext<'_>,
-        connections: &PeerConnections,
+        table: &PeerTable,
         mut fetch: MetadataFetch,
         sender: MemberId,
         is_broadcast: bool,
     ) {
-        let key = fetch_key(fetch.owner.as_str());
+        let owner = fetch.owner.clone();
         let (sender, depth) = if is_broadcast && is_small(context) {
             tree_parent(context, &fetch.owner)
         } else {
             (sender, 0)
         };
         // A new record ends the backoff, but only after the owner was asked.
-        if let Some(running) = self.by_key.get_mut(&key)
+        if let Some(running) = self.by_owner.get_mut(&owner)
             && running.generation == fetch.generation
             && running.attempts <= POLLS_MAX + 2
         {
             running.sender = Some(sender);
             return;
         }
-        self.fetcher.forget(&key);
-        self.fetcher.want(key, &sender, None);
+        self.stop(&owner);
         fetch.sender = Some(sender);
-        self.by_key.insert(key, fetch);
-        self.schedule(context, connections, key, RETRY_DELAY * depth, &mut None);
+        self.by_owner.insert(owner.clone(), fetch);
+        self.schedule(context, table, owner, RETRY_DELAY * depth, &mut None);
     }
 
     /// Ends the fetch of a member's metadata. Returns the sender of its newest record.
-    pub(super) fn stop(&mut self, id: &MemberId) -> Option<MemberId> {
-        if self.by_key.is_empty() {
-            return None;
-        }
-        let key = fetch_key(id.as_str());
-        self.fetcher.forget(&key);
-        let fetch = self.by_key.remove(&key)?;
-        if self.by_key.is_empty() {
-            self.next_stall = None;
-        }
+    pub(super) fn stop(&mut self, owner: &MemberId) -> Option<MemberId> {
+        let fetch = self.by_owner.remove(owner)?;
+        self.due.remove(owner);
+        self.scheduled.remove(&(fetch.ask_at, fetch.owner));
         fetch.sender
     }
 
     /// Lets further requests ask for all entries, because a delta did not match its commitment.
-    pub(super) fn drop_base(&mut self, key: &ContentDigest) {
-        if let Some(fetch) = self.by_key.get_mut(key) {
+    pub(super) fn drop_base(&mut self, owner: &MemberId) {
+        if let Some(fetch) = self.by_owner.get_mut(owner) {
             fetch.base = 0;
         }
     }
 
-    /// Asks other peers for the deltas that are overdue. A request for all entries keeps its peer
-    /// until the deadline of the connection, because it may be large.
-    pub(super) fn handle_timeout(
-        &mut self,
-        context: &mut MembershipContext<'_>,
-        connections: &PeerConnections,
-    ) {
-        let now = context.now;
-        if self.next_stall.take_if(|at| *at <= now).is_none() {
-            return;
+    /// Sends the requests that are due, at most one to each member at a time.
+    pub(super) fn send_requests(&mut self, context: &mut MembershipContext<'_>, peers: &mut Peers) {
+        const OWNER: RequestOwner = RequestOwner::Metadata;
+        while self
+            .scheduled
+            .first()
+            .is_some_and(|(at, _)| *at <= context.now)
+            && let Some((_, owner)) = self.scheduled.pop_first()
+        {
+            self.due.insert(owner);
         }
-        let is_stalled = |fetch: &MetadataFetch| fetch.stalls_at.is_some_and(|at| at <= now);
-        let stalled = self.by_key.iter().filter(|(_, fetch)| is_stalled(fetch));
-        let stalled: BTreeSet<_> = stalled.map(|(key, _)| *key).collect();
-        let missing = self.fetcher.record_miss(stalled);
-        self.retry(context, connections, missing, false);
-        let stalls = self.by_key.values().filter_map(|fetch| fetch.stalls_at);
-        self.next_stall = stalls.min();
+        let due_peers = self.due.iter().map(|owner| &self.by_owner[owner].peer);
+        let due_peers: BTreeSet<_> = due_peers.collect();
+        for peer in due_peers.into_iter().cloned().collect::<Vec<_>>() {
+            let is_useless = !context.is_live(&peer) || peers.requests.is_delayed(OWNER, &peer);
+            if !is_useless && !peers.requests.has_slot(context, OWNER, &peer, REQUESTS_MAX) {
+                continue;
+            }
+            let owners = self
+                .due
+                .iter()
+                .filter(|owner| self.by_owner[*owner].peer == peer);
+            if is_useless {
+                let owners = owners.cloned().collect();
+                self.retry(context, &peers.table, owners, false);
+                continue;
+            }
+            let owners: Vec<_> = owners.take(WANTED_METADATA_MAX).cloned().collect();
+            let wanted = owners.iter().map(|owner| self.by_owner[owner].to_request());
+            let body = Request::WantMetadata(wanted.collect());
+            let request = peers.request(context, &peer, OWNER, body, context.deadline());
+            for owner in owners {
+                self.due.remove(&owner);
+                self.by_owner
+                    .entry(owner)
+                    .and_modify(|fetch| fetch.request = Some(request));
+            }
+        }
     }
 
-    /// Schedules the next request for each of these fetches, given with its number of failures.
-    pub(super) fn retry(
+    /// Asks other members for what a request has not brought. `has_replied` is false if the member
+    /// is unreachable or slow.
+    pub(super) fn handle_miss(
         &mut self,
         context: &mut MembershipContext<'_>,
-        connections: &PeerConnections,
-        missing: Vec<(ContentDigest, u32)>,
+        table: &PeerTable,
+        request: &PendingRequest,
         has_replied: bool,
     ) {
-        if missing.is_empty() {
+        let fetches = wanted(request)
+            .iter()
+            .filter_map(|wanted| self.get(&wanted.id));
+        let missed = fetches.filter(|fetch| fetch.request == Some(request.id));
+        let owners = missed.map(|fetch| fetch.owner.clone()).collect();
+        self.retry(context, table, owners, has_replied);
+    }
+
+    /// Counts a failure of these fetches, and schedules their next requests.
+    fn retry(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        table: &PeerTable,
+        owners: Vec<MemberId>,
+        has_replied: bool,
+    ) {
+        if owners.is_empty() {
             return;
         }
         // The fetches share the jitter and the random peer, so that they stay in one request.
         let percent = context.rng.random_range(50..=150);
         let mut connected = None;
-        for (key, attempts) in missing {
-            let fetch = self.by_key.get_mut(&key).expect("both have the same keys");
-            fetch.attempts = attempts;
+        for owner in owners {
+            let fetch = self.by_owner.get_mut(&owner).expect("the fetch is running");
+            fetch.attempts += 1;
             fetch.sender.take_if(|_| !has_replied);
-            let factor = match attempts.checked_sub(POLLS_MAX) {
-                None => 1 + attempts / 4,
+            let factor = match fetch.attempts.checked_sub(POLLS_MAX) {
+                None => 1 + fetch.attempts / 4,
                 Some(backoffs) => 4 << backoffs.min(10),
             };
             let delay = (RETRY_DELAY * factor).min(RETRY_DELAY_MAX) * percent / 100;
-            self.schedule(context, connections, key, delay, &mut connected);
+            self.schedule(context, table, owner, delay, &mut connected);
         }
     }
 
@@ -212,16 +231,16 @@ impl MetadataFetches {
     fn schedule(
         &mut self,
         context: &mut MembershipContext<'_>,
-        connections: &PeerConnections,
-        key: ContentDigest,
+        table: &PeerTable,
+        owner: MemberId,
         delay: Duration,
         connected: &mut Option<MemberId>,
     ) {
-        let fetch = self.by_key.get_mut(&key).expect("both have the same keys");
+        let fetch = self.by_owner.get_mut(&owner).expect("the fetch is running");
         let is_odd = fetch.attempts % 2 == 1;
         // The members that have the record from the owner itself are the first with the content.
         let is_cheap = |sender: &&MemberId| {
-            **sender == fetch.owner || is_small(context) || connections.is_connected(sender)
+            **sender == fetch.owner || is_small(context) || table.is_connected(sender)
         };
         let preferred = match fetch.attempts {
             POLLS_MAX.. if is_odd => context.random_live(1).pop(),
@@ -230,16 +249,25 @@ impl MetadataFetches {
             _ => fetch.sender.as_ref().filter(is_cheap).cloned(),
         };
         if preferred.is_none() && connected.is_none() {
-            let peers = connections.members().map(|(_, peer)| peer);
+            let peers = table.members().map(|(_, peer)| peer);
             let others = peers.filter(|peer| Some(*peer) != fetch.sender.as_ref());
             *connected = others.choose(context.rng).cloned();
         }
         let peer = preferred.or_else(|| connected.clone().or_else(|| fetch.sender.clone()));
-        let peer = peer.unwrap_or_else(|| fetch.owner.clone());
-        let at = context.now + delay;
-        self.fetcher.retry(key, peer, at);
-        fetch.stalls_at = (fetch.base > 0).then_some(at + STALL_TIMEOUT);
-        self.next_stall = self.next_stall.into_iter().chain(fetch.stalls_at).min();
+        fetch.peer = peer.unwrap_or_else(|| owner.clone());
+        fetch.ask_at = context.now + delay;
+        fetch.request = None;
+        self.due.remove(&owner);
+        self.scheduled.insert((fetch.ask_at, owner));
+        debug_assert!(self.scheduled.len() + self.due.len() <= self.by_owner.len());
+    }
+}
+
+/// Returns what a request for metadata asks for.
+pub(super) fn wanted(request: &PendingRequest) -> &[MetadataDeltaRequest] {
+    match &*request.body {
+        Request::WantMetadata(wanted) => wanted,
+        _ => &[],
     }
 }
 

@@ -3,8 +3,7 @@
 //!
 //! ```text
 //! owner: changes ──> coalesced, salted ──> record with version and commitment, by gossip
-//! peer:  first record of a member ──> WantMetadata by commitment ──> Metadata
-//!        later record, or a miss  ──> WantMetadataDelta          ──> MetadataDelta with a record
+//! peer:  newer record ──> WantMetadata with the version that it has ──> delta with a record
 //! ```
 //!
 //! | module | owns |
@@ -28,21 +27,19 @@ use std::sync::Arc;
 use rand::seq::IteratorRandom;
 use serde::Serialize;
 
-use crate::admission::LinkId;
-use crate::membership::connections::{ContentDigest, FetchableKind, PeerConnections, paginate};
 use crate::membership::context::MembershipContext;
 use crate::membership::identities::{IdentityVerifier, RecordSource};
 use crate::membership::local_member::LocalNode;
 use crate::membership::output::Event;
+use crate::membership::peers::{PeerTable, Peers, PendingRequest, ProtocolViolation, ReplyTo};
 use content::VerifiedMetadata;
-use fetches::{MetadataFetch, MetadataFetches, fetch_key};
+use fetches::{MetadataFetch, MetadataFetches, wanted};
 use phalanx_gossip::member::{
-    Generation, Incarnation, METADATA_LEN_MAX, MemberId, MemberRecord, Metadata, MetadataDigest,
-    MetadataVersion,
+    Generation, Incarnation, METADATA_LEN_MAX, MemberId, MemberRecord, Metadata, MetadataVersion,
 };
 use phalanx_gossip::swim::Member;
-use phalanx_gossip::wire::frame::{Frame, PAGE_LEN_MAX};
-use phalanx_gossip::wire::metadata::{MetadataDelta, MetadataDeltaRequest, SaltedMetadata};
+use phalanx_gossip::wire::frame::{PAGE_LEN_MAX, Reply};
+use phalanx_gossip::wire::metadata::{MetadataDelta, MetadataDeltaRequest};
 use phalanx_gossip::wire::update::{RecordRef, decode_record};
 use phalanx_time::Timestamp;
 
@@ -67,7 +64,6 @@ pub(in crate::membership) struct MetadataStore {
     /// The earliest time for the next record with new metadata.
     publish_at: Timestamp,
     by_member: BTreeMap<MemberId, MetadataReplica>,
-    by_digest: BTreeMap<MetadataDigest, MemberId>,
     fetches: MetadataFetches,
 }
 
@@ -95,8 +91,7 @@ impl MetadataStore {
             published: None,
             publish_at: Timestamp::ZERO,
             by_member: BTreeMap::new(),
-            by_digest: BTreeMap::new(),
-            fetches: MetadataFetches::new(),
+            fetches: MetadataFetches::default(),
         }
     }
 
@@ -127,17 +122,6 @@ impl MetadataStore {
         let publish = self.has_unpublished().then_some(self.publish_at);
         publish.into_iter().chain(self.fetches.next_timeout()).min()
     }
-
-    /// Publishes coalesced changes, and replaces peers that do not reply.
-    pub(in crate::membership) fn handle_timeout(
-        &mut self,
-        context: &mut MembershipContext<'_>,
-        local: &mut LocalNode,
-        connections: &PeerConnections,
-    ) {
-        self.publish(context, local);
-        self.fetches.handle_timeout(context, connections);
-    }
 }
 
 // This node's own metadata.
@@ -164,7 +148,11 @@ impl MetadataStore {
 
     /// Issues a record for the newest metadata, at most once in a gossip interval. Gossip would
     /// only replace more frequent records in its queue.
-    fn publish(&mut self, context: &mut MembershipContext<'_>, local: &mut LocalNode) {
+    pub(in crate::membership) fn publish(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        local: &mut LocalNode,
+    ) {
         if !self.has_unpublished() || context.now < self.publish_at {
             return;
         }
@@ -197,7 +185,7 @@ impl MetadataStore {
     pub(in crate::membership) fn update_from(
         &mut self,
         context: &mut MembershipContext<'_>,
-        connections: &PeerConnections,
+        table: &PeerTable,
         source: &RecordSource,
         id: &MemberId,
         is_broadcast: bool,
@@ -206,7 +194,7 @@ impl MetadataStore {
             let sender = MemberId::new(&source.sender).unwrap_or_else(|_| id.clone());
             let is_broadcast = is_broadcast && source.is_gossip;
             self.fetches
-                .start(context, connections, fetch, sender, is_broadcast);
+                .start(context, table, fetch, sender, is_broadcast);
         }
     }
 
@@ -239,7 +227,7 @@ impl MetadataStore {
             return Some(MetadataFetch::new(member, known));
         }
         self.fetches.stop(id);
-        let removed = self.remove(id)?;
+        let removed = self.by_member.remove(id)?;
         context.report(Event::MetadataChanged {
             id: id.clone(),
             version: 0,
@@ -256,27 +244,19 @@ impl MetadataStore {
     /// Drops the metadata of a forgotten member.
     pub(in crate::membership) fn forget(&mut self, id: &MemberId) {
         self.stop_fetching(id);
-        self.remove(id);
-    }
-
-    fn remove(&mut self, id: &MemberId) -> Option<MetadataReplica> {
-        let replica = self.by_member.remove(id)?;
-        if self.by_digest.get(&replica.content.digest) == Some(id) {
-            self.by_digest.remove(&replica.content.digest);
-        }
-        Some(replica)
+        self.by_member.remove(id);
     }
 
     /// Shows content to the application. `record` is authentic, and commits to the content.
     fn install(
         &mut self,
         context: &mut MembershipContext<'_>,
-        connections: &PeerConnections,
+        table: &PeerTable,
         id: &MemberId,
         record: &RecordRef<'_>,
         mut content: VerifiedMetadata,
     ) {
-        let previous = self.remove(id);
+        let previous = self.by_member.remove(id);
         let keys = changed_keys(previous.as_ref(), &content.metadata.entries);
         let previous = previous.filter(|previous| previous.is_visible);
         if previous.as_ref().map(|it| stamp(&it.content)) != Some(record.metadata) {
@@ -289,8 +269,6 @@ impl MetadataStore {
         if let Some(previous) = previous {
             content.succeed(previous.content);
         }
-        let by_digest = self.by_digest.entry(content.digest);
-        by_digest.or_insert_with(|| id.clone());
         let replica = MetadataReplica {
             content,
             record: record.encoded.into(),
@@ -301,128 +279,58 @@ impl MetadataStore {
         self.by_member.insert(id.clone(), replica);
         let sender = self.fetches.stop(id);
         if let Some(fetch) = self.reconcile(context, id) {
-            let peers = connections.members().map(|(_, peer)| peer);
+            let peers = table.members().map(|(_, peer)| peer);
             let sender = sender.or_else(|| peers.choose(context.rng).cloned());
             let sender = sender.unwrap_or_else(|| id.clone());
-            self.fetches
-                .start(context, connections, fetch, sender, false);
+            self.fetches.start(context, table, fetch, sender, false);
         }
     }
 }
 
 // Requests of this node.
 impl MetadataStore {
-    /// Returns the next member to ask, if a connection to it is needed.
-    pub(in crate::membership) fn next_peer(
+    /// Asks members for missing metadata.
+    pub(in crate::membership) fn send_requests(
         &mut self,
         context: &mut MembershipContext<'_>,
-        connections: &PeerConnections,
-    ) -> Option<MemberId> {
-        while let Some(peer) = self.fetches.fetcher.next_peer(context.now, connections) {
-            if context.is_live(&peer) {
-                return Some(peer);
-            }
-            self.handle_unreachable(context, connections, &peer);
-        }
-        None
-    }
-
-    /// Asks the other end of a connection for missing metadata.
-    pub(in crate::membership) fn request(
-        &mut self,
-        context: &mut MembershipContext<'_>,
-        connections: &mut PeerConnections,
-        link: LinkId,
+        peers: &mut Peers,
     ) {
-        let keys = self.fetches.fetcher.request(context, connections, link);
-        if keys.is_empty() {
-            return;
-        }
-        let fetches = keys.iter().filter_map(|key| self.fetches.get(key));
-        // A joiner needs all entries of all members, and has their records already.
-        let is_first = |fetch: &MetadataFetch| fetch.base == 0 && fetch.attempts == 0;
-        let frame = if fetches.clone().all(is_first) {
-            Frame::WantMetadata(fetches.filter_map(|fetch| fetch.stamp.digest).collect())
-        } else {
-            let request = |fetch: &MetadataFetch| MetadataDeltaRequest {
-                id: fetch.owner.to_string(),
-                generation: fetch.generation.get(),
-                incarnation_min: fetch.incarnation_min,
-                base: fetch.base,
-            };
-            Frame::WantMetadataDelta(fetches.map(request).collect())
-        };
-        context.send(link, frame);
+        self.fetches.send_requests(context, peers);
     }
 
-    /// Handles a reply to `WantMetadata`, or a part of one. Returns `None` if it is invalid or this
-    /// node has sent no request.
+    /// Handles a part of a reply. Unusable deltas are ignored, because the member may be honest and
+    /// only outdated.
     pub(in crate::membership) fn receive(
         &mut self,
         context: &mut MembershipContext<'_>,
-        connections: &mut PeerConnections,
-        link: LinkId,
-        entries: Vec<SaltedMetadata>,
-        last: bool,
-    ) -> Option<()> {
-        connections.request(link, FetchableKind::Metadata)?;
-        for salted in entries {
-            let digest = Some(salted.digest());
-            let request = connections.request(link, FetchableKind::Metadata)?;
-            let found = request.digests.iter().find_map(|key| {
-                let fetch = self.fetches.get(key)?;
-                (fetch.stamp.digest == digest).then_some((*key, fetch))
-            });
-            // The owner may have died or restarted since the request.
-            let Some((key, fetch)) = found else {
-                continue;
-            };
-            let metadata = MemberMetadata {
-                version: fetch.stamp.version,
-                entries: Arc::new(salted.decode().ok()?),
-            };
-            // Deltas need the canonical encoding, so a commitment to another one is invalid.
-            let content = VerifiedMetadata::new(metadata, salted.salt());
-            if Some(content.digest) != digest {
-                return None;
+        table: &PeerTable,
+        identities: &mut IdentityVerifier,
+        request: &PendingRequest,
+        deltas: &[MetadataDelta],
+    ) -> Result<(), ProtocolViolation> {
+        for delta in deltas {
+            let record = decode_record(&delta.record).map_err(|_| ProtocolViolation)?;
+            if wanted(request).iter().all(|wanted| wanted.id != record.id) {
+                return Err(ProtocolViolation);
             }
-            request.digests.remove(&key);
-            request.deadline = context.deadline();
-            let (id, record) = (fetch.owner.clone(), Arc::clone(&fetch.record));
-            let record = decode_record(&record).expect("it was decoded before");
-            self.install(context, connections, &id, &record, content);
+            if let Some((id, content)) = self.verify(context, identities, &record, delta) {
+                self.install(context, table, &id, &record, content);
+            }
         }
-        self.finish_reply(context, connections, link, BTreeSet::new(), last);
-        Some(())
+        Ok(())
     }
 
-    /// Handles a reply to `WantMetadataDelta`, or a part of one. Returns `None` if it is invalid or
-    /// this node has not asked for it.
-    pub(in crate::membership) fn receive_deltas(
+    /// Asks other members for what a request has not brought. `has_replied` is false if the member
+    /// is unreachable or slow.
+    pub(in crate::membership) fn handle_miss(
         &mut self,
         context: &mut MembershipContext<'_>,
-        connections: &mut PeerConnections,
-        identities: &mut IdentityVerifier,
-        link: LinkId,
-        deltas: Vec<MetadataDelta>,
-        last: bool,
-    ) -> Option<()> {
-        connections.request(link, FetchableKind::Metadata)?;
-        let mut unusable = BTreeSet::new();
-        let is_valid = deltas.iter().try_for_each(|delta| {
-            let record = decode_record(&delta.record).ok()?;
-            let key = fetch_key(record.id);
-            let request = connections.request(link, FetchableKind::Metadata)?;
-            request.digests.take(&key)?;
-            request.deadline = context.deadline();
-            match self.verify(context, identities, &key, &record, delta) {
-                Some((id, content)) => self.install(context, connections, &id, &record, content),
-                None => drop(unusable.insert(key)),
-            }
-            Some(())
-        });
-        self.finish_reply(context, connections, link, unusable, last);
-        is_valid
+        table: &PeerTable,
+        request: &PendingRequest,
+        has_replied: bool,
+    ) {
+        self.fetches
+            .handle_miss(context, table, request, has_replied);
     }
 
     /// Returns the owner and the content of a delta, if it is newer than the replica and matches
@@ -431,11 +339,10 @@ impl MetadataStore {
         &mut self,
         context: &MembershipContext<'_>,
         identities: &mut IdentityVerifier,
-        key: &ContentDigest,
         record: &RecordRef<'_>,
         delta: &MetadataDelta,
     ) -> Option<(MemberId, VerifiedMetadata)> {
-        let fetch = self.fetches.get(key)?;
+        let fetch = self.fetches.get(record.id)?;
         let id = fetch.owner.clone();
         let is_newer =
             record.generation == fetch.generation && record.incarnation >= fetch.incarnation_min;
@@ -446,92 +353,29 @@ impl MetadataStore {
         let content = VerifiedMetadata::from_delta(base, delta, record.metadata.version);
         let content = content.filter(|content| stamp(content) == record.metadata);
         if content.is_none() {
-            self.fetches.drop_base(key);
+            self.fetches.drop_base(&id);
         }
         Some((id, content?))
-    }
-
-    /// Asks again for the unusable contents of a reply. After its last part, also asks again for
-    /// those that it did not have.
-    fn finish_reply(
-        &mut self,
-        context: &mut MembershipContext<'_>,
-        connections: &mut PeerConnections,
-        link: LinkId,
-        mut missing: BTreeSet<ContentDigest>,
-        last: bool,
-    ) {
-        if last {
-            missing.extend(connections.finish_request(link, FetchableKind::Metadata));
-        }
-        let missing = self.fetches.fetcher.record_miss(missing);
-        self.fetches.retry(context, connections, missing, true);
-    }
-
-    /// Asks another member, because this one cannot be reached.
-    pub(in crate::membership) fn handle_unreachable(
-        &mut self,
-        context: &mut MembershipContext<'_>,
-        connections: &PeerConnections,
-        peer: &MemberId,
-    ) {
-        let missing = self.fetches.fetcher.fail_dial(peer);
-        self.fetches.retry(context, connections, missing, false);
-    }
-
-    /// Asks another member, because the connection of a request has ended.
-    pub(in crate::membership) fn retry(
-        &mut self,
-        context: &mut MembershipContext<'_>,
-        connections: &PeerConnections,
-        missing: BTreeSet<ContentDigest>,
-    ) {
-        let missing = self.fetches.fetcher.record_miss(missing);
-        self.fetches.retry(context, connections, missing, false);
     }
 }
 
 // Requests of other members.
 impl MetadataStore {
-    /// Sends the requested metadata that this node has, each content once.
+    /// Sends a delta for each member of which this node has a newer version, each member once.
     pub(in crate::membership) fn handle_request(
         &self,
         context: &mut MembershipContext<'_>,
-        link: LinkId,
-        digests: &[MetadataDigest],
-    ) {
-        let mut seen = BTreeSet::new();
-        let contents = digests
-            .iter()
-            .filter(|digest| seen.insert(**digest))
-            .filter_map(|digest| {
-                let own = self.published.as_ref().filter(|own| own.digest == *digest);
-                own.or_else(|| Some(&self.visible(self.by_digest.get(digest)?)?.content))
-            })
-            .map(VerifiedMetadata::salted);
-        const { assert!(METADATA_LEN_MAX < PAGE_LEN_MAX) };
-        let frame = |entries, last| Frame::Metadata { entries, last };
-        for frame in paginate(contents.collect(), SaltedMetadata::encoded_len, frame) {
-            context.send(link, frame);
-        }
-    }
-
-    /// Sends a delta for each member of which this node has a newer version, each member once.
-    pub(in crate::membership) fn handle_delta_request(
-        &self,
-        context: &mut MembershipContext<'_>,
-        link: LinkId,
+        reply_to: ReplyTo,
         requests: &[MetadataDeltaRequest],
     ) {
         let mut seen = BTreeSet::new();
         let deltas = requests
             .iter()
             .filter(|request| seen.insert(&request.id))
-            .filter_map(|request| self.delta(context, request));
-        let frame = |deltas, last| Frame::MetadataDelta { deltas, last };
-        for frame in paginate(deltas.collect(), MetadataDelta::encoded_len, frame) {
-            context.send(link, frame);
-        }
+            .filter_map(|request| self.delta(context, request))
+            .collect();
+        const { assert!(METADATA_LEN_MAX < PAGE_LEN_MAX) };
+        reply_to.send_list(context, deltas, MetadataDelta::encoded_len, Reply::Metadata);
     }
 
     fn delta(

@@ -4,6 +4,9 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use crate::membership::context::MembershipContext;
+use crate::membership::output::{Event, MembershipOutput};
+use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
@@ -41,7 +44,7 @@ impl FailedHandshake {
     /// Returns whether the refusal is a normal part of the protocol, so that it need not be
     /// reported. One node has closed a connection regularly, is leaving, or does not know the other
     /// yet, which then joins.
-    pub(super) const fn is_routine(&self) -> bool {
+    const fn is_routine(&self) -> bool {
         matches!(
             self.code,
             RefusalCode::ConnectionClosed | RefusalCode::JoinFirst | RefusalCode::Leaving
@@ -51,21 +54,37 @@ impl FailedHandshake {
 
 /// Refusals by code.
 #[derive(Debug, Default)]
-pub(super) struct RefusalCounters(BTreeMap<RefusalCode, RefusalStats>);
+pub(in crate::membership) struct RefusalCounters(BTreeMap<RefusalCode, RefusalStats>);
 
 impl RefusalCounters {
-    pub(super) fn record(
+    /// Counts a refusal. Unless it is routine, reports it with the output that `to_output` creates.
+    pub(in crate::membership) fn record(
         &mut self,
-        now: Timestamp,
-        code: RefusalCode,
-        peer: SocketAddr,
-        correlation: Option<CorrelationId>,
+        context: &mut MembershipContext<'_>,
+        refused: FailedHandshake,
+        id: Option<MemberId>,
+        to_output: Option<fn(Event) -> MembershipOutput>,
     ) {
+        let FailedHandshake {
+            peer,
+            code,
+            by_us,
+            correlation,
+        } = refused;
+        if let Some(to_output) = to_output.filter(|_| !refused.is_routine()) {
+            context.emit(to_output(Event::Refused {
+                peer,
+                id,
+                code,
+                by_us,
+                correlation,
+            }));
+        }
         let fresh = RefusalStats {
             code,
             count: 0,
             last_peer: peer,
-            last_at: now,
+            last_at: context.now,
             last_correlation: correlation,
         };
         let refusal = self.0.entry(code).or_insert(fresh);
@@ -76,7 +95,7 @@ impl RefusalCounters {
     }
 
     /// Returns one entry for each code that has occurred, in the order of the codes.
-    pub(super) fn list(&self) -> Vec<RefusalStats> {
+    pub(in crate::membership) fn list(&self) -> Vec<RefusalStats> {
         self.0.values().copied().collect()
     }
 }

@@ -8,13 +8,14 @@
 //!                                                                └─> Close
 //! ```
 //!
-//! [`PeerConnections`] still has an entry for it, and closes it when the other end is no longer a
+//! [`PeerTable`] still has an entry for it, and closes it when the other end is no longer a
 //! live member. This happens when the member dies, leaves or starts a new generation, when this
 //! node stops trusting it, or when its certificate expires (`docs/reference/protocol.md`, "Message
 //! connections").
 
-use super::{LinkUsage, MembershipContext, PeerConnections};
+use super::table::{LinkUsage, PeerTable};
 use crate::admission::{LinkId, PeerInfo};
+use crate::membership::context::MembershipContext;
 use crate::membership::output::MembershipOutput;
 use phalanx_gossip::member::{Generation, MemberId};
 use phalanx_gossip::wire::frame::Frame;
@@ -44,7 +45,7 @@ pub enum ConnectError {
     TooMany,
 }
 
-impl PeerConnections {
+impl PeerTable {
     /// Dials a live member for messages.
     pub(in crate::membership) fn connect(
         &mut self,
@@ -58,12 +59,26 @@ impl PeerConnections {
             return Err(ConnectError::TooMany);
         }
         let addr = self
-            .dials
             .reserve_dial(context, id)
             .ok_or(ConnectError::AddressNotValidated)?;
         let link = context.admission.dial_for_messages(context.now, id, addr);
-        self.dials.start_for_messages(id, link);
+        self.message_dials.insert(link, id.clone());
         Ok(link)
+    }
+
+    /// Returns the member of a dial for messages, unless an earlier dial to it is still running.
+    pub(in crate::membership) fn first_message_dial(&self, link: LinkId) -> Option<&MemberId> {
+        let id = self.message_dials.get(&link)?;
+        (self.message_dials_len(id) == 1).then_some(id)
+    }
+
+    /// Ends a dial for messages. Returns whether there was one.
+    pub(in crate::membership) fn finish_message_dial(&mut self, link: LinkId) -> bool {
+        self.message_dials.remove(&link).is_some()
+    }
+
+    fn message_dials_len(&self, id: &MemberId) -> usize {
+        self.message_dials.values().filter(|to| *to == id).count()
     }
 
     /// Hands a connection over to the driver, because both ends are authenticated.
@@ -75,7 +90,13 @@ impl PeerConnections {
         side: ConnectionSide,
         first: Option<Frame>,
     ) {
-        self.open(link, &peer.id, peer.generation, LinkUsage::Messages);
+        self.open(
+            context.now,
+            link,
+            &peer.id,
+            peer.generation,
+            LinkUsage::Messages,
+        );
         context.emit(MembershipOutput::HandOver {
             link,
             peer,
@@ -89,7 +110,7 @@ impl PeerConnections {
     pub(in crate::membership) fn messages_len(&self, id: &MemberId) -> usize {
         let open = self.with_member(id);
         let open = open.filter(|(_, open)| open.purpose == LinkUsage::Messages);
-        self.dials.for_messages_len(id) + open.count()
+        self.message_dials_len(id) + open.count()
     }
 
     /// Closes the message connections with generations of a member before this one.

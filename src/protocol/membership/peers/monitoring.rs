@@ -1,7 +1,7 @@
 //! The idle connections that a node keeps, to detect when the processes of members end.
 //!
 //! A node dials until it has [`MONITORED_MAX`] connections, and counts those that others have
-//! dialed too. Jobs may dial more. The node closes these when they are idle, but only until it has
+//! dialed too. Requests may dial more. The node closes these when they are idle, but only until it has
 //! as many dialed connections as it may need itself. So closing a connection never makes this node
 //! dial again, and a cluster at rest ends up with a fixed set of connections.
 
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use rand::seq::IteratorRandom;
 
-use super::{LinkUsage, PeerConnections};
+use super::table::{LinkUsage, PeerTable};
 use crate::admission::LinkId;
 use crate::membership::context::MembershipContext;
 use phalanx_gossip::member::MemberId;
@@ -18,7 +18,7 @@ use phalanx_gossip::swim::{Member, Swim};
 /// The number of members with which this node keeps an idle connection.
 const MONITORED_MAX: usize = 64;
 
-impl PeerConnections {
+impl PeerTable {
     /// Opens an idle connection with a member if the limit allows it. When it closes, the member's
     /// process has probably ended. With UDP, a cluster that is small enough keeps a second
     /// connection, on which this node sends no requests.
@@ -35,7 +35,7 @@ impl PeerConnections {
             _ => false,
         };
         if is_needed {
-            self.dial_without_job(context, id);
+            self.ensure_dialed(context, id);
         }
     }
 
@@ -68,7 +68,11 @@ impl PeerConnections {
 
     /// Closes one idle connection if this node has dialed more than it needs. Connections that
     /// replace datagrams do not count, because the next probe would dial again.
-    pub(in crate::membership) fn close_unneeded(&mut self, context: &mut MembershipContext<'_>) {
+    pub(in crate::membership) fn close_unneeded(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        is_used: impl Fn(LinkId) -> bool,
+    ) {
         let swim = &*context.swim;
         let dialed = || self.members().filter(|(link, _)| link.is_dialed());
         if swim.view().validated_len() <= MONITORED_MAX || dialed().count() <= MONITORED_MAX {
@@ -88,9 +92,9 @@ impl PeerConnections {
         };
         let idle_since = context.now - context.options.handshake_timeout;
         let open = &self.open[&link];
-        let is_idle = open.last_frame_at <= idle_since
+        let is_idle = open.received_at <= idle_since
             && matches!(open.purpose, LinkUsage::Member { last_used } if last_used <= idle_since);
-        if is_idle && !self.work.contains_key(&link) && !self.checks.contains_key(&link) {
+        if is_idle && !is_used(link) && !self.checks.contains_key(&link) {
             self.close(context, link, None);
         }
     }
@@ -127,7 +131,7 @@ mod tests {
     #[test]
     fn key_groups_share_monitored_connections() {
         let mut node = node(None);
-        let mut connections = PeerConnections::default();
+        let mut connections = PeerTable::default();
         // Offers connections with 100 members that have this key. Returns how many had room.
         let mut connect_group = |key: u8| {
             let mut count = 0;

@@ -5,7 +5,7 @@
 //! requester A          every member X                    every other member Y
 //!   |--- CheckPeers ----->|                                   |
 //!   |                     |==== TLS, hello, proof, Bye ======>|   neither end keeps anything
-//!   |<-- PeerCheckReport -|   the result of X's dial to each Y
+//!   |<-- PeerChecks ------|   the result of X's dial to each Y
 //! ```
 //!
 //! A dials the others too. Each connection tests both directions, because both ends verify each
@@ -19,11 +19,11 @@
 //! [`INBOUND_CHECKS_MAX`] members concurrently, and verifies certificates for up to
 //! [`CHAIN_VERIFICATIONS_MAX`]. Every check has a deadline.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::{ConnectionWork, PeerConnections};
+use super::peers::{PeerTable, Peers, ReplyTo, RequestId, RequestOwner};
 use crate::admission::{LinkId, VerifiedIdentity};
 use crate::membership::context::MembershipContext;
 use crate::membership::identities::ChainVerdict;
@@ -31,12 +31,12 @@ use crate::membership::output::{
     ChainToVerify, ChainVerificationId, MembershipOutput, PeerCheckReport,
 };
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::wire::frame::{Frame, PEER_CHECKS_MAX, PeerCheck, PeerCheckFailure};
+use phalanx_gossip::wire::frame::{PEER_CHECKS_MAX, PeerCheck, PeerCheckFailure, Reply, Request};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 /// The maximum number of members for which this node does connectivity checks concurrently.
-pub(in crate::membership) const INBOUND_CHECKS_MAX: usize = 4;
+pub(super) const INBOUND_CHECKS_MAX: usize = 4;
 /// The maximum number of members for which this node verifies certificates concurrently. The limit
 /// is high, because all members may get new certificates concurrently.
 const CHAIN_VERIFICATIONS_MAX: usize = 128;
@@ -75,41 +75,39 @@ pub enum ConnectivityCheckError {
 phalanx_time::debug_as_text! { ConnectivityCheckError; }
 
 /// The results of a member for all others, or the reason why it has none.
-type ConnectivityCheckReply = Result<Vec<PeerCheck>, PeerCheckFailure>;
+pub(super) type ConnectivityCheckReply = Result<Vec<PeerCheck>, PeerCheckFailure>;
 
 /// The connectivity check that this node has asked for, and those that it does for others. See the
 /// [module documentation](self).
 #[derive(Debug, Default)]
-pub(in crate::membership) struct ConnectivityCheck {
-    /// The last id that was assigned to a request, a dial or a chain.
+pub(super) struct ConnectivityCheck {
+    /// The last id that was assigned to a dial or a chain.
     last_id: u64,
     outbound: Option<OutboundConnectivityCheck>,
     /// The poll of members about the next certificate of this node.
     chain_poll: Option<OutboundConnectivityCheck>,
     inbound: BTreeMap<MemberId, InboundConnectivityCheck>,
-    /// The certificates that the driver verifies. Each has the connection for the reply, and the
-    /// request id.
-    chains: BTreeMap<ChainVerificationId, (LinkId, u64)>,
+    /// The certificates that the driver verifies.
+    chains: BTreeMap<ChainVerificationId, ReplyTo>,
 }
 
 /// The connectivity check that this node has asked for.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct OutboundConnectivityCheck {
-    request: u64,
-    /// The certificates to check, or `None` to test the connections.
-    chain: Option<Vec<Vec<u8>>>,
-    members: BTreeSet<MemberId>,
+    /// True if it checks certificates, and not the connections.
+    has_chain: bool,
+    /// The requests that have no outcome yet.
+    pending: BTreeMap<RequestId, MemberId>,
     replies: BTreeMap<MemberId, ConnectivityCheckReply>,
     /// The reasons why members did not respond.
     no_reply: BTreeMap<MemberId, RefusalCode>,
-    deadline: Timestamp,
 }
 
 /// The part of a connectivity check that this node does for a member or for itself.
 #[derive(Debug)]
 struct InboundConnectivityCheck {
-    /// The connection for the reply, and the request id. `None` if this node has asked.
-    reply_to: Option<(LinkId, u64)>,
+    /// `None` if this node itself has asked.
+    reply_to: Option<ReplyTo>,
     todo: VecDeque<(MemberId, SocketAddr)>,
     in_flight: BTreeMap<u64, MemberId>,
     results: Vec<PeerCheck>,
@@ -118,13 +116,13 @@ struct InboundConnectivityCheck {
 
 // Outbound checks.
 impl ConnectivityCheck {
-    /// Begins a connectivity check of all live members. Returns the request id and the members to
-    /// ask.
-    pub(in crate::membership) fn start(
+    /// Begins a connectivity check of all live members.
+    pub(super) fn start(
         &mut self,
-        context: &MembershipContext<'_>,
+        context: &mut MembershipContext<'_>,
+        peers: &mut Peers,
         chain: Option<Vec<Vec<u8>>>,
-    ) -> Result<(u64, Vec<MemberId>), ConnectivityCheckError> {
+    ) -> Result<(), ConnectivityCheckError> {
         let others = live_others(context);
         let count = others.len() + 1;
         if count > PEER_CHECKS_MAX {
@@ -134,149 +132,91 @@ impl ConnectivityCheck {
         if self.outbound.is_some() {
             return Err(ConnectivityCheckError::Busy);
         }
-        let request = self.next_id();
-        let own = &context.options.local.id;
         if chain.is_none() {
-            self.serve(context, own, None);
+            self.serve(context, &context.options.local.id, None);
         }
-        let others: Vec<_> = others.into_iter().map(|(id, _)| id).collect();
-        let own = chain.is_none().then(|| own.clone());
-        self.outbound = Some(OutboundConnectivityCheck {
-            request,
+        let others = others.into_iter().map(|(id, _)| id).collect();
+        self.outbound = Some(OutboundConnectivityCheck::start(
+            context,
+            peers,
             chain,
-            members: others.iter().cloned().chain(own).collect(),
-            replies: BTreeMap::new(),
-            no_reply: BTreeMap::new(),
-            deadline: context.now + CHECK_TIMEOUT,
-        });
-        Ok((request, others))
+            others,
+            CHECK_TIMEOUT,
+        ));
+        Ok(())
     }
 
-    /// Starts a poll of members about the next certificate of this node. Returns the request id.
-    pub(in crate::membership) fn start_chain_poll(
-        &mut self,
-        context: &MembershipContext<'_>,
-        chain: Vec<Vec<u8>>,
-        members: &[MemberId],
-    ) -> u64 {
-        let request = self.next_id();
-        self.chain_poll = Some(OutboundConnectivityCheck {
-            request,
-            chain: Some(chain),
-            members: members.iter().cloned().collect(),
-            replies: BTreeMap::new(),
-            no_reply: BTreeMap::new(),
-            deadline: context.now + VERDICT_TIMEOUT,
-        });
-        request
-    }
-
-    /// Returns the verdicts about the next certificate, if all members have replied or the poll has
-    /// timed out.
-    pub(in crate::membership) fn take_verdicts(
-        &mut self,
-        now: Timestamp,
-    ) -> Option<BTreeMap<MemberId, ChainVerdict>> {
-        let is_finished = |outbound: &mut OutboundConnectivityCheck| {
-            outbound.is_complete() || outbound.deadline <= now
-        };
-        let outbound = self.chain_poll.take_if(is_finished)?;
-        let verdict = |id: &MemberId| match (outbound.no_reply.get(id), outbound.replies.get(id)) {
-            (Some(code), _) => ChainVerdict::NoReply(*code),
-            (None, None) => ChainVerdict::NoReply(RefusalCode::HandshakeTimeout),
-            (None, Some(Err(fault))) if fault.code == RefusalCode::Busy => {
-                ChainVerdict::NoReply(RefusalCode::Busy)
-            }
-            (None, Some(Err(fault))) => ChainVerdict::Rejected(fault.clone()),
-            (None, Some(Ok(_))) => ChainVerdict::Trusted,
-        };
-        Some(
-            outbound
-                .members
-                .iter()
-                .map(|id| (id.clone(), verdict(id)))
-                .collect(),
-        )
-    }
-
-    fn find_outbound(&mut self, request: u64) -> Option<&mut OutboundConnectivityCheck> {
-        let outbound = self.outbound.iter_mut().chain(&mut self.chain_poll);
-        outbound
-            .into_iter()
-            .find(|outbound| outbound.request == request)
-    }
-
-    /// Sends a request to the member at the other end of a connection, if the request still needs
-    /// replies.
-    pub(in crate::membership) fn send_request(
+    /// Starts a poll of members about the next certificate of this node.
+    pub(super) fn start_chain_poll(
         &mut self,
         context: &mut MembershipContext<'_>,
-        connections: &mut PeerConnections,
-        link: LinkId,
-        request: u64,
+        peers: &mut Peers,
+        chain: Vec<Vec<u8>>,
+        members: Vec<MemberId>,
     ) {
-        let Some(outbound) = self.find_outbound(request) else {
+        self.chain_poll = Some(OutboundConnectivityCheck::start(
+            context,
+            peers,
+            Some(chain),
+            members,
+            VERDICT_TIMEOUT,
+        ));
+    }
+
+    /// Returns the verdicts about the next certificate, if all requests have their outcome.
+    pub(super) fn take_verdicts(&mut self) -> Option<BTreeMap<MemberId, ChainVerdict>> {
+        let poll = self.chain_poll.take_if(|poll| poll.pending.is_empty())?;
+        let verdict = |(id, reply): (MemberId, ConnectivityCheckReply)| {
+            let verdict = match (poll.no_reply.get(&id), reply) {
+                (Some(code), _) => ChainVerdict::NoReply(*code),
+                (None, Err(fault)) if fault.code == RefusalCode::Busy => {
+                    ChainVerdict::NoReply(fault.code)
+                }
+                (None, Err(fault)) => ChainVerdict::Rejected(fault),
+                (None, Ok(_)) => ChainVerdict::Trusted,
+            };
+            (id, verdict)
+        };
+        Some(poll.replies.into_iter().map(verdict).collect())
+    }
+
+    /// Handles a member's reply, or the reason why there is none.
+    pub(super) fn handle_outcome(
+        &mut self,
+        request: RequestId,
+        outcome: Result<ConnectivityCheckReply, RefusalCode>,
+    ) {
+        let mut checks = self.outbound.iter_mut().chain(&mut self.chain_poll);
+        // A newer poll may have replaced the one of this request.
+        let Some((from, check)) = checks.find_map(|it| Some((it.pending.remove(&request)?, it)))
+        else {
             return;
         };
-        connections.begin(link, ConnectionWork::PeerCheck(request));
-        let frame = match outbound.chain.clone() {
-            Some(chain) => Frame::VerifyChain { request, chain },
-            None => Frame::CheckPeers { request },
-        };
-        context.send(link, frame);
+        let reply = outcome.unwrap_or_else(|code| {
+            check.no_reply.insert(from.clone(), code);
+            let detail = match code {
+                RefusalCode::HandshakeTimeout => "it did not respond",
+                _ => "it could not be asked",
+            };
+            Err(PeerCheckFailure::new(code, detail))
+        });
+        check.replies.insert(from, reply);
     }
 
-    /// Handles a member's reply to a request.
-    pub(in crate::membership) fn receive(
-        &mut self,
-        from: &MemberId,
-        request: u64,
-        reply: ConnectivityCheckReply,
-    ) {
-        if let Some(outbound) = self.find_outbound(request)
-            && outbound.members.contains(from)
-        {
-            outbound.replies.entry(from.clone()).or_insert(reply);
-        }
-    }
-
-    /// Records the reason why a member will not answer a request.
-    pub(in crate::membership) fn handle_no_reply(
-        &mut self,
-        from: &MemberId,
-        request: u64,
-        fault: PeerCheckFailure,
-    ) {
-        if let Some(outbound) = self.find_outbound(request)
-            && !outbound.replies.contains_key(from)
-        {
-            outbound.no_reply.insert(from.clone(), fault.code);
-            self.receive(from, request, Err(fault));
-        }
-    }
-
-    /// Reports the result if all members have replied or the check has timed out.
+    /// Reports the result if all requests have their outcome, and this node has done its own part.
     fn finish(&mut self, context: &mut MembershipContext<'_>) {
-        let is_finished = |outbound: &mut OutboundConnectivityCheck| {
-            outbound.is_complete() || outbound.deadline <= context.now
-        };
-        let Some(mut outbound) = self.outbound.take_if(is_finished) else {
+        let own = &context.options.local.id;
+        let is_dialing = self.inbound.contains_key(own);
+        let Some(outbound) = self
+            .outbound
+            .take_if(|it| it.pending.is_empty() && !is_dialing)
+        else {
             return;
         };
-        let replies: BTreeMap<MemberId, ConnectivityCheckReply> = outbound
-            .members
-            .into_iter()
-            .map(|id| {
-                let reply = outbound.replies.remove(&id).unwrap_or_else(|| {
-                    let detail = "it did not respond";
-                    Err(PeerCheckFailure::new(RefusalCode::HandshakeTimeout, detail))
-                });
-                (id, reply)
-            })
-            .collect();
-        let reports = match outbound.chain {
-            Some(_) => verdicts(&context.options.local.id, replies),
-            None => matrix(&replies),
+        let reports = if outbound.has_chain {
+            verdicts(own, outbound.replies)
+        } else {
+            matrix(&outbound.replies)
         };
         context.emit(MembershipOutput::ConnectivityChecked(reports));
     }
@@ -285,30 +225,37 @@ impl ConnectivityCheck {
 // Inbound checks.
 impl ConnectivityCheck {
     /// Starts to dial all members, because a member has asked for that.
-    pub(in crate::membership) fn handle_check_peers(
+    pub(super) fn handle_check_peers(
         &mut self,
         context: &mut MembershipContext<'_>,
-        connections: &mut PeerConnections,
-        link: LinkId,
+        reply_to: ReplyTo,
         from: &MemberId,
-        request: u64,
     ) {
+        // The member has repeated its request on another connection.
+        if let Some(running) = self
+            .inbound
+            .get_mut(from)
+            .and_then(|it| it.reply_to.as_mut())
+            && running.id == reply_to.id
+        {
+            *running = reply_to;
+            return;
+        }
         if self.inbound.contains_key(from) || self.inbound.len() >= INBOUND_CHECKS_MAX {
             let fault = PeerCheckFailure::new(
                 RefusalCode::Busy,
                 "another connectivity check is running there",
             );
-            return send_reply(context, connections, link, request, Err(fault));
+            return send_reply(context, reply_to, Err(fault));
         }
-        connections.begin(link, ConnectionWork::InboundCheck);
-        self.serve(context, from, Some((link, request)));
+        self.serve(context, from, Some(reply_to));
     }
 
     fn serve(
         &mut self,
         context: &MembershipContext<'_>,
         requester: &MemberId,
-        reply_to: Option<(LinkId, u64)>,
+        reply_to: Option<ReplyTo>,
     ) {
         let mut todo = live_others(context);
         todo.truncate(PEER_CHECKS_MAX);
@@ -327,17 +274,14 @@ impl ConnectivityCheck {
         self.inbound.insert(requester.clone(), inbound);
     }
 
-    /// Cancels an inbound check, because its requester has disconnected.
-    pub(in crate::membership) fn abandon(&mut self, requester: &MemberId) {
-        self.inbound.remove(requester);
+    /// Cancels the work for a member whose connection has ended.
+    pub(super) fn handle_closed(&mut self, link: LinkId) {
+        self.inbound
+            .retain(|_, inbound| inbound.reply_to.is_none_or(|to| to.link != link));
     }
 
     /// Handles the result of dialing a member.
-    pub(in crate::membership) fn handle_checked(
-        &mut self,
-        check: u64,
-        failure: Option<PeerCheckFailure>,
-    ) {
+    pub(super) fn handle_checked(&mut self, check: u64, failure: Option<PeerCheckFailure>) {
         for inbound in self.inbound.values_mut() {
             if let Some(id) = inbound.in_flight.remove(&check) {
                 let id = id.to_string();
@@ -348,25 +292,23 @@ impl ConnectivityCheck {
     }
 
     /// Asks the driver to verify certificates that a member wants to present.
-    pub(in crate::membership) fn handle_verify_chain(
+    pub(super) fn handle_verify_chain(
         &mut self,
         context: &mut MembershipContext<'_>,
-        connections: &PeerConnections,
-        link: LinkId,
+        reply_to: ReplyTo,
         verified: Option<&VerifiedIdentity>,
-        request: u64,
         chain: Vec<Vec<u8>>,
     ) {
-        let is_duplicate = self.chains.values().any(|(on, _)| *on == link);
+        let is_duplicate = self.chains.values().any(|to| to.link == reply_to.link);
         let is_busy = is_duplicate || self.chains.len() >= CHAIN_VERIFICATIONS_MAX;
         let Some(verified) = verified.filter(|_| !is_busy) else {
             let fault =
                 PeerCheckFailure::new(RefusalCode::Busy, "it is checking other certificates");
-            return send_reply(context, connections, link, request, Err(fault));
+            return send_reply(context, reply_to, Err(fault));
         };
         let to_verify = ChainToVerify::new(verified, chain);
         let id = ChainVerificationId(self.next_id());
-        self.chains.insert(id, (link, request));
+        self.chains.insert(id, reply_to);
         context.emit(MembershipOutput::VerifyChain {
             id,
             chain: to_verify,
@@ -374,21 +316,17 @@ impl ConnectivityCheck {
     }
 
     /// Sends the result of the driver to the member that has asked.
-    pub(in crate::membership) fn handle_chain_verified(
+    pub(super) fn handle_chain_verified(
         &mut self,
         context: &mut MembershipContext<'_>,
-        connections: &PeerConnections,
+        table: &PeerTable,
         id: ChainVerificationId,
         fault: Option<PeerCheckFailure>,
     ) {
-        if let Some((link, request)) = self.chains.remove(&id) {
-            send_reply(
-                context,
-                connections,
-                link,
-                request,
-                fault.map_or(Ok(Vec::new()), Err),
-            );
+        if let Some(reply_to) = self.chains.remove(&id)
+            && table.peer(reply_to.link).is_some()
+        {
+            send_reply(context, reply_to, fault.map_or(Ok(Vec::new()), Err));
         }
     }
 }
@@ -396,17 +334,13 @@ impl ConnectivityCheck {
 // Progress.
 impl ConnectivityCheck {
     /// Dials further members up to the limit, and sends or reports complete results.
-    pub(in crate::membership) fn advance(
-        &mut self,
-        context: &mut MembershipContext<'_>,
-        connections: &mut PeerConnections,
-    ) {
+    pub(super) fn advance(&mut self, context: &mut MembershipContext<'_>, table: &mut PeerTable) {
         if self.inbound.is_empty() && self.outbound.is_none() {
             return;
         }
         let requesters: Vec<MemberId> = self.inbound.keys().cloned().collect();
         for requester in requesters {
-            self.advance_for(context, connections, &requester);
+            self.advance_for(context, table, &requester);
         }
         self.finish(context);
     }
@@ -414,7 +348,7 @@ impl ConnectivityCheck {
     fn advance_for(
         &mut self,
         context: &mut MembershipContext<'_>,
-        connections: &mut PeerConnections,
+        table: &mut PeerTable,
         requester: &MemberId,
     ) {
         let Some(inbound) = self.inbound.get_mut(requester) else {
@@ -425,7 +359,7 @@ impl ConnectivityCheck {
             let Some((id, _)) = inbound.todo.pop_front() else {
                 break;
             };
-            let Some(addr) = connections.dials.reserve_dial(context, &id) else {
+            let Some(addr) = table.reserve_dial(context, &id) else {
                 let fault = PeerCheckFailure::new(
                     RefusalCode::Unreachable,
                     "nothing has responded at its address so far",
@@ -447,13 +381,10 @@ impl ConnectivityCheck {
         let inbound = self.inbound.remove(requester).expect("just seen");
         let to = inbound.reply_to;
         let results = inbound.finish();
-        match (to, &self.outbound) {
-            (Some((link, request)), _) => {
-                connections.finish(link, |work| matches!(work, ConnectionWork::InboundCheck));
-                send_reply(context, connections, link, request, Ok(results));
-            }
-            (None, Some(outbound)) => self.receive(requester, outbound.request, Ok(results)),
-            (None, None) => {}
+        if let Some(reply_to) = to {
+            send_reply(context, reply_to, Ok(results));
+        } else if let Some(outbound) = &mut self.outbound {
+            outbound.replies.insert(requester.clone(), Ok(results));
         }
     }
 
@@ -462,18 +393,35 @@ impl ConnectivityCheck {
         self.last_id
     }
 
-    pub(in crate::membership) fn next_timeout(&self) -> Option<Timestamp> {
-        let inbound = self.inbound.values().map(|inbound| inbound.deadline);
-        let outbound = self.outbound.iter().chain(&self.chain_poll);
-        inbound
-            .chain(outbound.map(|outbound| outbound.deadline))
-            .min()
+    pub(super) fn next_timeout(&self) -> Option<Timestamp> {
+        self.inbound.values().map(|inbound| inbound.deadline).min()
     }
 }
 
 impl OutboundConnectivityCheck {
-    fn is_complete(&self) -> bool {
-        self.replies.len() == self.members.len()
+    /// Asks members to check a chain, or else their connections.
+    fn start(
+        context: &mut MembershipContext<'_>,
+        peers: &mut Peers,
+        chain: Option<Vec<Vec<u8>>>,
+        members: Vec<MemberId>,
+        timeout: Duration,
+    ) -> Self {
+        let has_chain = chain.is_some();
+        let body = chain.map_or(Request::CheckPeers, Request::VerifyChain);
+        let deadline = context.now + timeout;
+        let ask = |id: MemberId| {
+            let owner = RequestOwner::Connectivity;
+            (
+                peers.request(context, &id, owner, body.clone(), deadline),
+                id,
+            )
+        };
+        Self {
+            has_chain,
+            pending: members.into_iter().map(ask).collect(),
+            ..Self::default()
+        }
     }
 }
 
@@ -505,26 +453,12 @@ fn live_others(context: &MembershipContext<'_>) -> Vec<(MemberId, SocketAddr)> {
     others
 }
 
-/// Answers a request on the connection on which it arrived, if that is still open.
-fn send_reply(
-    context: &mut MembershipContext<'_>,
-    connections: &PeerConnections,
-    link: LinkId,
-    request: u64,
-    reply: ConnectivityCheckReply,
-) {
-    if connections.peer(link).is_some() {
-        let (failure, results) = match reply {
-            Ok(results) => (None, results),
-            Err(failure) => (Some(failure), Vec::new()),
-        };
-        let frame = Frame::PeerCheckReport {
-            request,
-            failure,
-            checks: results,
-        };
-        context.send(link, frame);
-    }
+fn send_reply(context: &mut MembershipContext<'_>, to: ReplyTo, reply: ConnectivityCheckReply) {
+    let (failure, checks) = match reply {
+        Ok(checks) => (None, checks),
+        Err(failure) => (Some(failure), Vec::new()),
+    };
+    to.send(context, Reply::PeerChecks { failure, checks });
 }
 
 /// Returns the replies of the members about certificates of `own`.

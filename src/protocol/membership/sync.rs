@@ -1,0 +1,254 @@
+//! Push-pull syncs (anti-entropy). Two members compare their views, and each sends the entries that
+//! the other lacks. A sync consists of two requests, and the responder keeps no state.
+//!
+//! ```text
+//! initiator                              responder
+//!    |---- Sync{key ids, view hash} ------->|
+//!    |<--- Keyring -------------------------|   if the keys differ; the initiator sends its own
+//!    |<--- Same ----------------------------|   the end, or
+//!    |<--- Digest ... Digest(last) ---------|
+//!    |---- WantMembers, Page ... ---------->|   what the initiator lacks; what the responder lacks
+//!    |<--- Members ... Members(last) -------|
+//! ```
+//!
+//! Each end merges every page when it arrives, also without a sync. If its own view supersedes an
+//! entry, it replies with its own entry as a correction. Versions only increase, so the exchange of
+//! corrections ends.
+
+use std::collections::BTreeMap;
+
+use super::context::MembershipContext;
+use super::peers::{
+    Peers, PendingRequest, ProtocolViolation, ReplyTo, RequestId, RequestOwner, paginate,
+};
+use crate::admission::LinkId;
+use phalanx_gossip::member::MemberId;
+use phalanx_gossip::swim::{MEMBERS_MAX, UNTRUSTED_MAX};
+use phalanx_gossip::wire::frame::{DigestEntry, Frame, Reply, Request, SyncPageEntry};
+
+/// The number of running syncs from which on differing views start no further one.
+pub(super) const SYNCS_MAX: usize = 4;
+/// The maximum number of digest entries in one sync. A digest has its sender, the live members, and
+/// the members that its sender does not trust.
+pub(super) const DIGEST_ENTRIES_MAX: usize = 1 + MEMBERS_MAX + UNTRUSTED_MAX;
+/// The maximum number of entries of incomplete digests, in all syncs together. A digest that fits
+/// into one frame is never stored, so this limit concerns only clusters with more than 10,000
+/// members.
+const DIGEST_BUDGET: usize = 8 * DIGEST_ENTRIES_MAX;
+/// An upper limit for the length of a digest entry, in bytes.
+pub(super) const DIGEST_ENTRY_LEN_MAX: usize = 9 + 9 + 5;
+
+/// Counters of the syncs that this node has started, since its start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SyncStats {
+    /// Syncs that were completed.
+    pub completed: u64,
+    /// Syncs that ended early, made no progress or found no connection.
+    pub failed: u64,
+}
+
+/// The replies to the syncs that this node has started.
+#[derive(Debug, Default)]
+pub(super) struct Syncs {
+    /// The digests of which further parts will follow.
+    digests: BTreeMap<RequestId, Vec<DigestEntry>>,
+    pub(super) stats: SyncStats,
+}
+
+/// Starts a sync with a member, unless one runs. Returns whether it did. `key_ids` names the gossip
+/// keys of this node.
+pub(super) fn start(
+    context: &mut MembershipContext<'_>,
+    peers: &mut Peers,
+    key_ids: Vec<u64>,
+    with: &MemberId,
+) -> bool {
+    let is_running = peers
+        .requests
+        .peers(RequestOwner::Sync)
+        .any(|peer| peer == with);
+    // Every node that has met another member has an origin.
+    let Some(origin) = context.admission.origin().filter(|_| !is_running) else {
+        return false;
+    };
+    let view = context.swim.view().hash();
+    let request = Request::Sync {
+        key_ids,
+        view,
+        origin,
+    };
+    peers.request(
+        context,
+        with,
+        RequestOwner::Sync,
+        request,
+        context.deadline(),
+    );
+    true
+}
+
+impl Syncs {
+    /// Handles a part of a digest. After the last one, the two ends exchange what they lack.
+    pub(super) fn receive_digest(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        peers: &mut Peers,
+        link: LinkId,
+        request: RequestId,
+        entries: Vec<DigestEntry>,
+        last: bool,
+    ) -> Result<(), ProtocolViolation> {
+        let mut digest = self.digests.remove(&request).unwrap_or_default();
+        digest.extend(entries);
+        let stored: usize = self.digests.values().map(Vec::len).sum();
+        if digest.len() > DIGEST_ENTRIES_MAX || !last && stored + digest.len() > DIGEST_BUDGET {
+            return Err(ProtocolViolation);
+        }
+        if last {
+            let diff = context.swim.view().compare(&digest);
+            peers.request_on(
+                context,
+                link,
+                RequestOwner::Sync,
+                Request::WantMembers(diff.want),
+            );
+            send_pages(context, link, diff.give);
+        } else {
+            self.digests.insert(request, digest);
+        }
+        Ok(())
+    }
+
+    /// Counts a sync after which both ends have each other's view.
+    pub(super) fn handle_done(&mut self, request: RequestId) {
+        self.digests.remove(&request);
+        self.stats.completed += 1;
+    }
+
+    pub(super) fn handle_failure(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        request: &PendingRequest,
+    ) {
+        self.digests.remove(&request.id);
+        self.stats.failed += 1;
+        context.swim.handle_sync_failed(&request.peer);
+    }
+}
+
+/// Answers the first request of a sync. If the views differ, the reply is this node's digest.
+pub(super) fn reply_to_sync(context: &mut MembershipContext<'_>, to: ReplyTo, view: u64) {
+    if view == context.swim.view().hash() {
+        return to.send(context, Reply::Same);
+    }
+    let digest = context.swim.view().digest();
+    to.send_list(context, digest, |_| DIGEST_ENTRY_LEN_MAX, Reply::Digest);
+}
+
+/// Answers the second request of a sync.
+pub(super) fn reply_with_members(context: &mut MembershipContext<'_>, to: ReplyTo, ids: &[u64]) {
+    let entries = context.swim.view().pages_for(ids);
+    to.send_list(context, entries, entry_len, Reply::Members);
+}
+
+/// Sends entries of this node's view in pages.
+pub(super) fn send_pages(
+    context: &mut MembershipContext<'_>,
+    link: LinkId,
+    entries: Vec<SyncPageEntry>,
+) {
+    for page in pages(entries) {
+        context.send(link, page);
+    }
+}
+
+/// Distributes a part of the view over pages.
+pub(super) fn pages(entries: Vec<SyncPageEntry>) -> Vec<Frame> {
+    paginate(entries, entry_len, |entries, last| Frame::Page {
+        entries,
+        last,
+    })
+}
+
+/// Returns an upper limit for the length of an entry, in bytes.
+const fn entry_len(entry: &SyncPageEntry) -> usize {
+    entry.record.len() + 12
+}
+
+/// Entries that supersede those in the pages of a peer. There is only the latest one for each
+/// member, because a peer can repeat an outdated record any number of times.
+#[derive(Debug, Default)]
+pub(super) struct SyncCorrections(BTreeMap<String, SyncPageEntry>);
+
+impl SyncCorrections {
+    pub(super) fn extend(&mut self, entries: Vec<SyncPageEntry>) {
+        for entry in entries {
+            if let Ok(id) = entry.record().map(|record| record.id.to_owned()) {
+                self.0.insert(id, entry);
+            }
+        }
+    }
+
+    pub(super) fn into_entries(self) -> Vec<SyncPageEntry> {
+        self.0.into_values().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::membership::tests::{NOW, node};
+    use phalanx_gossip::wire::frame::PAGE_LEN_MAX;
+
+    #[test]
+    fn partially_received_sync_digests_share_one_memory_limit() {
+        let mut node = node(None);
+        let (mut context, parts) = node.split();
+        let entry = DigestEntry {
+            id: 0,
+            generation: 0,
+            incarnation: 0,
+        };
+        let mut receive = |n, last| {
+            let (link, peers) = (LinkId::accepted(n), &mut parts.peers);
+            let id = MemberId::new(&n.to_string()).unwrap();
+            peers.table.open_member(NOW, link, &id, Default::default());
+            let request = peers.request_on(&mut context, link, RequestOwner::Sync, Request::Ping);
+            let entries = vec![entry; DIGEST_ENTRIES_MAX];
+            parts
+                .syncs
+                .receive_digest(&mut context, peers, link, request, entries, last)
+        };
+        assert!((0..8).all(|n| receive(n, false).is_ok()));
+        assert_eq!(receive(8, false), Err(ProtocolViolation));
+        assert_eq!(receive(9, true), Ok(()));
+    }
+
+    #[test]
+    fn pagination_splits_entries_and_marks_last_frame() {
+        let entry = SyncPageEntry {
+            record: vec![7; 1_000],
+            accusation: None,
+        };
+        let frames = pages(vec![entry; 600]);
+        assert_eq!(frames.len(), 3);
+        let lasts: Vec<_> = frames
+            .iter()
+            .map(|page| matches!(page, Frame::Page { last: true, .. }))
+            .collect();
+        assert_eq!(lasts, [false, false, true]);
+        assert!(
+            frames
+                .iter()
+                .all(|page| page.encode().unwrap().len() <= PAGE_LEN_MAX + 64)
+        );
+        assert_eq!(
+            pages(Vec::new()),
+            [Frame::Page {
+                entries: Vec::new(),
+                last: true
+            }]
+        );
+    }
+}
