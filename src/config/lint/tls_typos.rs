@@ -57,7 +57,14 @@ const USER_SECURITY_SECTIONS: [&str; 3] = [
 ];
 /// In those sections, only names that begin with these words are about TLS.
 const PEER_CHECK_WORDS: [&str; 8] = [
-    "allowed", "authclients", "cert", "client", "endpoint", "mutual", "timeout", "verif",
+    "allowed",
+    "authclients",
+    "cert",
+    "client",
+    "endpoint",
+    "mutual",
+    "timeout",
+    "verif",
 ];
 /// Sections of Camunda's other programs in the same file.
 const APPLICATION_SECTIONS: [&str; 14] = [
@@ -178,7 +185,8 @@ fn setting_in_other_section(
         let is_ours = !source.is_variable() || has_brand(&word);
         let is_for_nodes = is_plain(block) && block.iter().any(is_node);
         // Zeebe's clients have `secure` and `plaintext` in the names of their variables.
-        let is_shared = USER_SECURITY_SECTIONS.contains(&&*word) || has_affix(&parts[end], &["secure", "plain"]);
+        let is_shared = USER_SECURITY_SECTIONS.contains(&&*word)
+            || has_affix(&parts[end], &["secure", "plain"]);
         let plain_len = (end..=parts.len()).rfind(|len| is_plain(&parts[..*len]));
         let rest = parts[plain_len.unwrap_or(end)..].concat();
         let checks_peers = PEER_CHECK_WORDS.iter().any(|word| rest.starts_with(word));

@@ -185,7 +185,10 @@ fn tls_settings_of_any_product_prevent_startup() {
         verification_mode endpoint.identification.algorithm allowed-cn timeout";
     for (names, sections) in [
         (files, "zeebe.broker camunda.security"),
-        (checks, "zeebe.tls camunda.security other.ssl other.security"),
+        (
+            checks,
+            "zeebe.tls camunda.security other.ssl other.security",
+        ),
     ] {
         for name in names.split(' ') {
             for section in sections.split(' ') {

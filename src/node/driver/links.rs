@@ -55,6 +55,7 @@ impl Driver {
         let _entered = span.enter();
         match event {
             LinkEvent::Frame(frame) => self.handle_frame(id, frame),
+            LinkEvent::PartialFrame => self.feed(|core, now| core.handle_partial_frame(now, id)),
             LinkEvent::Closed(error) => {
                 tracing::debug!(link = %id, error = %ErrorChain(&error), "a link has ended");
                 let change = match error.source.as_ref().map(io::Error::kind) {

@@ -20,7 +20,7 @@ use crate::DEFAULT_CLUSTER;
 use phalanx_gossip::member::{ClusterOrigin, IdentityDigest, ProtocolRange};
 use phalanx_gossip::swim::Member;
 use phalanx_gossip::wire::frame::{
-    DigestEntry, Frame, SyncPageEntry, WireAccusationKind, WireKey, WireKeyring,
+    DigestEntry, Frame, Reply, Request, SyncPageEntry, WireAccusationKind, WireKey, WireKeyring,
 };
 use phalanx_gossip::wire::hello::{Hello, IdentityClaims, JoinId, LinkPurpose, SignedIdentity};
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -156,26 +156,26 @@ impl FrameForger {
         };
         let hello = |purpose| self.hello(&member, &identity, purpose);
         let view = forger.rng.random();
+        let ask = |request| Frame::Request { id: 1, request };
+        let answer = |reply| Frame::Reply {
+            id: 1,
+            last: true,
+            reply,
+        };
         let mut each = vec![
             body.clone(),
             Frame::Bye,
-            Frame::Digest {
-                entries: vec![DigestEntry {
-                    id: view,
-                    generation: 1,
-                    incarnation: 1,
-                }],
-                last: true,
-            },
+            answer(Reply::Digest(vec![DigestEntry {
+                id: view,
+                generation: 1,
+                incarnation: 1,
+            }])),
             hello(LinkPurpose::Join),
             hello(LinkPurpose::Member),
             hello(LinkPurpose::DialBack(join)),
             hello(LinkPurpose::Messages),
             Frame::Identity(identity.clone()),
-            Frame::Identities {
-                entries: vec![identity.clone()],
-                last: true,
-            },
+            answer(Reply::Identities(vec![identity.clone()])),
             Frame::JoinAccept {
                 join,
                 ring: ring(),
@@ -196,22 +196,24 @@ impl FrameForger {
             },
             Frame::Keys(ring()),
             page.clone(),
-            Frame::Probe { probe: 1, view },
-            Frame::ProbeAck { probe: 1, view },
+            ask(Request::Ping),
+            answer(Reply::Ack { view }),
             Frame::Ready,
             Frame::Refused {
                 code: RefusalCode::MemberIdInUse,
                 after_ms: 0,
             },
-            Frame::Same,
-            Frame::Sync {
+            answer(Reply::Same),
+            answer(Reply::Keyring(ring())),
+            answer(Reply::Members(entries())),
+            ask(Request::Sync {
                 key_ids: vec![1],
                 view,
                 origin: ClusterOrigin([1; 16]),
-            },
-            Frame::Want(vec![view]),
+            }),
+            ask(Request::WantMembers(vec![view])),
             Frame::WantIdentity,
-            Frame::WantIdentities(vec![IdentityDigest([1; 16])]),
+            ask(Request::WantIdentities(vec![IdentityDigest([1; 16])])),
         ];
         let purposes = [
             LinkPurpose::Join,

@@ -24,7 +24,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -51,6 +51,9 @@ pub enum LinkEvent {
     Closed(LinkError),
     /// A frame has arrived.
     Frame(Frame),
+    /// A part of a frame has arrived from an authenticated peer. So the link works, even if it is
+    /// too slow to deliver a whole frame in the stall timeout.
+    PartialFrame,
 }
 
 /// The reason why a frame was not queued. Close the link.
@@ -220,8 +223,10 @@ async fn read_frames<Id: Copy>(
     events: &mpsc::Sender<(Id, LinkEvent)>,
 ) -> LinkError {
     let mut read = 0;
+    // A full queue is no reason to wait, because the next part is reported too.
+    let report_part = || drop(events.try_send((id, LinkEvent::PartialFrame)));
     loop {
-        let frame = match read_frame(reader, shared, &mut read).await {
+        let frame = match read_frame(reader, shared, &mut read, report_part).await {
             Ok(frame) => frame,
             Err(error) => return error,
         };
@@ -241,6 +246,7 @@ async fn read_frame(
     reader: &mut BufReader<ReadHalf<BoxedStream>>,
     shared: &LinkShared,
     read: &mut usize,
+    report_part: impl Fn(),
 ) -> Result<Frame, LinkError> {
     let mut header = [0; FRAME_HEADER_LEN];
     reader.read_exact(&mut header).await.map_err(io_failure)?;
@@ -250,13 +256,18 @@ async fn read_frame(
         return Err(RefusalCode::ProtocolViolation.into());
     }
     let mut payload = Vec::new();
-    reader
-        .take(header.len as u64)
-        .read_to_end(&mut payload)
-        .await
-        .map_err(io_failure)?;
-    if payload.len() < header.len {
-        return Err(io_failure(io::ErrorKind::UnexpectedEof.into()));
+    let mut rest = reader.take(header.len as u64);
+    while payload.len() < header.len {
+        let part = rest.fill_buf().await.map_err(io_failure)?;
+        let len = part.len();
+        if len == 0 {
+            return Err(io_failure(io::ErrorKind::UnexpectedEof.into()));
+        }
+        payload.extend_from_slice(part);
+        rest.consume(len);
+        if payload.len() < header.len && shared.is_authenticated.load(Ordering::Relaxed) {
+            report_part();
+        }
     }
     Frame::decode(header, &payload).map_err(violation)
 }

@@ -24,7 +24,7 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::DEFAULT_RELOAD_INTERVAL;
 use phalanx_node::security::rotation::CertRotation;
 use phalanx_protocol::admission::LinkChange;
-use phalanx_protocol::membership::{Membership, MembershipOutput};
+use phalanx_protocol::membership::Membership;
 use phalanx_time::Timestamp;
 use phalanx_trust::TlsContext;
 

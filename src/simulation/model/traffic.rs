@@ -2,7 +2,7 @@
 //! compare them with budgets.
 
 use phalanx_gossip::wire::datagram;
-use phalanx_gossip::wire::frame::Frame;
+use phalanx_gossip::wire::frame::{Frame, Reply, Request};
 use phalanx_gossip::wire::message::{GossipBody, GossipMessage};
 
 /// The kind of a datagram, frame or segment.
@@ -79,16 +79,20 @@ impl PacketKind {
         match frame {
             Frame::Body(_) => Self::StreamBody,
             Frame::Keys(_) => Self::Keys,
-            Frame::Metadata { .. }
-            | Frame::MetadataDelta { .. }
-            | Frame::WantMetadata(_)
-            | Frame::WantMetadataDelta(_) => Self::Metadata,
-            Frame::Probe { .. } | Frame::ProbeAck { .. } => Self::StreamProbe,
-            Frame::Digest { .. }
-            | Frame::Page { .. }
-            | Frame::Same
-            | Frame::Sync { .. }
-            | Frame::Want(_) => Self::Sync,
+            Frame::Page { .. } => Self::Sync,
+            Frame::Request { request, .. } => match request {
+                Request::Ping => Self::StreamProbe,
+                Request::Sync { .. } | Request::WantMembers(_) => Self::Sync,
+                Request::WantMetadata(_) => Self::Metadata,
+                _ => Self::Admission,
+            },
+            Frame::Reply { reply, .. } => match reply {
+                Reply::Ack { .. } => Self::StreamProbe,
+                Reply::Keyring(_) => Self::Keys,
+                Reply::Same | Reply::Digest(_) | Reply::Members(_) => Self::Sync,
+                Reply::Metadata(_) => Self::Metadata,
+                _ => Self::Admission,
+            },
             _ => Self::Admission,
         }
     }

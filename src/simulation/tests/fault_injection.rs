@@ -21,7 +21,7 @@ use crate::model::traffic::PacketKind;
 use phalanx_gossip::member::Lifecycle;
 use phalanx_gossip::swim::PortState;
 use phalanx_gossip::wire::datagram::{self, Datagram, DatagramHeader, DatagramScope};
-use phalanx_gossip::wire::frame::Frame;
+use phalanx_gossip::wire::frame::{Frame, Reply, Request};
 use phalanx_gossip::wire::hello::Hello;
 use phalanx_gossip::wire::message::{GossipBody, GossipMessage, encode_message};
 use phalanx_gossip::wire::update::UpdateRef;
@@ -211,11 +211,15 @@ pub(crate) fn drop_metadata_requests(
     _: NodeId,
     output: MembershipOutput,
 ) -> Option<MembershipOutput> {
-    (!matches!(
-        output,
-        MembershipOutput::Send(_, Frame::WantMetadata(_) | Frame::WantMetadataDelta(_))
-    ))
-    .then_some(output)
+    (!matches!(request_of(&output), Some(Request::WantMetadata(_)))).then_some(output)
+}
+
+/// Returns the request that an output sends, if it sends one.
+const fn request_of(output: &MembershipOutput) -> Option<&Request> {
+    match output {
+        MembershipOutput::Send(_, Frame::Request { request, .. }) => Some(request),
+        _ => None,
+    }
 }
 
 /// Sends no requests for indirect probes.
@@ -247,14 +251,27 @@ pub(crate) fn hide_accusations(
         MembershipOutput::Send(_, Frame::Body(body)) => (!accuses(body, None)).then_some(output),
         // A node replies to the probe of a dead member with the accusation and a probe of its own.
         // Two nodes that see each other as dead, and never refute, would do that without a pause.
-        MembershipOutput::Send(link, Frame::Probe { .. }) => {
+        MembershipOutput::Send(
+            link,
+            Frame::Request {
+                request: Request::Ping,
+                ..
+            },
+        ) => {
             let core = &world.hosts.process(node)?.membership;
             let peer = core.connections().members().find(|(open, _)| open == link);
             let peer = peer.and_then(|(_, id)| core.member(id));
             peer.is_none_or(|peer| peer.state().is_live())
                 .then_some(output)
         }
-        MembershipOutput::Send(_, Frame::Page { entries, .. }) => {
+        MembershipOutput::Send(
+            _,
+            Frame::Page { entries, .. }
+            | Frame::Reply {
+                reply: Reply::Members(entries),
+                ..
+            },
+        ) => {
             entries.retain(|entry| entry.accusation.is_none());
             Some(output)
         }
@@ -307,7 +324,18 @@ pub(crate) fn drop_key_frames(
     _: NodeId,
     output: MembershipOutput,
 ) -> Option<MembershipOutput> {
-    (!matches!(output, MembershipOutput::Send(_, Frame::Keys(_)))).then_some(output)
+    (!matches!(
+        output,
+        MembershipOutput::Send(
+            _,
+            Frame::Keys(_)
+                | Frame::Reply {
+                    reply: Reply::Keyring(_),
+                    ..
+                }
+        )
+    ))
+    .then_some(output)
 }
 
 /// Passes no updates on, neither by gossip nor by sync. This works only without TLS.
@@ -321,7 +349,14 @@ pub(crate) fn drop_gossip_updates(
             let payload = without_updates(&payload)?;
             Some(MembershipOutput::Transmit { to, payload })
         }
-        MembershipOutput::Send(_, Frame::Body(_) | Frame::Sync { .. }) => None,
+        MembershipOutput::Send(
+            _,
+            Frame::Body(_)
+            | Frame::Request {
+                request: Request::Sync { .. },
+                ..
+            },
+        ) => None,
         other => Some(other),
     }
 }
@@ -361,7 +396,7 @@ pub(crate) fn drop_tcp_probes(
     _: NodeId,
     output: MembershipOutput,
 ) -> Option<MembershipOutput> {
-    (!matches!(output, MembershipOutput::Send(_, Frame::Probe { .. }))).then_some(output)
+    (request_of(&output) != Some(&Request::Ping)).then_some(output)
 }
 
 /// Dials each contact point once, and never again dials a member that was lost.

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, FRAME_LEN_MAX, Frame};
+use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, FRAME_LEN_MAX, Frame, Request};
 use phalanx_gossip::wire::hash::sha256;
 use phalanx_gossip::wire::hello::LinkSecurity;
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -353,14 +353,28 @@ async fn tls_peers_derive_same_exporter() {
 async fn tls_connection_carries_frames_both_ways_until_closed() {
     let (mut one, mut two) = TestLink::pair(&TransportSecurity::tls()).await;
     for n in 0..200 {
-        let frame = Frame::Probe { probe: n, view: 7 };
+        let frame = Frame::Request {
+            id: n,
+            request: Request::Ping,
+        };
         one.handle.send(&frame).unwrap();
         assert_eq!(two.frame().await, frame);
         two.handle.send(&frame).unwrap();
         assert_eq!(one.frame().await, frame);
     }
     drop(two);
-    assert!(matches!(one.event().await, LinkEvent::Closed(_)));
+    one.closed().await;
+}
+
+#[tokio::test]
+async fn link_reports_parts_of_long_frame() {
+    let (one, mut two) = TestLink::pair(&TransportSecurity::tls()).await;
+    let frame = Frame::Body(vec![7; 100_000]);
+    two.handle.lift_limit();
+    one.handle.send(&frame).unwrap();
+    let (_, first) = with_timeout(two.events.recv()).await.unwrap();
+    assert!(matches!(first, LinkEvent::PartialFrame), "{first:?}");
+    assert_eq!(two.frame().await, frame);
 }
 
 #[tokio::test]
@@ -399,7 +413,10 @@ async fn connection_reassembles_fragmented_frames() {
     let (mut link, mut peer) = TestLink::with_raw_peer().await;
     let frames = [
         Frame::WantIdentity,
-        Frame::Probe { probe: 1, view: 2 },
+        Frame::Request {
+            id: 1,
+            request: Request::Ping,
+        },
         Frame::Body(vec![9; 300]),
     ];
     let bytes: Vec<u8> = frames
@@ -697,22 +714,23 @@ impl TestLink {
         detached
     }
 
-    async fn event(&mut self) -> LinkEvent {
-        with_timeout(self.events.recv()).await.unwrap().1
+    /// Returns the next whole frame, or the end of the link.
+    async fn event(&mut self) -> Result<Frame, LinkError> {
+        loop {
+            match with_timeout(self.events.recv()).await.unwrap().1 {
+                LinkEvent::Frame(frame) => return Ok(frame),
+                LinkEvent::Closed(error) => return Err(error),
+                LinkEvent::PartialFrame => {}
+            }
+        }
     }
 
     async fn frame(&mut self) -> Frame {
-        match self.event().await {
-            LinkEvent::Frame(frame) => frame,
-            LinkEvent::Closed(error) => panic!("closed: {error:?}"),
-        }
+        self.event().await.unwrap()
     }
 
     async fn closed(&mut self) -> LinkError {
-        match self.event().await {
-            LinkEvent::Closed(error) => error,
-            LinkEvent::Frame(frame) => panic!("a frame: {frame:?}"),
-        }
+        self.event().await.unwrap_err()
     }
 }
 

@@ -212,11 +212,7 @@ fn ready_node_survives_joiner_from_other_cluster() {
     network.run_for(secs(60)).unwrap();
     let running = [0, 1].map(|node| network.is_running(nodes[node]));
     assert_eq!(running, [true, false], "{}", network.transcript());
-    let refusals = network
-        .membership(nodes[0])
-        .unwrap()
-        .connections()
-        .refusals();
+    let refusals = network.membership(nodes[0]).unwrap().refusals();
     let codes: Vec<_> = refusals.iter().map(|refusal| refusal.code).collect();
     assert_eq!(
         codes,

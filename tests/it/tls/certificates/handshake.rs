@@ -210,6 +210,7 @@ async fn read_link_refusal(secured: SecuredStream) -> Option<RefusalCode> {
         LinkEvent::Frame(frame) => refusal(frame),
         LinkEvent::Closed(error) if error.code == RefusalCode::Unreachable => None,
         LinkEvent::Closed(error) => Some(error.code),
+        LinkEvent::PartialFrame => unreachable!("the peer is not authenticated"),
     }
 }
 

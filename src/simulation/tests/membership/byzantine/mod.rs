@@ -13,14 +13,14 @@ use rand_pcg::Pcg64;
 use super::tls::{STEP, TestCa, formed};
 use crate::{FaultEffect, FaultRule, LossModel, Network, NodeId, StateChange, plain_options};
 use phalanx_gossip::member::{
-    Generation, Incarnation, Lifecycle, MemberId, MemberRecord, MemberState, Metadata,
-    MetadataDigest, MetadataVersion, Role,
+    Generation, Incarnation, Lifecycle, MemberId, MemberRecord, MemberState, MetadataDigest,
+    MetadataVersion, Role,
 };
 use phalanx_gossip::wire::datagram::{DatagramHeader, DatagramScope, KeyId, encode_header};
-use phalanx_gossip::wire::frame::{Frame, SyncPageEntry, WireAccusationKind};
+use phalanx_gossip::wire::frame::{Frame, Reply, SyncPageEntry, WireAccusationKind};
 use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity};
 use phalanx_gossip::wire::message::{GossipMessage, encode_message};
-use phalanx_gossip::wire::metadata::SaltedMetadata;
+use phalanx_gossip::wire::metadata::MetadataDelta;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_gossip::wire::update::{
     AccusationKind, AccusationRef, decode_record, encode_accusation, encode_record, record_body,
@@ -237,10 +237,16 @@ fn unsolicited_metadata_closes_connection() {
             .filter(|(_, id)| **id == attacker);
         let link = links.next().map(|(link, _)| link)?;
         drop(links);
-        let sealed = SaltedMetadata::new([7; 32], &Metadata::default());
-        let frame = Frame::Metadata {
-            entries: vec![sealed],
+        let delta = MetadataDelta {
+            record: victim.member(&owner)?.encoded().to_vec(),
+            salt: [7; 32],
+            base: 0,
+            changes: Vec::new(),
+        };
+        let frame = Frame::Reply {
+            id: u64::MAX,
             last: true,
+            reply: Reply::Metadata(vec![delta]),
         };
         let refused = victim.handle_frame(now, link, frame).unwrap_err();
         let is_open = victim.connections().members().any(|(open, _)| open == link);
