@@ -8,7 +8,7 @@ use crate::error::{DeliveryStatus, MessageError};
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::admission::LinkId;
-use phalanx_protocol::membership::{ConnectError, Membership};
+use phalanx_protocol::membership::{ConnectError, Membership, hedge_at};
 use phalanx_time::Timestamp;
 
 /// The number of times that a request starts again if its connection was closed before anything was
@@ -20,9 +20,6 @@ const WAITERS_MAX: usize = 4_096;
 /// The delay before a member is dialed again after it refused the connection for a transient
 /// reason.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// The time after which another dial starts beside one in flight, if callers wait. A firewall may
-/// have forgotten the first one. It is longer than a QUIC handshake with its fallback to TCP.
-const HEDGE_DELAY: Duration = Duration::from_secs(5);
 /// The most hedged dials beside one dial. Each counts against the limit of connections with the
 /// member, which must leave room for the member's own dials.
 const HEDGES_MAX: u8 = 3;
@@ -46,6 +43,10 @@ const LEAVE_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 /// prefer the connection that the member with the lower id dialed. The other connection becomes
 /// idle, and its session ends it. A connection with a previous certificate stays in use until
 /// another one replaces it.
+///
+/// While the preferred connection is stalled, callers wait, and the member is dialed. If the
+/// connection resumes first, the member was only paused, and nothing changes. If a new connection
+/// opens first, a firewall has probably forgotten all older ones, so they are shut down.
 ///
 /// The pool knows only the ids of connections. The driver owns their sessions. It may remember the
 /// connection for a member, so the pool need not see each message.
@@ -136,6 +137,7 @@ struct OpenConnection {
     /// The certificate that the node presented in the handshake.
     certificate: CertFingerprint,
     is_usable: bool,
+    is_stalled: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -150,7 +152,8 @@ enum DialState {
     InFlight {
         link: LinkId,
         hedges: u8,
-        hedge_at: Timestamp,
+        first_at: Timestamp,
+        last_at: Timestamp,
     },
 }
 
@@ -178,10 +181,11 @@ impl ConnectionPool {
         if self.is_stopped {
             return self.refuse(waiter, self.stopped_error(DeliveryStatus::NotSent));
         }
-        let prefers_accepted = *to < self.local;
         let member = self.members.entry(to.clone()).or_default();
-        if let Some(best) = member.preferred(prefers_accepted) {
-            let result = Ok(best);
+        if let Some(best) = member.preferred(*to < self.local)
+            && !best.is_stalled
+        {
+            let result = Ok(best.id);
             self.outputs
                 .push_back(PoolOutput::Checkout { waiter, result });
         } else if member.waiters.len() >= WAITERS_MAX {
@@ -272,11 +276,11 @@ impl ConnectionPool {
         let refused = |code| MessageError::Refused { code };
         let error = match dialed {
             Ok(link) => {
-                let hedge_at = now + HEDGE_DELAY;
                 member.dial = DialState::InFlight {
                     link,
                     hedges: 0,
-                    hedge_at,
+                    first_at: now,
+                    last_at: now,
                 };
                 return;
             }
@@ -317,16 +321,19 @@ impl ConnectionPool {
             }
         };
         let member = self.members.entry(to.clone()).or_default();
+        if member.is_stalled(*to < self.local) {
+            for open in member.open.iter_mut().filter(|open| open.is_usable) {
+                open.is_usable = false;
+                self.outputs.push_back(PoolOutput::Shutdown(open.id));
+            }
+        }
         member.open.push(OpenConnection {
             id,
             certificate: leaf,
             is_usable: true,
+            is_stalled: false,
         });
-        for waiter in std::mem::take(&mut member.waiters) {
-            let result = Ok(id);
-            self.outputs
-                .push_back(PoolOutput::Checkout { waiter, result });
-        }
+        self.outputs.extend(member.check_out(id));
         if is_dialed {
             member.dial = DialState::Idle;
         }
@@ -349,6 +356,22 @@ impl ConnectionPool {
         let open = member.and_then(|member| member.open.iter_mut().find(|open| open.id == id));
         if let Some(open) = open {
             open.is_usable = false;
+        }
+    }
+
+    /// Records [`SessionEvent::Stalled`](crate::SessionEvent::Stalled) or
+    /// [`SessionEvent::Resumed`](crate::SessionEvent::Resumed).
+    pub fn set_stalled(&mut self, to: &MemberId, id: PoolConnectionId, is_stalled: bool) {
+        let Some(member) = self.members.get_mut(to) else {
+            return;
+        };
+        if let Some(open) = member.open.iter_mut().find(|open| open.id == id) {
+            open.is_stalled = is_stalled;
+        }
+        if let Some(best) = member.preferred(*to < self.local)
+            && !best.is_stalled
+        {
+            self.outputs.extend(member.check_out(best.id));
         }
     }
 
@@ -515,6 +538,8 @@ impl ConnectionPool {
             MessageError::Refused {
                 code: RefusalCode::Busy | RefusalCode::JoinFirst,
             } => member.split_off_after(retry_at),
+            // The stalled connection may still resume.
+            _ if member.is_stalled(*to < self.local) => member.split_off_after(retry_at),
             _ => BTreeSet::new(),
         };
         member.dial = if !retrying.is_empty() {
@@ -545,11 +570,11 @@ impl ConnectionPool {
         }
         if member.next_dial().is_some_and(|at| at <= now) {
             if let DialState::InFlight {
-                hedges, hedge_at, ..
+                hedges, last_at, ..
             } = &mut member.dial
             {
                 *hedges += 1;
-                *hedge_at = now + HEDGE_DELAY;
+                *last_at = now;
                 let task = PoolNodeTask::Dial(to.clone());
                 self.outputs.push_back(PoolOutput::Node(task));
             } else {
@@ -594,14 +619,30 @@ impl ConnectionPool {
 impl MemberConnections {
     /// Returns the connection that callers should use. The ids of both members decide which end's
     /// dials are preferred, so that both ends choose the same connection.
-    fn preferred(&self, prefers_accepted: bool) -> Option<PoolConnectionId> {
+    fn preferred(&self, prefers_accepted: bool) -> Option<&OpenConnection> {
         let usable = self.open.iter().filter(|open| open.is_usable);
         let rank = |open: &&OpenConnection| {
             let is_accepted =
                 matches!(open.id, PoolConnectionId::Remote(link) if !link.is_dialed());
             (is_accepted != prefers_accepted, open.id)
         };
-        usable.min_by_key(rank).map(|open| open.id)
+        usable.min_by_key(rank)
+    }
+
+    /// Returns whether the preferred connection is stalled. The others are idle, so they may not
+    /// have noticed yet that they are stalled too.
+    fn is_stalled(&self, prefers_accepted: bool) -> bool {
+        self.preferred(prefers_accepted)
+            .is_some_and(|open| open.is_stalled)
+    }
+
+    /// Gives a connection to all callers that wait.
+    fn check_out(&mut self, id: PoolConnectionId) -> impl Iterator<Item = PoolOutput> + use<> {
+        let waiters = std::mem::take(&mut self.waiters).into_iter();
+        waiters.map(move |waiter| PoolOutput::Checkout {
+            waiter,
+            result: Ok(id),
+        })
     }
 
     /// Returns whether all connections in use were made with a previous certificate.
@@ -633,8 +674,13 @@ impl MemberConnections {
         match self.dial {
             DialState::Backoff(until) => Some(until),
             DialState::InFlight {
-                hedges, hedge_at, ..
-            } if hedges < HEDGES_MAX && !self.waiters.is_empty() => Some(hedge_at),
+                hedges,
+                first_at,
+                last_at,
+                ..
+            } if hedges < HEDGES_MAX && !self.waiters.is_empty() => {
+                Some(hedge_at(last_at, first_at))
+            }
             _ => None,
         }
     }

@@ -133,7 +133,7 @@ fn pool_with_hedged_dials(caller: PoolWaiter) -> ConnectionPool {
         pool.handle_timeout(now);
         assert_eq!(outputs(&mut pool), [dial("c")]);
         pool.handle_dialed(now, &id("c"), Ok(LinkId::dialed(number)));
-        now += HEDGE_DELAY;
+        now = hedge_at(now, START);
         assert_eq!(pool.next_timeout(), Some(now));
     }
     pool
@@ -166,7 +166,7 @@ fn only_first_dial_fails_waiting_callers() {
 #[test]
 fn hedged_dials_are_limited() {
     let mut pool = pool_with_hedged_dials(waiter(1, LATER));
-    pool.handle_timeout(START + 3 * HEDGE_DELAY);
+    pool.handle_timeout(pool.next_timeout().unwrap());
     assert_eq!(outputs(&mut pool), [dial("c")]);
     assert_eq!(pool.next_timeout(), Some(LATER));
 }
@@ -177,6 +177,49 @@ fn dial_without_callers_is_not_hedged() {
     let mut pool = pool_with_hedged_dials(caller);
     pool.cancel(&id("c"), caller);
     assert_eq!(pool.next_timeout(), None);
+}
+
+/// Returns a pool whose preferred connection is stalled, so that a caller waits for a dial.
+fn pool_with_stalled_connection(caller: PoolWaiter) -> ConnectionPool {
+    let mut pool = pool();
+    pool.handle_opened(&id("c"), dialed(1), FIRST);
+    pool.handle_opened(&id("c"), accepted(2), FIRST);
+    pool.set_stalled(&id("c"), dialed(1), true);
+    assert_eq!(outputs(&mut pool), [], "nobody needs a connection");
+    pool.connect(&id("c"), caller);
+    assert_eq!(outputs(&mut pool), [dial("c")]);
+    pool.handle_dialed(START, &id("c"), Ok(LinkId::dialed(3)));
+    pool
+}
+
+#[test]
+fn new_connection_replaces_stalled_and_idle_ones() {
+    let caller = waiter(1, LATER);
+    let mut pool = pool_with_stalled_connection(caller);
+    pool.handle_opened(&id("c"), dialed(3), FIRST);
+    let [stalled, idle] = [dialed(1), accepted(2)].map(PoolOutput::Shutdown);
+    assert_eq!(
+        outputs(&mut pool),
+        [stalled, idle, checkout(caller, Ok(dialed(3)))]
+    );
+}
+
+#[test]
+fn resumed_connection_serves_callers_and_stays() {
+    let caller = waiter(1, LATER);
+    let mut pool = pool_with_stalled_connection(caller);
+    pool.set_stalled(&id("c"), dialed(1), false);
+    assert_eq!(outputs(&mut pool), [checkout(caller, Ok(dialed(1)))]);
+    pool.handle_opened(&id("c"), dialed(3), FIRST);
+    assert_eq!(outputs(&mut pool), []);
+}
+
+#[test]
+fn callers_outwait_failed_dial_during_stall() {
+    let mut pool = pool_with_stalled_connection(waiter(1, LATER));
+    pool.handle_dial_failed(START, LinkId::dialed(3), RefusalCode::Unreachable);
+    assert_eq!(outputs(&mut pool), []);
+    assert_eq!(pool.next_timeout(), Some(START + RETRY_DELAY));
 }
 
 #[test]

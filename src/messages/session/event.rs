@@ -52,8 +52,13 @@ pub enum SessionEvent {
     CallCancelled(InboundCallId),
     /// A stream that had nothing to read now has bytes, its end, or an error.
     Readable(StreamId),
+    /// Bytes have arrived after [`SessionEvent::Stalled`].
+    Resumed,
     /// The peer's settings have arrived.
     SettingsReceived,
+    /// A ping has had no response for the stall timeout. New calls should use another connection.
+    /// Open calls and streams go on, because the peer may only be paused.
+    Stalled,
     /// A stream that this end opened was accepted or refused. There is one such event for each
     /// stream.
     StreamOpenCompleted {

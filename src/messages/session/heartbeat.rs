@@ -3,20 +3,30 @@
 //! An end that has received nothing for an interval sends a ping. If nothing comes until the
 //! timeout, the peer counts as lost. All received bytes count, so a busy connection sends no pings.
 //!
-//! Halfway between the ping and the timeout, the connection is stalled. A firewall may have
-//! forgotten it, so new calls need another one. Open calls and streams wait until the timeout,
-//! because the peer may only be paused.
+//! An end also sends a ping if nothing arrives soon after it has started a call. The call does not
+//! wait for the pong. If the silence then lasts for [`RoundTrips::stall_timeout`], the connection
+//! is stalled, by the same rule as a connection for frames. A firewall may have forgotten it, so
+//! new calls need another one. Open calls and streams wait until the timeout, because the peer may
+//! only be paused. Any byte ends the stall.
 //!
-//! An end that receives bytes but has sent none for an interval sends a keepalive. On a slow
-//! network, the peer's ping may wait behind its data for longer than the timeout.
+//! An end that keeps receiving bytes and has nothing to send sends keepalives. On a slow network,
+//! the peer's ping may wait behind its data for longer than the stall timeout.
 
 use std::time::Duration;
 
+use super::event::SessionEvent;
 use super::options::SessionOptions;
 use super::send_buffer::SendBuffer;
 use crate::error::ProtocolViolationError;
 use crate::wire::SessionFrame;
+use phalanx_protocol::membership::{RoundTrips, STALL_TIMEOUT};
 use phalanx_time::Timestamp;
+
+/// The silence after the start of a call that causes a ping. Most replies come sooner, so most
+/// calls cost no ping.
+const PING_DELAY: Duration = Duration::from_millis(100);
+/// The time between keepalives. One may be late without a stall at the peer.
+const KEEPALIVE_INTERVAL: Duration = STALL_TIMEOUT.checked_div(3).unwrap();
 
 #[derive(Debug)]
 pub(crate) struct Heartbeat {
@@ -24,6 +34,10 @@ pub(crate) struct Heartbeat {
     timeout: Duration,
     last_received: Timestamp,
     last_sent: Timestamp,
+    /// The start of the first call since bytes last arrived.
+    waiting_since: Option<Timestamp>,
+    /// The first arrival of bytes since this end last sent some.
+    receiving_since: Option<Timestamp>,
     is_ping_due: bool,
     /// The time at which the last ping became due. A full socket delays its sending.
     ping_due_at: Timestamp,
@@ -32,6 +46,10 @@ pub(crate) struct Heartbeat {
     /// The token of the peer's last ping, if its pong is not sent yet. Earlier ones need none.
     pong: Option<u64>,
     rtt: Option<Duration>,
+    round_trips: RoundTrips,
+    is_stalled: bool,
+    /// The value of `is_stalled` in the last event.
+    is_stall_reported: bool,
     is_paused: bool,
     is_keepalive_due: bool,
 }
@@ -44,28 +62,45 @@ impl Heartbeat {
             timeout: options.heartbeat_timeout,
             last_received: now,
             last_sent: now,
+            waiting_since: None,
+            receiving_since: None,
             is_ping_due: true,
             ping_due_at: now,
             ping_sent_at: None,
             pong: None,
             rtt: None,
+            round_trips: RoundTrips::default(),
+            is_stalled: false,
+            is_stall_reported: false,
             is_paused: false,
             is_keepalive_due: false,
         }
     }
 
+    /// Records that this end has started a call or a stream, and so expects bytes.
+    pub(crate) fn record_call(&mut self, now: Timestamp) {
+        self.waiting_since.get_or_insert(now);
+    }
+
     /// Records that bytes have arrived.
     pub(crate) fn record_received(&mut self, now: Timestamp) {
+        self.waiting_since = None;
+        self.is_stalled = false;
         // Native streams go on during a pause. They must not delay the keepalive.
         if !self.is_paused {
             self.last_received = now;
-            self.is_keepalive_due |= now >= self.last_sent + self.interval;
+            // A single arrival needs no quick response. Otherwise, two distant ends would answer
+            // each other's keepalives for ever.
+            let since = *self.receiving_since.get_or_insert(now);
+            self.is_keepalive_due |=
+                now >= since + self.keepalive_interval() || now >= self.last_sent + self.interval;
         }
     }
 
     /// Records that bytes were sent.
     pub(crate) const fn record_sent(&mut self, now: Timestamp) {
         self.last_sent = now;
+        self.receiving_since = None;
     }
 
     /// Records that the waiting bytes are handled.
@@ -74,13 +109,12 @@ impl Heartbeat {
         self.record_received(now);
     }
 
-    /// Records that bytes wait unhandled. A ping may be among them, so the peer gets a keepalive in
-    /// each interval.
+    /// Records that bytes wait unhandled. A ping may be among them, so the peer gets keepalives.
     pub(crate) fn pause(&mut self, now: Timestamp) {
         self.is_paused = true;
         // The peer has heard nothing since the last bytes of this end, and must not see a stall.
         self.last_received = self.last_received.min(self.last_sent);
-        if now >= self.last_received + self.interval.min(self.timeout) {
+        if now >= self.last_received + self.keepalive_interval() {
             self.last_received = now;
             self.is_keepalive_due = true;
         }
@@ -95,27 +129,45 @@ impl Heartbeat {
         if now >= self.last_received + self.timeout {
             return true;
         }
-        if now >= self.last_received + self.interval && !self.has_open_ping() {
+        if self.ping_deadline().is_some_and(|at| at <= now) {
             self.is_ping_due = true;
             self.ping_due_at = now;
         }
+        self.is_stalled |= self.stall_deadline().is_some_and(|at| at <= now);
         false
     }
 
-    /// Returns when the connection is stalled if nothing arrives, or `None` if no pong is expected.
-    pub(crate) fn stall_deadline(&self) -> Option<Timestamp> {
+    /// Returns an event if a stall has begun or ended since the last one.
+    pub(crate) fn poll_event(&mut self) -> Option<SessionEvent> {
+        let was_stalled = std::mem::replace(&mut self.is_stall_reported, self.is_stalled);
+        match (was_stalled, self.is_stalled) {
+            (false, true) => Some(SessionEvent::Stalled),
+            (true, false) => Some(SessionEvent::Resumed),
+            _ => None,
+        }
+    }
+
+    /// Returns when a ping is due if nothing arrives, or `None` while one is open.
+    fn ping_deadline(&self) -> Option<Timestamp> {
+        let idle = self.last_received + self.interval;
+        let after_call = self.waiting_since.map_or(idle, |since| since + PING_DELAY);
+        (!self.has_open_ping()).then_some(idle.min(after_call))
+    }
+
+    /// Returns when the connection stalls if nothing arrives, or `None` if it cannot stall.
+    fn stall_deadline(&self) -> Option<Timestamp> {
         // If this process was paused, its ping is late, and the peer needs time to respond.
-        let since = self.ping_due_at.max(self.last_received + self.interval);
-        let deadline = since + self.timeout.saturating_sub(self.interval) / 2;
-        self.awaits_pong().then_some(deadline)
+        let since = self.ping_due_at.max(self.last_received);
+        let can_stall = self.has_open_ping() && !self.is_paused && !self.is_stalled;
+        can_stall.then(|| since + self.round_trips.stall_timeout())
+    }
+
+    fn keepalive_interval(&self) -> Duration {
+        KEEPALIVE_INTERVAL.min(self.interval).min(self.timeout)
     }
 
     const fn has_open_ping(&self) -> bool {
         self.is_ping_due || self.ping_sent_at.is_some()
-    }
-
-    const fn awaits_pong(&self) -> bool {
-        self.has_open_ping() && !self.is_paused
     }
 
     pub(crate) fn handle_ping(&mut self, token: u64) {
@@ -131,7 +183,9 @@ impl Heartbeat {
         let sent = sent
             .filter(|sent| sent.as_micros() == token)
             .ok_or(ProtocolViolationError::Unexpected("Pong"))?;
-        self.rtt = Some(now.saturating_since(sent));
+        let rtt = now.saturating_since(sent);
+        self.rtt = Some(rtt);
+        self.round_trips.record(rtt);
         Ok(())
     }
 
@@ -160,12 +214,12 @@ impl Heartbeat {
     }
 
     pub(crate) fn next_timeout(&self) -> Timestamp {
-        let silence = if self.awaits_pong() {
-            self.timeout
-        } else {
-            self.interval.min(self.timeout)
-        };
-        self.last_received + silence
+        if self.is_paused {
+            return self.last_received + self.keepalive_interval();
+        }
+        let lost_at = self.last_received + self.timeout;
+        let next = self.ping_deadline().or_else(|| self.stall_deadline());
+        next.map_or(lost_at, |at| at.min(lost_at))
     }
 
     /// Returns the last round trip that was measured.

@@ -9,7 +9,7 @@
 //! | `pending_work` | queued control frames, send slots, timers and events |
 //! | `send_buffer` | encoded bytes that wait for the socket |
 //! | `compression` | the encoding of payloads |
-//! | `heartbeat` | the detection of a dead peer |
+//! | `heartbeat` | the detection of a stalled connection and of a dead peer |
 //! | `shutdown` | the graceful shutdown |
 //! | `event`, `options` | the events and options of a session |
 
@@ -180,7 +180,7 @@ impl MessageSession {
                 code: RefusalCode::Unreachable,
                 cause: CloseCause::Lost,
             });
-        } else if self.shutdown_deadline().is_some_and(|at| at <= now) {
+        } else if self.shutdown.idle_deadline().is_some_and(|at| at <= now) {
             self.shutdown(now);
         }
         self.advance(now);
@@ -217,6 +217,7 @@ impl MessageSession {
             is_announced: false,
         };
         let id = self.outbound.add(call, self.peer.as_ref(), &mut self.work);
+        self.heartbeat.record_call(now);
         self.advance(now);
         Ok(id)
     }
@@ -292,6 +293,7 @@ impl MessageSession {
         let subject = self.validate_subject(subject)?;
         let deadline = deadline.max(now);
         let id = self.streams.open(subject, deadline, &mut self.work);
+        self.heartbeat.record_call(now);
         self.advance(now);
         Ok(id)
     }
@@ -456,7 +458,7 @@ impl MessageSession {
             return None;
         }
         let deadline = self.work.timers.first().map(|(at, _)| *at);
-        let others = [deadline, self.shutdown_deadline()];
+        let others = [deadline, self.shutdown.idle_deadline()];
         let first = others.into_iter().flatten().min();
         let heartbeat = self.heartbeat.next_timeout();
         Some(first.map_or(heartbeat, |at| at.min(heartbeat)))
@@ -576,6 +578,7 @@ impl MessageSession {
         }
         let is_used = has_calls || !self.streams.is_empty();
         self.shutdown.record_use(now, is_used);
+        self.work.events.extend(self.heartbeat.poll_event());
         self.report_backlog();
     }
 
@@ -642,12 +645,6 @@ impl MessageSession {
             || credit.replies > self.ours.replies_window / 4
             || credit.streams > self.ours.streams_max / 4
             || credit.streams > self.streams.peer_slots()
-    }
-
-    /// Returns when this end starts a graceful shutdown, because the connection is idle or stalled.
-    fn shutdown_deadline(&self) -> Option<Timestamp> {
-        let stall = self.heartbeat.stall_deadline().filter(|_| self.is_open());
-        stall.into_iter().chain(self.shutdown.idle_deadline()).min()
     }
 
     /// Returns whether `Shutdown` may be sent. The calls and streams that have started are sent

@@ -13,8 +13,8 @@
 //! An end closes the connection only after the peer's `GoAway`. Until then, its last bytes may
 //! still be in a buffer or on the network.
 //!
-//! An end shuts a connection down at the request of its application or of the peer, if the
-//! connection was not used for the idle timeout, or if it is stalled.
+//! An end shuts a connection down at the request of its application or of the peer, or if the
+//! connection was not used for the idle timeout.
 
 use std::time::Duration;
 

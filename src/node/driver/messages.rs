@@ -59,7 +59,8 @@ impl Driver {
             None,
             opened(near, ConnectionSide::Dialer),
         );
-        let far = messaging.serve_locally(sender, opened(far, ConnectionSide::Listener));
+        let far =
+            messaging.serve_locally(sender, connection, opened(far, ConnectionSide::Listener));
         self.tasks.spawn(async { drop(near.await) });
         self.tasks.spawn(async { drop(far.await) });
     }

@@ -605,7 +605,7 @@ impl MessagingState {
         opened: messages::MessageIo,
     ) -> impl Future<Output = messages::ChannelClosed> + Send + 'static {
         let to = sender.id.clone();
-        let (channel, task) = self.connect(sender, opened);
+        let (channel, task) = self.connect(sender, id, opened);
         self.pool.add(&to, id, leaf, channel);
         let guard = PoolGuard {
             messaging: Arc::clone(self),
@@ -620,23 +620,26 @@ impl MessagingState {
 
     /// Serves the other end of a node's connection with itself.
     pub(super) fn serve_locally(
-        &self,
+        self: &Arc<Self>,
         sender: VerifiedSender,
+        id: PoolConnectionId,
         opened: messages::MessageIo,
     ) -> impl Future<Output = messages::ChannelClosed> + Send + 'static {
-        self.connect(sender, opened).1
+        self.connect(sender, id, opened).1
     }
 
     fn connect(
-        &self,
+        self: &Arc<Self>,
         sender: VerifiedSender,
+        id: PoolConnectionId,
         opened: messages::MessageIo,
     ) -> (
         MessageChannel,
         impl Future<Output = messages::ChannelClosed> + Send + 'static,
     ) {
         let inbox = Arc::new(MessageDispatcher {
-            registry: Arc::clone(&self.registry),
+            messaging: Arc::clone(self),
+            id,
             is_closed: (sender.id != self.local).then(|| self.is_closed.subscribe()),
             sender: Arc::new(sender),
         });
@@ -734,7 +737,8 @@ impl Drop for PoolGuard {
 /// Passes the messages of one connection to the handlers, in the name of the member at the other
 /// end.
 struct MessageDispatcher {
-    registry: Arc<HandlerRegistry>,
+    messaging: Arc<MessagingState>,
+    id: PoolConnectionId,
     sender: Arc<VerifiedSender>,
     /// See [`MessagingState::is_closed`]. This is `None` if the node itself is at the other end,
     /// because its handlers may need each other to finish.
@@ -755,7 +759,7 @@ impl IncomingHandler for MessageDispatcher {
         if self.is_closed(call.subject()) {
             call.refuse(RemoteFailure::Refused(RefusalCode::Leaving))
         } else {
-            self.registry.call(&self.sender, call)
+            self.messaging.registry.call(&self.sender, call)
         }
     }
 
@@ -763,7 +767,15 @@ impl IncomingHandler for MessageDispatcher {
         if self.is_closed(stream.subject()) {
             stream.refuse(RemoteFailure::Refused(RefusalCode::Leaving))
         } else {
-            self.registry.stream(&self.sender, stream)
+            self.messaging.registry.stream(&self.sender, stream)
+        }
+    }
+
+    fn set_stalled(&self, is_stalled: bool) {
+        // No firewall lies between a node and itself.
+        if let PoolConnectionId::Remote(_) = self.id {
+            let pool = &self.messaging.pool;
+            pool.set_stalled(&self.sender.id, self.id, is_stalled);
         }
     }
 }

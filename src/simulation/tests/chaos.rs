@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::secs;
@@ -12,7 +13,7 @@ use super::testbed_failures::{TestResult, assert_contains, failure_of};
 use crate::{ProcessState, Testbed, for_each_seed};
 use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_node::transport::Transport;
-use phalanx_node::{Node, NodeBuilder, Request};
+use phalanx_node::{DeliveryStatus, IncomingStream, Node, NodeBuilder, Request};
 use phalanx_test_support::seeds;
 
 const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
@@ -144,10 +145,51 @@ fn blackhole_drops_segments_in_flight() {
 
 #[test]
 fn requests_avoid_stalled_connection() {
-    during_fault("blackhole: n2", async |network, nodes| {
-        // The last reply came at 2 s, so the heartbeat timeout is at 17 s.
-        sleep(Duration::from_millis(12_500) - network.elapsed()).await;
-        assert!(round_trip(&nodes[0], "n2").await.is_some());
+    during_fault("blackhole: n2", async |_, nodes| {
+        let (messenger, to) = (nodes[0].messenger(), nodes[1].local());
+        let first = messenger.request_with_timeout(secs(20), to.id(), "echo", "");
+        let retries = async { while round_trip(&nodes[0], "n2").await.is_none() {} };
+        let (first, retries) = tokio::join!(biased; first, timeout(secs(3), retries));
+        retries.unwrap();
+        assert_eq!(first.unwrap_err().delivery(), DeliveryStatus::Unknown);
+    });
+}
+
+/// There are more pauses than two members may have connections, and each has a stream.
+#[test]
+fn brief_pauses_lose_no_request_or_stream() {
+    for_each_seed([1], async |network| {
+        let start = |id| network.spawn(id, echo_server(network.node(id)));
+        let (one, two) = tokio::join!(biased; start("n1"), start("n2"));
+        let (one, two) = (one??, two??);
+        let echo = async |incoming: IncomingStream| {
+            let (mut reader, mut writer) = tokio::io::split(incoming.accept());
+            drop(tokio::io::copy(&mut reader, &mut writer).await);
+        };
+        two.messenger().handle_stream("bytes", echo).forever();
+        let (messenger, to) = (one.messenger(), two.local());
+        let mut streams = Vec::new();
+        for _ in 0..10 {
+            streams.push(messenger.open_stream(to.id(), "bytes").await?);
+            network.pause("n2");
+            let late = async {
+                sleep(secs(2)).await;
+                messenger.request(to.id(), "echo", "").await
+            };
+            let resume = async {
+                sleep(Duration::from_millis(2_500)).await;
+                network.resume("n2");
+            };
+            let early = messenger.request(to.id(), "echo", "");
+            let (early, late, ()) = tokio::join!(biased; early, late, resume);
+            early.and(late)?;
+            sleep(secs(2)).await;
+        }
+        for stream in &mut streams {
+            stream.write_u8(7).await?;
+            assert_eq!(stream.read_u8().await?, 7);
+        }
+        Ok(())
     });
 }
 
@@ -163,7 +205,7 @@ fn request_survives_blackhole_during_handshake() {
         let began = Instant::now();
         let (reply, ()) = tokio::join!(biased; request, blackhole);
         reply.unwrap();
-        assert_eq!(began.elapsed().as_secs(), 5);
+        assert_eq!(began.elapsed().as_secs(), 2);
     });
 }
 
@@ -190,8 +232,8 @@ fn requests_avoid_stalled_quic_connection() {
             assert!(round_trip(&node, "n2").await.is_some());
             sleep(secs(2)).await;
             while round_trip(&node, "n2").await.is_none() {}
-            // The stall is at 12 s, and a QUIC handshake fails 3 s after its start.
-            assert!(network.elapsed() < secs(17), "{:?}", network.elapsed());
+            // The first attempt was at 4 s. A dial over TCP starts beside the slow one over QUIC.
+            assert!(network.elapsed() < secs(7), "{:?}", network.elapsed());
             assert_eq!(node.quic_fallbacks(), 1);
         };
         tokio::join!(biased; chaos.run(program), observe).0?;

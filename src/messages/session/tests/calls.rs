@@ -1,4 +1,5 @@
 use super::*;
+use phalanx_protocol::membership::STALL_TIMEOUT;
 
 #[test]
 fn replies_of_any_length_round_trip() {
@@ -335,11 +336,11 @@ fn silent_peer_is_pinged_then_disconnected() {
     let ping_at = pair.now + options.heartbeat_interval;
     pair.dialer.session.handle_timeout(ping_at);
     assert!(!pair.dialer.transmit(ping_at, usize::MAX).is_empty());
-    let stalled_at = pair.now + (options.heartbeat_interval + options.heartbeat_timeout) / 2;
+    let stalled_at = ping_at + STALL_TIMEOUT;
     assert_eq!(next_timeout(&pair.dialer), stalled_at);
-    assert!(pair.dialer.session.is_open());
+    assert_eq!(pair.dialer.events(), []);
     pair.dialer.session.handle_timeout(stalled_at);
-    assert!(!pair.dialer.session.is_open());
+    assert_eq!(pair.dialer.events(), [SessionEvent::Stalled]);
     assert_eq!(pair.dialer.session.close_reason(), None);
     assert_eq!(next_timeout(&pair.dialer), lost_at);
     pair.dialer.session.handle_timeout(lost_at);
@@ -354,24 +355,61 @@ fn silent_peer_is_pinged_then_disconnected() {
 fn connection_with_full_socket_stalls() {
     let mut session = SessionPair::new(SessionOptions::default()).dialer.session;
     // The ping is due, but the driver has no room for it.
-    for second in 1..=10 {
-        assert!(session.is_open());
+    for second in 1..=7 {
+        assert_eq!(session.poll_event(), None);
         session.handle_timeout(START + Duration::from_secs(second));
     }
-    assert!(!session.is_open());
+    assert_eq!(session.poll_event(), Some(SessionEvent::Stalled));
+}
+
+#[test]
+fn unanswered_call_stalls_connection_until_bytes_arrive() {
+    let mut pair = SessionPair::new(SessionOptions::default());
+    pair.call("x", Bytes::new(), true);
+    let mut delayed = Vec::new();
+    let mut events = Vec::new();
+    while events.is_empty() {
+        pair.now = pair.dialer.session.next_timeout().unwrap();
+        pair.dialer.session.handle_timeout(pair.now);
+        delayed.extend(pair.dialer.transmit(pair.now, usize::MAX));
+        events = pair.dialer.events();
+    }
+    assert_eq!(events, [SessionEvent::Stalled]);
+    assert_eq!(pair.now, START + Duration::from_millis(1_600));
+    pair.listener.receive(pair.now, &delayed);
+    let pong = pair.listener.transmit(pair.now, usize::MAX);
+    pair.dialer.receive(pair.now, &pong);
+    assert_eq!(pair.dialer.events(), [SessionEvent::Resumed]);
+    assert!(pair.dialer.session.is_open());
+    assert_eq!(pair.dialer.session.calls(), 1);
+}
+
+/// The ping waits behind the request, which needs four seconds.
+#[test]
+fn slow_upload_does_not_stall_connection() {
+    let mut pair = SessionPair::new(SessionOptions::default());
+    pair.call("x", vec![7; 40_000].into(), true);
+    let upload = pair.dialer.transmit(pair.now, usize::MAX);
+    for part in upload.chunks(upload.len() / 40) {
+        pair.now += Duration::from_millis(100);
+        pair.listener.receive(pair.now, part);
+        let response = pair.listener.transmit(pair.now, usize::MAX);
+        pair.dialer.receive(pair.now, &response);
+        pair.dialer.session.handle_timeout(pair.now);
+        assert_eq!(pair.dialer.events(), []);
+    }
 }
 
 #[test]
 fn backpressure_does_not_delay_keepalive() {
-    let options = SessionOptions::default();
-    let mut pair = SessionPair::new(options);
-    pair.now += options.heartbeat_interval / 2;
+    let mut pair = SessionPair::new(SessionOptions::default());
+    pair.now += STALL_TIMEOUT / 6;
     pair.call("x", Bytes::new(), true);
     let sent = pair.dialer.transmit(pair.now, usize::MAX);
     pair.listener.receive(pair.now, &sent);
     pair.listener.session.handle_paused(pair.now);
     let keepalive_at = pair.listener.session.next_timeout().unwrap();
-    assert_eq!(keepalive_at, START + options.heartbeat_interval);
+    assert_eq!(keepalive_at, START + STALL_TIMEOUT / 3);
     pair.listener.session.handle_paused(keepalive_at);
     assert!(!pair.listener.transmit(keepalive_at, usize::MAX).is_empty());
 }
@@ -380,7 +418,10 @@ fn backpressure_does_not_delay_keepalive() {
 fn local_pause_does_not_stall_connection() {
     let mut pair = SessionPair::new(SessionOptions::default());
     pair.advance_time(Duration::from_secs(12));
-    assert!(pair.dialer.session.is_open() && pair.listener.session.is_open());
+    assert_eq!(
+        (pair.dialer.events(), pair.listener.events()),
+        (vec![], vec![])
+    );
 }
 
 #[test]

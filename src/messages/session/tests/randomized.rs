@@ -430,7 +430,9 @@ impl RandomSessionRun {
                 }
                 SessionEvent::CallCancelled(_)
                 | SessionEvent::Readable(_)
+                | SessionEvent::Resumed
                 | SessionEvent::SettingsReceived
+                | SessionEvent::Stalled
                 | SessionEvent::Writable(_) => {}
             }
         }

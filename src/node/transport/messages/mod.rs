@@ -86,6 +86,9 @@ pub trait IncomingHandler: Send + Sync {
 
     /// Handles a stream that the peer opens.
     fn stream(&self, stream: OfferedStream);
+
+    /// Learns that the peer no longer responds to a ping, or that its bytes arrive again.
+    fn set_stalled(&self, _is_stalled: bool) {}
 }
 
 /// The reason why a message connection has closed.

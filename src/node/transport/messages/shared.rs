@@ -68,6 +68,7 @@ pub(super) enum DeferredAction {
     Call(IncomingCall),
     Stream(OfferedStream),
     PeerSettings(u8),
+    SetStalled(bool),
     Wake(Waker),
 }
 
@@ -212,12 +213,16 @@ impl SharedSession {
             (DeferredAction::Open(opener, result), _) => drop(opener.send(result)),
             (DeferredAction::Call(call), Some(inbox)) => inbox.call(call),
             (DeferredAction::Stream(stream), Some(inbox)) => inbox.stream(stream),
+            (DeferredAction::SetStalled(is_stalled), Some(inbox)) => inbox.set_stalled(is_stalled),
             (DeferredAction::PeerSettings(supported), _) => {
                 let _ = self.peer_compressions.set(supported);
                 self.settings_received.notify_waiters();
             }
             (DeferredAction::Wake(waker), _) => waker.wake(),
-            (DeferredAction::Call(_) | DeferredAction::Stream(_), None) => {}
+            (
+                DeferredAction::Call(_) | DeferredAction::Stream(_) | DeferredAction::SetStalled(_),
+                None,
+            ) => {}
         }
     }
 }
@@ -285,6 +290,8 @@ impl ChannelState {
                     self.responders.remove(&id).map(DeferredAction::Wake)
                 }
                 SessionEvent::Readable(id) => self.readers.remove(&id).map(DeferredAction::Wake),
+                SessionEvent::Resumed => Some(DeferredAction::SetStalled(false)),
+                SessionEvent::Stalled => Some(DeferredAction::SetStalled(true)),
                 SessionEvent::SettingsReceived => {
                     let peer = self.session.peer();
                     peer.map(|peer| DeferredAction::PeerSettings(peer.compressions))
