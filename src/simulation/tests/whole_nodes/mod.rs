@@ -11,11 +11,11 @@
 //! | `history` | what the members have done and seen |
 //! | `addresses` | the faults of addresses and of DNS |
 //! | `faults` | the true state of the network |
-//! | `promises` | the checks of the history, and the promises that are known to be broken |
+//! | `promises` | the checks of the history |
 //! | `recovery` | the check that the cluster is whole after the faults |
 //!
 //! `PHALANX_SEEDS=1000 cargo test --lib whole_nodes` runs more seeds. With `-- --ignored`, it lists
-//! all promises that each seed breaks, including the known ones, and does not stop to shrink.
+//! all promises that each seed breaks, and does not stop to shrink.
 
 mod addresses;
 mod certificates;
@@ -46,7 +46,7 @@ use phalanx_gossip::member::MemberId;
 use phalanx_node::Node;
 use phalanx_node::transport::Transport;
 use phalanx_test_support::{repository, seeds};
-use promises::{KNOWN_BROKEN, Promise, Run, Verdicts};
+use promises::{Promise, Run, Verdicts};
 use setup::Setup;
 
 type TestResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
@@ -214,8 +214,7 @@ fn run_seeds(transport: Transport) {
             return Ok(());
         };
         let report = run(network, seed).await?;
-        let mut broken = report.verdicts.broken.iter();
-        if let Some((promise, text)) = broken.find(|(it, _)| !KNOWN_BROKEN.contains(it)) {
+        if let Some((promise, text)) = report.verdicts.broken.first_key_value() {
             // Shrinking keeps the first line the same.
             return Err(format!("the promise {promise:?} is broken\n{text}").into());
         }
@@ -260,9 +259,10 @@ fn quic_clusters_keep_their_promises() {
     run_seeds(Transport::Quic);
 }
 
+/// A long run should report all its failures, and shrinking each of them would take too long.
 #[test]
-#[ignore = "fails until no promise is known to be broken"]
-fn clusters_keep_known_broken_promises() {
+#[ignore = "for long runs"]
+fn no_seed_breaks_any_promise() {
     let broken = Mutex::new(BTreeMap::<_, Vec<_>>::new());
     for_each_seed(all_seeds(), async |network| {
         let seed = network.transcript().seed();

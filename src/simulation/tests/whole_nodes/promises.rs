@@ -15,17 +15,6 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_messages::{DeliveryStatus, MessageError};
 use phalanx_protocol::membership::QuorumStatus;
 
-/// The promises that the product is known to break. Only an ignored test fails for them. Remove a
-/// line when its cause is fixed.
-pub(super) const KNOWN_BROKEN: &[Promise] = &[
-    // A change of its metadata raises the incarnation, which ends each suspicion.
-    Promise::DeafMemberIsRemoved,
-    // The final check can draw only relays that are behind the same cut.
-    Promise::RelayedMemberStaysAlive,
-    // Messages need 10 s or more to give up a stalled connection.
-    Promise::RequestSucceedsSoonAfterFault,
-];
-
 /// The time after which a member that nobody can reach is in no live view.
 const DETECTION_TIME: Duration = secs(15);
 /// The time in which a refutation reaches each healthy member.
