@@ -12,8 +12,9 @@ use super::secs;
 use super::testbed_failures::{TestResult, assert_contains, failure_of};
 use crate::{ProcessState, Testbed, for_each_seed};
 use phalanx_gossip::member::{MemberId, MemberState};
+use phalanx_messages::DeliveryStatus;
 use phalanx_node::transport::Transport;
-use phalanx_node::{DeliveryStatus, IncomingStream, Node, NodeBuilder, Request};
+use phalanx_node::{IncomingStream, Node, NodeBuilder, Request};
 use phalanx_test_support::seeds;
 
 const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
@@ -166,7 +167,7 @@ fn brief_pauses_lose_no_request_or_stream() {
             let (mut reader, mut writer) = tokio::io::split(incoming.accept());
             drop(tokio::io::copy(&mut reader, &mut writer).await);
         };
-        two.messenger().handle_stream("bytes", echo).forever();
+        two.messenger().handle_streams("bytes", echo).forever();
         let (messenger, to) = (one.messenger(), two.local());
         let mut streams = Vec::new();
         for _ in 0..10 {
