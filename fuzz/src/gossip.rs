@@ -7,14 +7,16 @@ use phalanx_gossip::member::{
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::datagram::{self, DatagramHeader, DatagramScope, KeyId, TAG_LEN};
 use phalanx_gossip::wire::frame::{
-    DigestEntry, FRAME_HEADER_LEN, Frame, FrameHeader, PeerCheck, PeerCheckFailure, SyncPageEntry,
-    WireAccusationKind, WireKeyring,
+    DigestEntry, FRAME_HEADER_LEN, Frame, FrameHeader, PeerCheck, PeerCheckFailure, Reply, Request,
+    SyncPageEntry, WireAccusationKind, WireKeyring,
 };
 use phalanx_gossip::wire::hello::{
     Hello, IdentityClaims, IdentityHash, JoinId, LinkPurpose, SignedIdentity,
 };
 use phalanx_gossip::wire::message::{GossipBody, GossipMessage, encode_message};
-use phalanx_gossip::wire::metadata::SaltedMetadata;
+use phalanx_gossip::wire::metadata::{
+    MetadataDelta, MetadataDeltaRequest, MetadataKeyChange, metadata_digest,
+};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_gossip::wire::update::{
     AccusationKind, AccusationRef, SIGNATURE_LEN, UpdateRef, decode_update, encode_accusation,
@@ -107,27 +109,35 @@ fn check_frame_contents(frame: &Frame) {
             }
         }
         Frame::Identity(identity) => check_identity(identity),
-        Frame::Identities { entries, .. } => entries.iter().for_each(check_identity),
         Frame::JoinRequest { record, .. } | Frame::DryRunJoin { record, .. } => {
             check_record(record)
         }
-        Frame::MetadataDelta { deltas, .. } => {
-            for delta in deltas {
-                check_record(&delta.record);
-            }
-        }
-        Frame::Metadata { entries, .. } => {
-            for salted in entries {
-                if let Ok(metadata) = salted.decode() {
-                    assert_eq!(
-                        SaltedMetadata::new([0; 32], &metadata).decode(),
-                        Ok(metadata)
-                    );
-                }
-            }
-        }
+        Frame::Reply { reply, .. } => match reply {
+            Reply::Identities(entries) => entries.iter().for_each(check_identity),
+            Reply::Members(entries) => entries.iter().for_each(|entry| check_record(&entry.record)),
+            Reply::Metadata(deltas) => deltas.iter().for_each(check_delta),
+            _ => {}
+        },
         Frame::Page { entries, .. } => entries.iter().for_each(|entry| check_record(&entry.record)),
         _ => {}
+    }
+}
+
+fn check_delta(delta: &MetadataDelta) {
+    check_record(&delta.record);
+    let changes = delta.changes.iter();
+    let mut metadata = Metadata::default();
+    if metadata
+        .update(changes.map(|change| (&change.key, change.value.clone())))
+        .is_ok()
+    {
+        let _ = metadata_digest(delta.salt, &metadata);
+    } else {
+        assert_eq!(
+            metadata,
+            Metadata::default(),
+            "a refused delta changes nothing"
+        );
     }
 }
 
@@ -211,8 +221,6 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
         scheme: 0x0403,
         signature: vec![1; 8],
     };
-    let mut metadata = Metadata::default();
-    metadata.insert("zone", "a").expect("short metadata");
     let encoded = encode_record(&record(), &[9; SIGNATURE_LEN]);
     let page = SyncPageEntry {
         record: encoded.clone(),
@@ -223,14 +231,32 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
         generation: 2,
         incarnation: 3,
     };
+    let wanted = MetadataDeltaRequest {
+        id: id.to_string(),
+        generation: 2,
+        incarnation_min: Incarnation::new(3),
+        base: 4,
+    };
+    let delta = MetadataDelta {
+        record: encoded.clone(),
+        salt: [1; 32],
+        base: 0,
+        changes: vec![MetadataKeyChange {
+            key: "zone".to_owned(),
+            version: 0,
+            value: Some(b"a".to_vec()),
+        }],
+    };
+    let request = |request| Frame::Request { id: 1, request };
+    let reply = |reply| Frame::Reply {
+        id: 1,
+        last: true,
+        reply,
+    };
     let frames = [
         Frame::Body(sample_body()),
-        Frame::Digest {
-            entries: vec![digest; 2],
-            last: true,
-        },
-        Frame::PeerCheckReport {
-            request: 1,
+        reply(Reply::Digest(vec![digest; 2])),
+        reply(Reply::PeerChecks {
             failure: Some(PeerCheckFailure::new(
                 RefusalCode::CertificateExpired,
                 "expired".to_owned(),
@@ -239,16 +265,13 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
                 id: id.to_string(),
                 failure: None,
             }],
-        },
+        }),
         Frame::Hello {
             hello: hello.encode(),
             proof: vec![1; SIGNATURE_LEN],
         },
         Frame::Identity(identity.clone()),
-        Frame::Identities {
-            entries: vec![identity],
-            last: false,
-        },
+        reply(Reply::Identities(vec![identity])),
         Frame::JoinAccept {
             join,
             ring: WireKeyring::default(),
@@ -260,14 +283,10 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
             record: encoded,
             token: None,
         },
-        Frame::VerifyChain {
-            request: 1,
-            chain: vec![vec![0x30, 0]],
-        },
-        Frame::Metadata {
-            entries: vec![SaltedMetadata::new([1; 32], &metadata)],
-            last: true,
-        },
+        request(Request::VerifyChain(vec![vec![0x30, 0]])),
+        request(Request::WantMetadata(vec![wanted])),
+        reply(Reply::Metadata(vec![delta])),
+        reply(Reply::Members(vec![page.clone()])),
         Frame::Page {
             entries: vec![page],
             last: true,
@@ -276,11 +295,11 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
             code: RefusalCode::Busy,
             after_ms: 100,
         },
-        Frame::Sync {
+        request(Request::Sync {
             key_ids: vec![1, 2],
             view: 3,
             origin: ClusterOrigin([5; 16]),
-        },
+        }),
     ];
     frames
         .iter()

@@ -113,7 +113,7 @@ fn assert_leave_propagates(n: usize, seed: u64, within_ms: u64) {
 /// The cluster is the smallest in which only some members get the ping. Gossip would take longer.
 #[test]
 fn left_record_reaches_all_without_gossip() {
-    let n = crate::swim::BROADCAST_MEMBERS_MAX + 2;
+    let n = BROADCAST_MEMBERS_MAX + 2;
     let mut cluster = SwimCluster::new(n, &SwimConfig::lan(), 26);
     cluster.leave(0);
     cluster.run(Duration::from_millis(2));

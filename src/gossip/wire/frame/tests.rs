@@ -3,14 +3,28 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::member::Metadata;
-use crate::wire::metadata::{DELTA_CHANGES_MAX, MetadataKeyChange};
+use crate::member::{IdentityDigest, MEMBER_ID_LEN_MAX};
+use crate::wire::metadata::{
+    DELTA_CHANGES_MAX, MetadataDelta, MetadataDeltaRequest, MetadataKeyChange,
+};
 
 fn read(bytes: &[u8]) -> Result<Frame, DecodeError> {
     let (header, payload) = bytes.split_first_chunk().unwrap();
     let header = FrameHeader::decode(header)?;
     assert_eq!(header.len, payload.len());
     Frame::decode(header, payload)
+}
+
+const fn request(request: Request) -> Frame {
+    Frame::Request { id: 1, request }
+}
+
+const fn reply(reply: Reply) -> Frame {
+    Frame::Reply {
+        id: 1,
+        last: true,
+        reply,
+    }
 }
 
 pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
@@ -21,33 +35,13 @@ pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
             secret: [2; 32],
         }],
     };
+    let entry = SyncPageEntry {
+        record: vec![7],
+        accusation: Some(WireAccusationKind::Dead),
+    };
     vec![
         Frame::Body(vec![1, 2, 3]),
         Frame::Bye,
-        Frame::Digest {
-            entries: vec![DigestEntry {
-                id: 1,
-                generation: 2,
-                incarnation: 3,
-            }],
-            last: true,
-        },
-        Frame::CheckPeers { request: 1 },
-        Frame::PeerCheckReport {
-            request: 1,
-            failure: Some(PeerCheckFailure::new(RefusalCode::Busy, "")),
-            checks: vec![
-                PeerCheck {
-                    id: "2".to_owned(),
-                    failure: Some(PeerCheckFailure::new(RefusalCode::UnknownIssuer, "CN=two")),
-                };
-                PEER_CHECKS_MAX
-            ],
-        },
-        Frame::VerifyChain {
-            request: 2,
-            chain: vec![vec![1]; 16],
-        },
         Frame::Hello {
             hello: vec![1],
             proof: vec![2; 64],
@@ -58,15 +52,6 @@ pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
             scheme: 0x0804,
             signature: vec![3],
         }),
-        Frame::Identities {
-            entries: vec![SignedIdentity {
-                claims: vec![1],
-                chain: vec![vec![2], vec![3]],
-                scheme: 0x0807,
-                signature: vec![4],
-            }],
-            last: true,
-        },
         Frame::JoinAccept {
             join,
             ring: ring.clone(),
@@ -92,16 +77,11 @@ pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
             join,
             generation: 6,
         },
-        Frame::Keys(ring),
+        Frame::Keys(ring.clone()),
         Frame::Page {
-            entries: vec![SyncPageEntry {
-                record: vec![7],
-                accusation: Some(WireAccusationKind::Dead),
-            }],
+            entries: vec![entry.clone()],
             last: false,
         },
-        Frame::Probe { probe: 8, view: 9 },
-        Frame::ProbeAck { probe: 8, view: 9 },
         Frame::Ready,
         Frame::Refused {
             code: RefusalCode::Busy,
@@ -119,24 +99,59 @@ pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
             cause: Some(RefusalCode::Unreachable),
             address: Some("10.0.0.1:9".parse().unwrap()),
         },
-        Frame::Same,
-        Frame::Sync {
+        Frame::WantIdentity,
+        Frame::Voters(vec![MemberId::new("1").unwrap()]),
+        request(Request::Ping),
+        request(Request::Sync {
             key_ids: vec![1],
             view: 2,
             origin: ClusterOrigin([8; 16]),
-        },
-        Frame::Want(vec![3, 4]),
-        Frame::WantIdentity,
-        Frame::WantIdentities(vec![IdentityDigest([5; 16]); WANTED_IDENTITIES_MAX]),
-        Frame::Metadata {
-            entries: vec![SaltedMetadata::new([6; 32], &Metadata::default()); 2],
+        }),
+        request(Request::WantMembers(vec![3, 4])),
+        request(Request::WantIdentities(vec![
+            IdentityDigest([5; 16]);
+            WANTED_IDENTITIES_MAX
+        ])),
+        request(Request::WantMetadata(vec![delta_request("1")])),
+        request(Request::CheckPeers),
+        request(Request::VerifyChain(vec![vec![1]; 16])),
+        reply(Reply::Ack { view: 9 }),
+        Frame::Reply {
+            id: 300,
             last: false,
+            reply: Reply::Keyring(ring),
         },
-        Frame::WantMetadata(vec![MetadataDigest([7; 16]); WANTED_METADATA_MAX]),
-        Frame::WantMetadataDelta(vec![delta_request("1")]),
+        reply(Reply::Same),
+        reply(Reply::Digest(vec![DigestEntry {
+            id: 1,
+            generation: 2,
+            incarnation: 3,
+        }])),
+        reply(Reply::Members(vec![entry])),
+        identities_frame(2),
         delta_frame(1, 2, "key"),
-        Frame::Voters(vec![MemberId::new("1").unwrap()]),
+        peer_checks_frame(PEER_CHECKS_MAX),
     ]
+}
+
+fn identities_frame(chain_len: usize) -> Frame {
+    reply(Reply::Identities(vec![SignedIdentity {
+        claims: vec![1],
+        chain: vec![vec![2]; chain_len],
+        scheme: 0x0807,
+        signature: vec![4],
+    }]))
+}
+
+fn peer_checks_frame(count: usize) -> Frame {
+    let check = PeerCheck {
+        id: "2".to_owned(),
+        failure: Some(PeerCheckFailure::new(RefusalCode::UnknownIssuer, "CN=two")),
+    };
+    reply(Reply::PeerChecks {
+        failure: Some(PeerCheckFailure::new(RefusalCode::Busy, "")),
+        checks: vec![check; count],
+    })
 }
 
 fn delta_request(id: &str) -> MetadataDeltaRequest {
@@ -160,19 +175,28 @@ fn delta_frame(deltas: usize, changes: usize, key: &str) -> Frame {
         base: 2,
         changes: (0..changes).map(change).collect(),
     };
-    Frame::MetadataDelta {
-        deltas: vec![delta; deltas],
-        last: true,
-    }
+    reply(Reply::Metadata(vec![delta; deltas]))
 }
 
 #[test]
-fn delta_frames_enforce_their_limits() {
+fn requests_and_replies_enforce_their_limits() {
     for excess in [0, 1] {
         let text = |len_max: usize| "a".repeat(len_max + excess);
         for frame in [
-            Frame::WantMetadataDelta(vec![delta_request("1"); WANTED_METADATA_MAX + excess]),
-            Frame::WantMetadataDelta(vec![delta_request(&text(MEMBER_ID_LEN_MAX))]),
+            request(Request::WantIdentities(vec![
+                IdentityDigest([5; 16]);
+                WANTED_IDENTITIES_MAX + excess
+            ])),
+            request(Request::VerifyChain(vec![vec![1]; CHAIN_LEN_MAX + excess])),
+            request(Request::WantMetadata(vec![
+                delta_request("1");
+                WANTED_METADATA_MAX + excess
+            ])),
+            request(Request::WantMetadata(vec![delta_request(&text(
+                MEMBER_ID_LEN_MAX,
+            ))])),
+            identities_frame(CHAIN_LEN_MAX + excess),
+            peer_checks_frame(PEER_CHECKS_MAX + excess),
             delta_frame(WANTED_METADATA_MAX + excess, 1, "key"),
             delta_frame(1, DELTA_CHANGES_MAX + excess, "key"),
             delta_frame(1, 1, &text(crate::member::METADATA_KEY_LEN_MAX)),
@@ -196,12 +220,20 @@ fn every_frame_is_documented() {
     let manual = phalanx_test_support::repository().join("docs/reference/protocol.md");
     let manual = std::fs::read_to_string(manual).unwrap();
     for frame in one_of_each() {
-        let row = format!(
-            "| 0x{:02x} | {} |",
-            frame.encode().unwrap()[3],
-            frame.name()
-        );
-        assert!(manual.contains(&row), "{row}");
+        let kind = frame.encode().unwrap()[3];
+        let (_, name) = KINDS.iter().find(|(it, _)| *it == kind).unwrap();
+        let variant = match &frame {
+            Frame::Request { request, .. } => Some(codec::encode(request)[0]),
+            Frame::Reply { reply, .. } => Some(codec::encode(reply)[0]),
+            _ => None,
+        };
+        let body = variant.map(|variant| format!("| {variant} | {} |", frame.name()));
+        for row in body
+            .into_iter()
+            .chain([format!("| 0x{kind:02x} | {name} |")])
+        {
+            assert!(manual.contains(&row), "{row}");
+        }
     }
 }
 
@@ -271,10 +303,7 @@ fn largest_sync_frames_fit_decoder_size_limit() {
         generation: 1 << 52,
         incarnation: 3,
     };
-    let digest = Frame::Digest {
-        entries: vec![entry; PAGE_LEN_MAX / 19],
-        last: true,
-    };
+    let digest = reply(Reply::Digest(vec![entry; PAGE_LEN_MAX / 19]));
     assert_eq!(read(&digest.encode().unwrap()), Ok(digest));
 }
 

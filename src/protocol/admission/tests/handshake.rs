@@ -8,7 +8,7 @@ use super::harness::{AdmissionNetwork, another_trust, ip, options, sign};
 use crate::admission::*;
 use crate::crypto::GossipKeyPair;
 use phalanx_gossip::member::{ClusterOrigin, Generation};
-use phalanx_gossip::wire::frame::{SyncPageEntry, WireKey, WireKeyring};
+use phalanx_gossip::wire::frame::{Reply, Request, SyncPageEntry, WireKey, WireKeyring};
 use phalanx_gossip::wire::hello::{
     ConnectionSide, Hello, IdentityClaims, IdentityHash, SignedIdentity,
 };
@@ -38,9 +38,9 @@ fn members_authenticate_and_exchange_frames() {
         assert_eq!(world.authenticated(1), [(link, LinkPurpose::Member)]);
         let (accepted, purpose) = world.authenticated(0)[0];
         assert_eq!(purpose, LinkPurpose::Member);
-        world.inject(0, accepted, Frame::Same);
+        world.inject(0, accepted, Frame::Body(Vec::new()));
         world.inject(1, link, Frame::Bye);
-        assert_eq!(world.nodes[0].inbox, [(accepted, Frame::Same)]);
+        assert_eq!(world.nodes[0].inbox, [(accepted, Frame::Body(Vec::new()))]);
         assert_eq!(world.nodes[1].inbox, [(link, Frame::Bye)]);
         (0..2).for_each(|n| world.assert_idle(n));
     }
@@ -597,14 +597,24 @@ fn example_frames() -> Vec<Frame> {
             entries: Vec::<SyncPageEntry>::new(),
             last: true,
         },
-        Frame::Probe { probe: 1, view: 2 },
+        Frame::Request {
+            id: 1,
+            request: Request::Ping,
+        },
         Frame::Ready,
         Frame::Refused {
             code: RefusalCode::Busy,
             after_ms: 0,
         },
-        Frame::Same,
-        Frame::Want(vec![]),
+        Frame::Reply {
+            id: 1,
+            last: true,
+            reply: Reply::Same,
+        },
+        Frame::Request {
+            id: 2,
+            request: Request::WantMembers(vec![]),
+        },
         Frame::WantIdentity,
     ]
 }

@@ -22,7 +22,7 @@ fn messaging_layer_takes_over_connection_after_handshake() {
         let accepted = *accepted;
         // Admission ignores frames on this connection now, and sends no frame when it ends.
         let sent_count = world.frames.len();
-        world.inject(0, accepted, Frame::Same);
+        world.inject(0, accepted, Frame::Body(Vec::new()));
         world.inject(1, link, Frame::Bye);
         assert!(world.nodes.iter().all(|node| node.inbox.is_empty()));
         world.nodes[1].admission.close(world.now, link, None);

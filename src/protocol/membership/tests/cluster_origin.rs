@@ -225,9 +225,10 @@ fn foreign_node_at_live_members_address_is_not_joined() {
     ));
     assert!(
         node.parts
-            .connections
-            .dials
-            .is_address_reused(&MemberId::new("2").unwrap())
+            .peers
+            .table
+            .address_reused
+            .contains(&MemberId::new("2").unwrap())
     );
     assert_eq!(dial(&mut node), None, "that is known now");
     add_member(&mut node, &record("2", 2, 6));

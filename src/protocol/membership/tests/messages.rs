@@ -3,6 +3,7 @@
 use super::{NOW, add_member, addr, node, outputs, record};
 use crate::membership::*;
 use phalanx_gossip::member::ProtocolRange;
+use phalanx_gossip::wire::frame::Request;
 use phalanx_gossip::wire::hello::{ConnectionSide, Hello, LinkPurpose};
 use phalanx_gossip::wire::message::GossipBody;
 
@@ -120,7 +121,8 @@ fn lost_connection_prioritizes_probe_of_member() {
 fn membership_ignores_frames_on_messaging_connection() {
     let (mut node, link) = handed_over();
     node.handle_frame(NOW, link, Frame::Bye).unwrap();
-    node.handle_frame(NOW, link, Frame::Probe { probe: 1, view: 2 })
+    let request = Request::Ping;
+    node.handle_frame(NOW, link, Frame::Request { id: 1, request })
         .unwrap();
     assert!(outputs(&mut node).is_empty());
     assert_eq!(node.connections().messages().count(), 1);

@@ -18,9 +18,8 @@ use phalanx_gossip::wire::frame::{
     DETAIL_LEN_MAX, FRAME_LEN_MAX, PeerCheckFailure, SyncPageEntry, WireAccusationKind, WireKey,
     WireKeyring,
 };
-use phalanx_gossip::wire::hash::id_hash;
+use phalanx_gossip::wire::hash::{id_hash, sha256};
 use phalanx_gossip::wire::hello::{CHAIN_LEN_MAX, KEY_IDS_MAX};
-use phalanx_gossip::wire::metadata::SaltedMetadata;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_gossip::wire::update::{
     AccusationKind, AccusationRef, encode_accusation, encode_record, record_body, record_statement,
@@ -29,6 +28,7 @@ use phalanx_gossip::wire::update::{
 /// The number of rounds in which [`BoundaryValues::count`] returns each edge of up to three limits.
 pub(super) const ROUNDS: usize = 11;
 
+#[derive(Clone)]
 pub(super) struct BoundaryValues {
     pub(super) rng: Pcg64,
     round: usize,
@@ -190,14 +190,14 @@ impl BoundaryValues {
     }
 
     /// Returns metadata that need not respect any limit. Its keys may all be equal.
-    pub(super) fn metadata(&mut self) -> SaltedMetadata {
+    pub(super) fn metadata(&mut self) -> Vec<(String, Vec<u8>)> {
         let count = self.size(&[8, METADATA_ENTRIES_MAX]);
         let total = self.count(&[METADATA_LEN_MAX, FRAME_LEN_MAX - 2_048]);
         let width = self.pick(&[3, METADATA_KEY_LEN_MAX, METADATA_KEY_LEN_MAX + 1]);
         let step = usize::from(self.flip());
         let value = vec![0; (total / count.max(1)).saturating_sub(width)];
         let entry = |n| (format!("{:width$}", n * step), value.clone());
-        seal_metadata(&(0..count).map(entry).collect::<Vec<_>>())
+        (0..count).map(entry).collect()
     }
 
     /// Encodes a record, and signs it with the attacker's key if there is TLS.
@@ -291,12 +291,11 @@ impl BoundaryValues {
     }
 }
 
-/// Encodes metadata without the checks of `Metadata`.
-pub(super) fn seal_metadata(entries: &[(String, Vec<u8>)]) -> SaltedMetadata {
-    let config = bincode::config::standard();
-    let content = bincode::encode_to_vec(entries, config).unwrap();
-    let bytes = bincode::encode_to_vec(([0_u8; 32], content), config).unwrap();
-    bincode::borrow_decode_from_slice(&bytes, config).unwrap().0
+/// Returns the commitment to metadata with a salt of zeros, without the checks of `Metadata`.
+pub(super) fn unchecked_digest(entries: &[(String, Vec<u8>)]) -> MetadataDigest {
+    let content = bincode::encode_to_vec(entries, bincode::config::standard()).unwrap();
+    let covered = [b"Phalanx metadata v1".as_slice(), &[0; 32], &content].concat();
+    MetadataDigest(*sha256(&covered).first_chunk().unwrap())
 }
 
 fn edges(limits: &[usize]) -> Vec<usize> {

@@ -9,10 +9,10 @@ use std::time::Duration;
 use rustls::pki_types::CertificateDer;
 
 use super::ALLOCATOR;
-use crate::membership::connections::PendingPeerRequest;
+use crate::membership::peers::RequestOwner;
 use crate::membership::tests::NOW;
 use crate::membership::*;
-use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, FrameHeader, PAGE_LEN_MAX};
+use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, FrameHeader, PAGE_LEN_MAX, Request};
 use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_test_support::TestCertificate;
 use phalanx_trust::{IdentitySignature, PeerClaims, TlsContext, TlsPem};
@@ -39,6 +39,7 @@ pub(super) struct AttackCluster {
     /// It is removed when it has replaced a frame.
     pub(super) replace: Option<FrameReplacer>,
     /// The kinds of the attacker's forged frames that an honest node has taken without an error.
+    /// A reply counts only if the node has waited for it, because it ignores a late one.
     pub(super) accepted: BTreeSet<&'static str>,
     /// The peak memory of the process after an input, in bytes.
     pub(super) peak_memory: usize,
@@ -46,6 +47,8 @@ pub(super) struct AttackCluster {
     pub(super) is_victim_muted: bool,
     queue: VecDeque<(usize, LinkId, QueuedInput)>,
     links: BTreeMap<(usize, LinkId), (usize, LinkId)>,
+    /// The names of the requests of honest nodes whose reply has not ended, by node, link and id.
+    unanswered: BTreeMap<(usize, LinkId, u64), &'static str>,
     /// The last number for a link or a process.
     serial: u16,
 }
@@ -69,6 +72,7 @@ impl AttackCluster {
             is_victim_muted: false,
             queue: VecDeque::new(),
             links: BTreeMap::new(),
+            unanswered: BTreeMap::new(),
             serial: 0,
         };
         cluster.start(VICTIM);
@@ -92,6 +96,7 @@ impl AttackCluster {
             self.close(n, link);
         }
         self.queue.retain(|(node, ..)| *node != n);
+        self.unanswered.retain(|(node, ..), _| *node != n);
 
         self.serial += 1;
         let [high, low] = self.serial.to_be_bytes();
@@ -133,11 +138,11 @@ impl AttackCluster {
     pub(super) fn member_link(&mut self) -> LinkId {
         for _ in 0..5 {
             let attacker = self.id(ATTACKER);
-            // The victim does its jobs on this one.
+            // The victim sends its requests on this one.
             if let Some(link) = self.nodes[VICTIM].connections().last_used_link(&attacker) {
                 return link;
             }
-            self.start_job(PendingPeerRequest::Probe(0));
+            self.request(RequestOwner::Probe(0), Request::Ping);
             if !self.nodes[VICTIM].connections().is_connected(&attacker) {
                 self.restart(ATTACKER, VICTIM);
             }
@@ -145,14 +150,38 @@ impl AttackCluster {
         panic!("the victim admits no more members");
     }
 
-    /// Makes the victim begin a job with the attacker.
-    pub(super) fn start_job(&mut self, job: PendingPeerRequest) {
+    /// Makes the victim send a request to the attacker.
+    pub(super) fn request(&mut self, owner: RequestOwner, body: Request) {
         let attacker = self.id(ATTACKER);
         let victim = &mut self.nodes[VICTIM];
         victim.now = self.now;
-        victim.with_connection(&attacker, job);
+        let (mut context, parts) = victim.split();
+        let deadline = context.deadline();
+        parts
+            .peers
+            .request(&mut context, &attacker, owner, body, deadline);
         victim.run_to_quiescence();
         self.run();
+    }
+
+    /// Makes the victim sync with the attacker.
+    pub(super) fn start_sync(&mut self) {
+        let attacker = self.id(ATTACKER);
+        let victim = &mut self.nodes[VICTIM];
+        victim.now = self.now;
+        let (mut context, parts) = victim.split();
+        parts
+            .keys
+            .sync_with(&mut context, &mut parts.peers, &attacker);
+        victim.run_to_quiescence();
+        self.run();
+    }
+
+    /// Returns the id of the victim's last unanswered request with this name.
+    pub(super) fn unanswered_id(&self, name: &str) -> u64 {
+        let requests = self.unanswered.iter();
+        let named = requests.filter(|((node, ..), it)| *node == VICTIM && **it == name);
+        named.map(|((.., id), _)| *id).max().unwrap()
     }
 
     /// Sends frames from the attacker to the victim.
@@ -199,6 +228,17 @@ impl AttackCluster {
             let Some((n, link, input)) = self.queue.pop_front() else {
                 return;
             };
+            let is_late = match &input {
+                QueuedInput::Forged(Frame::Reply { id, last, .. })
+                | QueuedInput::Frame(Frame::Reply { id, last, .. }) => {
+                    let is_late = !self.unanswered.contains_key(&(n, link, *id));
+                    if *last {
+                        self.unanswered.remove(&(n, link, *id));
+                    }
+                    is_late
+                }
+                _ => false,
+            };
             let node = &mut self.nodes[n];
             match input {
                 QueuedInput::Datagram(from, bytes) => {
@@ -210,7 +250,7 @@ impl AttackCluster {
                     // one before the first hello.
                     let is_open = self.links.contains_key(&(n, link))
                         || node.link_info(link) != LinkInfo::default();
-                    if node.handle_frame(self.now, link, frame).is_ok() && is_open {
+                    if node.handle_frame(self.now, link, frame).is_ok() && is_open && !is_late {
                         self.accepted.insert(name);
                     }
                 }
@@ -233,6 +273,9 @@ impl AttackCluster {
                 MembershipOutput::Send(link, frame) if n != ATTACKER => {
                     let len = frame.encode().unwrap().len();
                     assert!(len <= SENT_LEN_MAX, "{} has {len} bytes", frame.name());
+                    if let Frame::Request { id, request } = frame {
+                        self.unanswered.insert((n, *link, *id), request.name());
+                    }
                     // A node forwards each new update, however many there are.
                     if Some(*link) == source && !matches!(frame, Frame::Body(_)) {
                         reply_len += len;

@@ -3,37 +3,40 @@
 
 use std::time::Duration;
 
+use bincode::BorrowDecode;
+use bincode::error::DecodeError;
 use rand::RngExt;
 
-use super::boundary_values::BoundaryValues;
+use super::boundary_values::{BoundaryValues, unchecked_digest};
 use super::cluster::{ATTACKER, AttackCluster, JOINER, VICTIM};
 use crate::admission::UNAUTHENTICATED_LEN_MAX;
-use crate::membership::connections::{DIGEST_ENTRIES_MAX, PendingPeerRequest, paginate};
+use crate::membership::peers::{RequestOwner, paginate};
+use crate::membership::sync::{DIGEST_ENTRIES_MAX, DIGEST_ENTRY_LEN_MAX};
 use crate::membership::{PENDING_RECORDS_MAX, UNVALIDATED_PER_KEY_MAX};
 use phalanx_gossip::member::{
     ClusterOrigin, IdentityDigest, Incarnation, METADATA_ENTRIES_MAX, METADATA_KEY_LEN_MAX,
-    METADATA_LEN_MAX, MemberRecord, MetadataDigest, MetadataVersion,
+    METADATA_LEN_MAX, MemberRecord, MetadataVersion,
 };
 use phalanx_gossip::swim::RELAYS_MAX;
 use phalanx_gossip::wire::datagram::{self, TAG_LEN};
 use phalanx_gossip::wire::frame::{
     DigestEntry, FRAME_HEADER_LEN, FRAME_LEN_MAX, FRAME_MAGIC, FRAME_VERSION, Frame, FrameHeader,
-    PEER_CHECKS_MAX, PeerCheck, SyncPageEntry, WANTED_IDENTITIES_MAX, WANTED_MEMBERS_MAX,
-    WANTED_METADATA_MAX,
+    PEER_CHECKS_MAX, PeerCheck, Reply, Request, SyncPageEntry, WANTED_IDENTITIES_MAX,
+    WANTED_MEMBERS_MAX, WANTED_METADATA_MAX,
 };
 use phalanx_gossip::wire::hello::{
     CLUSTER_NAME_LEN_MAX, Hello, IdentityClaims, KEY_IDS_MAX, LinkPurpose, SignedIdentity,
 };
 use phalanx_gossip::wire::message::{GossipMessage, MessageKind, ProbeOrigin, encode_message};
 use phalanx_gossip::wire::metadata::{
-    DELTA_CHANGES_MAX, MetadataDelta, MetadataDeltaRequest, MetadataKeyChange, SaltedMetadata,
+    DELTA_CHANGES_MAX, MetadataDelta, MetadataDeltaRequest, MetadataKeyChange,
 };
 use phalanx_gossip::wire::update::decode_record;
 
-/// The maximum number of id hashes that fit into a frame.
-pub(super) const HASHES_MAX: usize = (FRAME_LEN_MAX - 3) / 9;
+/// The maximum number of id hashes that fit into a frame, after the longest id of a request.
+pub(super) const HASHES_MAX: usize = (FRAME_LEN_MAX - 13) / 9;
 
-/// Returns one frame of each kind that the decoder knows.
+/// Returns one frame of each kind that the decoder knows, and one for each request and reply.
 pub(super) fn examples() -> Vec<Frame> {
     let example = |kind| {
         let [m0, m1] = FRAME_MAGIC;
@@ -42,13 +45,43 @@ pub(super) fn examples() -> Vec<Frame> {
         // Zeros are valid for all fields except chains, which have at least one certificate.
         let frame = (0..64)
             .map(|len| vec![0; len])
-            .chain([vec![0, 1, 0], vec![0, 1, 0, 0, 0]])
+            .chain([vec![0, 1, 0, 0, 0]])
             .find_map(|payload| Frame::decode(header, &payload).ok());
         let is_unknown = |error| format!("{error}").contains("frame kind");
         assert!(frame.is_some() || Frame::decode(header, &[]).is_err_and(is_unknown));
         frame
     };
-    (0..=u8::MAX).filter_map(example).collect()
+    let with_bodies = |frame| match frame {
+        Frame::Request { .. } => variants().map(request).collect(),
+        Frame::Reply { .. } => variants().map(|body| reply(0, body)).collect(),
+        frame => vec![frame],
+    };
+    (0..=u8::MAX)
+        .filter_map(example)
+        .flat_map(with_bodies)
+        .collect()
+}
+
+/// Returns each variant of an enum, with zeros in all its fields.
+fn variants<T: for<'a> BorrowDecode<'a, ()>>() -> impl Iterator<Item = T> {
+    (0..=u8::MAX).map_while(|variant| {
+        let mut bytes = [0; 64];
+        bytes[0] = variant;
+        match bincode::borrow_decode_from_slice(&bytes, bincode::config::standard()) {
+            Err(DecodeError::UnexpectedVariant { .. }) => None,
+            decoded => Some(decoded.unwrap().0),
+        }
+    })
+}
+
+pub(super) const fn request(request: Request) -> Frame {
+    Frame::Request { id: 1, request }
+}
+
+/// Returns the last part of a reply.
+pub(super) const fn reply(id: u64, reply: Reply) -> Frame {
+    let last = true;
+    Frame::Reply { id, last, reply }
 }
 
 /// Brings an honest node into the state in which it accepts this kind of frame, and sends it.
@@ -61,24 +94,11 @@ pub(super) fn attack_with_frame(
     match example {
         Frame::Body(_)
         | Frame::Bye
-        | Frame::CheckPeers { .. }
-        | Frame::VerifyChain { .. }
-        | Frame::Probe { .. }
+        | Frame::Keys(_)
         | Frame::Refused { .. }
-        | Frame::Sync { .. }
-        | Frame::Voters(_)
-        | Frame::Want(_)
-        | Frame::WantIdentities(_)
-        | Frame::WantMetadata(_)
-        | Frame::WantMetadataDelta(_) => cluster.send(forge(example.clone(), &mut values)),
-        Frame::Digest { .. } | Frame::Keys(_) | Frame::Same => {
-            replace(cluster, &["Digest", "Same"], example, values);
-            cluster.start_job(PendingPeerRequest::Sync);
-        }
-        Frame::PeerCheckReport { .. } => {
-            replace(cluster, &["PeerCheckReport"], example, values);
-            let _ = cluster.nodes[VICTIM].check_connectivity(now, None);
-        }
+        | Frame::Request { .. }
+        | Frame::Voters(_) => cluster.send(forge(example.clone(), &mut values)),
+        Frame::Reply { reply, .. } => attack_with_reply(cluster, example, reply, values),
         Frame::Hello { .. }
         | Frame::Identity(_)
         | Frame::JoinDone { .. }
@@ -88,31 +108,15 @@ pub(super) fn attack_with_frame(
             replace(cluster, &[example.name()], example, values);
             cluster.restart(ATTACKER, VICTIM);
         }
-        Frame::Identities { .. } => offer_identity(cluster, values),
         Frame::JoinAccept { .. } | Frame::JoinRefused { .. } | Frame::JoinRetry { .. } => {
             replace(cluster, &["JoinAccept"], example, values);
             cluster.restart(JOINER, ATTACKER);
-        }
-        Frame::Metadata { .. } => {
-            let sealed = values.metadata();
-            offer_metadata(cluster, sealed, values);
-        }
-        Frame::MetadataDelta { .. } => {
-            // The victim asks for a delta only if it has a base.
-            change_metadata(cluster, ATTACKER);
-            replace(cluster, &["MetadataDelta"], example, values);
-            change_metadata(cluster, ATTACKER);
         }
         Frame::Page { .. } => {
             cluster.send(forge(example.clone(), &mut values));
             cluster.member_link();
             replace(cluster, &["Page"], example, values);
             cluster.restart(JOINER, ATTACKER);
-        }
-        Frame::ProbeAck { .. } => {
-            let probe = values.number(0);
-            replace(cluster, &["ProbeAck"], example, values);
-            cluster.start_job(PendingPeerRequest::Probe(probe));
         }
         Frame::DryRunJoin { .. } => {
             replace(cluster, &["JoinRequest"], example, values);
@@ -127,6 +131,47 @@ pub(super) fn attack_with_frame(
     }
     cluster.advance(Duration::from_millis(200));
     cluster.replace = None;
+}
+
+/// Makes the victim send the request that `body` answers, and forges the reply.
+fn attack_with_reply(
+    cluster: &mut AttackCluster,
+    example: &Frame,
+    body: &Reply,
+    mut values: BoundaryValues,
+) {
+    match body {
+        Reply::Ack { .. } => {
+            let probe = values.number(0);
+            replace(cluster, &["Ack"], example, values);
+            cluster.request(RequestOwner::Probe(probe), Request::Ping);
+        }
+        Reply::Digest(_) | Reply::Keyring(_) | Reply::Same => {
+            replace(cluster, &["Digest", "Same"], example, values);
+            cluster.start_sync();
+        }
+        Reply::Identities(_) => offer_identity(cluster, values),
+        Reply::Members(_) => {
+            replace(cluster, &["Members"], example, values);
+            cluster.request(RequestOwner::Sync, Request::WantMembers(Vec::new()));
+        }
+        Reply::Metadata(_) => {
+            let entries = values.metadata();
+            offer_metadata(cluster, entries, values.clone());
+            cluster.advance(Duration::from_millis(200));
+            cluster.replace = None;
+            cluster.member_link();
+            // The victim gets only the changes if it has a base.
+            change_metadata(cluster, ATTACKER);
+            replace(cluster, &["Metadata"], example, values);
+            change_metadata(cluster, ATTACKER);
+        }
+        Reply::PeerChecks { .. } => {
+            replace(cluster, &["PeerChecks"], example, values);
+            let now = cluster.now;
+            let _ = cluster.nodes[VICTIM].check_connectivity(now, None);
+        }
+    }
 }
 
 /// Replaces the attacker's next frame with one of these names by forged frames like `example`.
@@ -164,6 +209,7 @@ fn replace(
                 };
             }
             (_, original) if original.name() == example.name() => frame = original,
+            (Frame::Reply { id, .. }, Frame::Reply { id: pending, .. }) => *id = pending,
             _ => {}
         }
         Some(forge(frame, &mut values))
@@ -178,24 +224,21 @@ pub(super) fn forge(mut frame: Frame, values: &mut BoundaryValues) -> Vec<Frame>
             let len = values.count(&[1_400, 16 * 1_024]);
             *bytes = body(kind, len, values);
         }
-        Frame::Bye | Frame::Ready | Frame::Same | Frame::WantIdentity => {
+        Frame::Bye | Frame::Ready | Frame::WantIdentity => {
             return vec![frame; values.count(&[2])];
         }
-        Frame::Digest { .. } => return digest(values),
-        Frame::CheckPeers { request } => {
-            *request = values.number(*request);
-            return vec![frame; values.count(&[4])];
+        Frame::Request { id, request } => {
+            *id = values.number(*id);
+            forge_request(request, values);
+            if *request == Request::CheckPeers {
+                return vec![frame; values.count(&[4])];
+            }
         }
-        Frame::PeerCheckReport {
-            failure, checks, ..
-        } => {
-            *failure = values.optional(BoundaryValues::fault);
-            let count = values.count(&[PEER_CHECKS_MAX]);
-            let check = |_| PeerCheck {
-                id: values.id().to_string(),
-                failure: values.optional(BoundaryValues::fault),
-            };
-            *checks = (0..count).map(check).collect();
+        Frame::Reply { id, reply, .. } => {
+            // An example answers no request. Its id may be that of a finished one.
+            let near = values.rng.random_range(0..100);
+            let id = if *id == 0 { values.number(near) } else { *id };
+            return forge_reply(id, reply.clone(), values);
         }
         Frame::Hello { hello, proof } => {
             if let Ok(decoded) = Hello::decode(hello) {
@@ -206,14 +249,6 @@ pub(super) fn forge(mut frame: Frame, values: &mut BoundaryValues) -> Vec<Frame>
             }
         }
         Frame::Identity(signed_identity) => change_identity(signed_identity, values),
-        Frame::Identities { entries, last } => {
-            entries.extend(entries.first().cloned().filter(|_| values.flip()));
-            *last = values.flip();
-        }
-        Frame::Metadata { entries, last } => {
-            entries.extend(entries.first().cloned().filter(|_| values.flip()));
-            *last = values.flip();
-        }
         Frame::JoinAccept { ring, origin, .. } => {
             if values.flip() {
                 *ring = values.ring();
@@ -245,18 +280,10 @@ pub(super) fn forge(mut frame: Frame, values: &mut BoundaryValues) -> Vec<Frame>
         Frame::JoinRetry { generation, .. } => {
             *generation = values.number(values.attacker.generation.get());
         }
-        Frame::VerifyChain { request, chain } => {
-            *request = values.number(*request);
-            *chain = values.chain();
-        }
-        Frame::Page { .. } => return page(values),
+        Frame::Page { entries, last } => (*entries, *last) = (page(values), values.flip()),
         Frame::Voters(ids) => {
             let count = values.count(&[crate::membership::VOTERS_MAX]);
             *ids = (0..count).map(|_| values.id()).collect();
-        }
-        Frame::Probe { probe, view } | Frame::ProbeAck { probe, view } => {
-            *probe = values.number(*probe);
-            *view = values.number(*view);
         }
         Frame::Refused { code, after_ms } => {
             *code = values.code();
@@ -274,7 +301,15 @@ pub(super) fn forge(mut frame: Frame, values: &mut BoundaryValues) -> Vec<Frame>
             *cause = values.optional(BoundaryValues::code);
             *address = values.optional(BoundaryValues::addr);
         }
-        Frame::Sync {
+    }
+    vec![frame]
+}
+
+fn forge_request(request: &mut Request, values: &mut BoundaryValues) {
+    match request {
+        Request::CheckPeers | Request::Ping => {}
+        Request::VerifyChain(chain) => *chain = values.chain(),
+        Request::Sync {
             key_ids,
             view,
             origin,
@@ -284,22 +319,17 @@ pub(super) fn forge(mut frame: Frame, values: &mut BoundaryValues) -> Vec<Frame>
             *view = values.number(*view);
             *origin = values.origin(*origin);
         }
-        Frame::Want(ids) => {
+        Request::WantMembers(ids) => {
             let count = values.count(&[WANTED_MEMBERS_MAX, HASHES_MAX]);
             *ids = values.list(count, BoundaryValues::id_hash, |it| it.rng.random());
         }
-        Frame::WantIdentities(digests) => {
+        Request::WantIdentities(digests) => {
             let unknown = |it: &mut BoundaryValues| IdentityDigest(it.rng.random());
             let known =
                 |it: &mut BoundaryValues| it.member().identity.unwrap_or_else(|| unknown(it));
             *digests = values.list(values.count(&[WANTED_IDENTITIES_MAX]), known, unknown);
         }
-        Frame::WantMetadata(digests) => {
-            let known = |it: &mut BoundaryValues| it.members[0].0.metadata.digest.unwrap();
-            let count = values.count(&[WANTED_METADATA_MAX]);
-            *digests = values.list(count, known, |it| MetadataDigest(it.rng.random()));
-        }
-        Frame::WantMetadataDelta(requests) => {
+        Request::WantMetadata(requests) => {
             let known = |it: &mut BoundaryValues| {
                 let member = it.member();
                 MetadataDeltaRequest {
@@ -315,18 +345,54 @@ pub(super) fn forge(mut frame: Frame, values: &mut BoundaryValues) -> Vec<Frame>
             };
             *requests = values.list(values.count(&[WANTED_METADATA_MAX]), known, unknown);
         }
-        Frame::MetadataDelta { deltas, last } => {
-            deltas
-                .iter_mut()
-                .for_each(|delta| forge_delta(delta, values));
-            deltas.extend(deltas.first().cloned().filter(|_| values.flip()));
-            *last = values.flip();
-        }
     }
-    vec![frame]
 }
 
-fn digest(values: &mut BoundaryValues) -> Vec<Frame> {
+fn forge_reply(id: u64, mut body: Reply, values: &mut BoundaryValues) -> Vec<Frame> {
+    let mut last = true;
+    match &mut body {
+        Reply::Ack { view } => *view = values.number(*view),
+        Reply::Digest(_) => return digest_frames(id, digest(values)),
+        Reply::Identities(entries) => {
+            entries.extend(entries.first().cloned().filter(|_| values.flip()));
+            last = values.flip();
+        }
+        Reply::Keyring(_) => {
+            let keys = Frame::Reply {
+                id,
+                last: false,
+                reply: Reply::Keyring(values.ring()),
+            };
+            return vec![keys, reply(id, Reply::Same)];
+        }
+        Reply::Members(entries) => (*entries, last) = (page(values), values.flip()),
+        Reply::Metadata(deltas) => {
+            // A delta without a base has extreme values already, which match its commitment.
+            for delta in deltas.iter_mut().filter(|delta| delta.base > 0) {
+                forge_delta(delta, values);
+            }
+            deltas.extend(deltas.first().cloned().filter(|_| values.flip()));
+            last = values.flip();
+        }
+        Reply::PeerChecks { failure, checks } => {
+            *failure = values.optional(BoundaryValues::fault);
+            let count = values.count(&[PEER_CHECKS_MAX]);
+            let check = |_| PeerCheck {
+                id: values.id().to_string(),
+                failure: values.optional(BoundaryValues::fault),
+            };
+            *checks = (0..count).map(check).collect();
+        }
+        Reply::Same => return vec![reply(id, body); values.count(&[2])],
+    }
+    vec![Frame::Reply {
+        id,
+        last,
+        reply: body,
+    }]
+}
+
+fn digest(values: &mut BoundaryValues) -> Vec<DigestEntry> {
     let known = |it: &mut BoundaryValues| DigestEntry {
         id: it.id_hash(),
         generation: it.number(it.attacker.generation.get()),
@@ -338,18 +404,19 @@ fn digest(values: &mut BoundaryValues) -> Vec<Frame> {
         incarnation: u32::MAX,
     };
     let count = values.count(&[WANTED_MEMBERS_MAX, HASHES_MAX, DIGEST_ENTRIES_MAX]);
-    digest_frames(values.list(count, known, unknown))
+    values.list(count, known, unknown)
 }
 
-pub(super) fn digest_frames(entries: Vec<DigestEntry>) -> Vec<Frame> {
-    paginate(
-        entries,
-        |_| 23,
-        |entries, last| Frame::Digest { entries, last },
-    )
+pub(super) fn digest_frames(id: u64, entries: Vec<DigestEntry>) -> Vec<Frame> {
+    let part = |entries, last| Frame::Reply {
+        id,
+        last,
+        reply: Reply::Digest(entries),
+    };
+    paginate(entries, |_| DIGEST_ENTRY_LEN_MAX, part)
 }
 
-fn page(values: &mut BoundaryValues) -> Vec<Frame> {
+fn page(values: &mut BoundaryValues) -> Vec<SyncPageEntry> {
     let count = values.count(&[UNVALIDATED_PER_KEY_MAX, PENDING_RECORDS_MAX]);
     let mut entries: Vec<_> = (0..8).map(|_| values.page_entry()).collect();
     entries = entries.into_iter().cycle().take(count).collect();
@@ -360,8 +427,7 @@ fn page(values: &mut BoundaryValues) -> Vec<Frame> {
     {
         entry.record = values.sybil_record();
     }
-    let last = values.flip();
-    vec![Frame::Page { entries, last }]
+    entries
 }
 
 fn change_hello(mut hello: Hello, values: &mut BoundaryValues) -> Hello {
@@ -419,7 +485,7 @@ fn forge_delta(delta: &mut MetadataDelta, values: &mut BoundaryValues) {
 /// Announces a record with the hash of this metadata, and answers the victim's request for it.
 pub(super) fn offer_metadata(
     cluster: &mut AttackCluster,
-    sealed: SaltedMetadata,
+    entries: Vec<(String, Vec<u8>)>,
     mut values: BoundaryValues,
 ) {
     let record = MemberRecord {
@@ -430,15 +496,22 @@ pub(super) fn offer_metadata(
             .unwrap_or(Incarnation::MAX),
         metadata: MetadataVersion {
             version: values.number(1),
-            digest: Some(sealed.digest()),
+            digest: Some(unchecked_digest(&entries)),
         },
         ..values.attacker.clone()
     };
-    let reply = Frame::Metadata {
-        entries: vec![sealed],
-        last: true,
+    let change = |(key, value)| MetadataKeyChange {
+        key,
+        version: 0,
+        value: Some(value),
     };
-    offer(cluster, &record, reply, values);
+    let delta = MetadataDelta {
+        record: values.sign(&record),
+        salt: [0; 32],
+        base: 0,
+        changes: entries.into_iter().map(change).collect(),
+    };
+    offer(cluster, &record, Reply::Metadata(vec![delta]), values);
 }
 
 /// Announces a member with a signed identity, and answers the victim's request for that.
@@ -473,25 +546,29 @@ fn offer_identity(cluster: &mut AttackCluster, mut values: BoundaryValues) {
         identity: Some(signed_identity.hash().digest()),
         ..values.attacker.clone()
     };
-    let reply = Frame::Identities {
-        entries: vec![signed_identity],
-        last: true,
-    };
-    offer(cluster, &record, reply, values);
+    offer(
+        cluster,
+        &record,
+        Reply::Identities(vec![signed_identity]),
+        values,
+    );
 }
 
 fn offer(
     cluster: &mut AttackCluster,
     record: &MemberRecord,
-    reply: Frame,
+    body: Reply,
     mut values: BoundaryValues,
 ) {
     let entries = vec![SyncPageEntry {
         record: values.sign(record),
         accusation: None,
     }];
-    cluster.replace = Some(Box::new(move |original| {
-        (original.name() == reply.name()).then(|| forge(reply.clone(), &mut values))
+    cluster.replace = Some(Box::new(move |original| match original {
+        Frame::Reply { id, reply, .. } if reply.name() == body.name() => {
+            Some(forge_reply(*id, body.clone(), &mut values))
+        }
+        _ => None,
     }));
     cluster.send(vec![Frame::Page {
         entries,
@@ -526,7 +603,7 @@ fn body(kind: MessageKind, len: usize, values: &mut BoundaryValues) -> Vec<u8> {
         MessageKind::PingReq => GossipMessage::PingReq {
             probe,
             target: id.as_str(),
-            suspected: None,
+            suspected: values.optional(|it| (generation, Incarnation::new(it.small_number(0)))),
         },
     };
     let mut body = Vec::new();

@@ -1,20 +1,22 @@
-//! The attacker relays metadata of another member, and lies about it.
+//! The attacker lies about the metadata that it relays, or exceeds the limits with its own.
 
 use std::time::Duration;
 
 use super::boundary_values::BoundaryValues;
 use super::cluster::{ATTACKER, AttackCluster, JOINER, VICTIM};
-use super::frames::change_metadata;
-use phalanx_gossip::member::{MemberRecord, Metadata, MetadataVersion};
-use phalanx_gossip::wire::frame::{Frame, SyncPageEntry, WANTED_METADATA_MAX};
+use super::frames::{change_metadata, offer_metadata, reply, request};
+use phalanx_gossip::member::{
+    METADATA_ENTRIES_MAX, METADATA_LEN_MAX, MemberRecord, Metadata, MetadataVersion,
+};
+use phalanx_gossip::wire::frame::{Frame, Reply, Request, SyncPageEntry, WANTED_METADATA_MAX};
 use phalanx_gossip::wire::metadata::{
-    MetadataDelta, MetadataDeltaRequest, MetadataKeyChange, SaltedMetadata,
+    MetadataDelta, MetadataDeltaRequest, MetadataKeyChange, metadata_digest,
 };
 
 /// The joiner changes its metadata. The victim gets the record from the attacker, and asks it for
-/// the delta. `reply` gets the record before the change. The victim must never show anything but
+/// the delta. `forge` gets the record before the change. The victim must never show anything but
 /// the owner's metadata, and must get the newest from another member.
-fn reply_as_relay(reply: impl FnOnce(&AttackCluster, Vec<u8>) -> Vec<MetadataDelta>) {
+fn reply_as_relay(forge: impl FnOnce(&AttackCluster, Vec<u8>) -> Vec<MetadataDelta>) {
     let mut cluster = AttackCluster::new(true);
     cluster.member_link();
     change_metadata(&mut cluster, JOINER);
@@ -26,10 +28,14 @@ fn reply_as_relay(reply: impl FnOnce(&AttackCluster, Vec<u8>) -> Vec<MetadataDel
     let value = Some(b"honest".to_vec());
     let changed = cluster.nodes[JOINER].set_metadata(cluster.now, "time", value);
     changed.unwrap();
-    let deltas = reply(&cluster, previous);
-    cluster.replace = Some(Box::new(move |original| {
-        let (deltas, last) = (deltas.clone(), true);
-        (original.name() == "MetadataDelta").then(|| vec![Frame::MetadataDelta { deltas, last }])
+    let deltas = forge(&cluster, previous);
+    cluster.replace = Some(Box::new(move |original| match original {
+        Frame::Reply {
+            id,
+            reply: Reply::Metadata(_),
+            ..
+        } => Some(vec![reply(*id, Reply::Metadata(deltas.clone()))]),
+        _ => None,
     }));
     let entries = vec![SyncPageEntry {
         record: cluster.nodes[JOINER].local().encoded().to_vec(),
@@ -83,7 +89,7 @@ fn delta_with_forged_record_is_ignored() {
         let record = MemberRecord {
             metadata: MetadataVersion {
                 version: 2,
-                digest: Some(SaltedMetadata::new([0; 32], &forged).digest()),
+                digest: Some(metadata_digest([0; 32], &forged)),
             },
             ..cluster.nodes[JOINER].local().record().clone()
         };
@@ -109,7 +115,7 @@ fn unsolicited_delta_closes_connection() {
     let deltas = vec![forged_delta(
         cluster.nodes[ATTACKER].local().encoded().to_vec(),
     )];
-    cluster.send(vec![Frame::MetadataDelta { deltas, last: true }]);
+    cluster.send(vec![reply(u64::MAX, Reply::Metadata(deltas))]);
     assert!(cluster.nodes[VICTIM].connections().peer(link).is_none());
 }
 
@@ -117,15 +123,53 @@ fn unsolicited_delta_closes_connection() {
 fn repeated_delta_request_is_answered_once() {
     let mut cluster = AttackCluster::new(true);
     let record = cluster.nodes[VICTIM].local().record();
-    let request = MetadataDeltaRequest {
+    let wanted = MetadataDeltaRequest {
         id: record.id.to_string(),
         generation: record.generation.get(),
         incarnation_min: record.incarnation,
         base: 0,
     };
-    cluster.send(vec![Frame::WantMetadataDelta(vec![
-        request;
-        WANTED_METADATA_MAX
-    ])]);
-    assert!(cluster.accepted.contains("WantMetadataDelta"));
+    let wanted = vec![wanted; WANTED_METADATA_MAX];
+    cluster.send(vec![request(Request::WantMetadata(wanted))]);
+    assert!(cluster.accepted.contains("WantMetadata"));
+}
+
+/// The attacker commits to these entries and sends them. Returns whether the victim shows them.
+fn is_accepted(entries: Vec<(String, Vec<u8>)>) -> bool {
+    let mut cluster = AttackCluster::new(true);
+    cluster.member_link();
+    let values = BoundaryValues::new(&cluster, 0, 0);
+    offer_metadata(&mut cluster, entries, values);
+    cluster.advance(Duration::from_millis(1));
+    assert!(
+        cluster.accepted.contains("Metadata"),
+        "the victim asks for it"
+    );
+    cluster.nodes[VICTIM]
+        .metadata(&cluster.id(ATTACKER))
+        .is_some()
+}
+
+/// Each value replaces the one before, so the decoded metadata alone would be within its limit.
+#[test]
+fn metadata_with_repeated_keys_is_refused() {
+    let entry = ("key".to_owned(), vec![0; METADATA_LEN_MAX - 3]);
+    assert!(is_accepted(vec![entry.clone()]));
+    assert!(!is_accepted(vec![entry; 7]));
+}
+
+#[test]
+fn metadata_above_its_limits_is_refused() {
+    let keys = |count| {
+        (0..count)
+            .map(|n| (format!("{n:03}"), Vec::new()))
+            .collect()
+    };
+    assert!(is_accepted(keys(METADATA_ENTRIES_MAX)));
+    assert!(!is_accepted(keys(METADATA_ENTRIES_MAX + 1)));
+    assert!(!is_accepted(vec![(
+        "key".to_owned(),
+        vec![0; METADATA_LEN_MAX - 2]
+    )]));
+    assert!(!is_accepted(vec![(String::new(), b"value".to_vec())]));
 }

@@ -20,15 +20,14 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 
-use crate::membership::connections::{DIGEST_ENTRIES_MAX, PendingPeerRequest, pages};
-use boundary_values::{BoundaryValues, ROUNDS, seal_metadata};
+use crate::membership::sync::{DIGEST_ENTRIES_MAX, pages};
+use boundary_values::{BoundaryValues, ROUNDS};
 use cluster::{ATTACKER, AttackCluster, JOINER, VICTIM};
 use frames::{
-    HASHES_MAX, attack_with_datagrams, attack_with_frame, digest_frames, examples, forge,
+    HASHES_MAX, attack_with_datagrams, attack_with_frame, digest_frames, examples, forge, request,
 };
-use phalanx_gossip::member::METADATA_LEN_MAX;
 use phalanx_gossip::swim::MEMBERS_MAX;
-use phalanx_gossip::wire::frame::{DigestEntry, Frame, SyncPageEntry, WANTED_METADATA_MAX};
+use phalanx_gossip::wire::frame::{DigestEntry, Frame, Request, SyncPageEntry};
 use phalanx_gossip::wire::hash::id_hash;
 use phalanx_gossip::wire::message::MessageKind;
 use phalanx_test_support::seeds;
@@ -37,7 +36,7 @@ use phalanx_test_support::seeds;
 static ALLOCATOR: Cap<System> = Cap::new(System, usize::MAX);
 
 const MIB: usize = 1 << 20;
-/// With TLS, this seed sends a digest with more unknown ids than fit into one `Want`.
+/// With TLS, this seed sends a digest with more unknown ids than fit into one `WantMembers`.
 const SEED: u64 = 7;
 
 /// Runs the current test again in a process of its own, because the allocator also counts the
@@ -151,9 +150,10 @@ fn member_flood_keeps_memory_bounded() {
             assert!(live <= MEMBERS_MAX + 1);
 
             let ids = victim.members().map(|it| id_hash(it.id().as_str()));
-            let want = Frame::Want(ids.take(HASHES_MAX).collect());
-            cluster.start_job(PendingPeerRequest::Sync);
-            cluster.send(digest_frames(unknown_entries(DIGEST_ENTRIES_MAX)));
+            let want = request(Request::WantMembers(ids.take(HASHES_MAX).collect()));
+            cluster.start_sync();
+            let id = cluster.unanswered_id("Sync");
+            cluster.send(digest_frames(id, unknown_entries(DIGEST_ENTRIES_MAX)));
             let sync = examples().into_iter().find(|it| it.name() == "Sync");
             cluster.send(vec![want, sync.unwrap()]);
             check_memory(cluster, 96 * MIB, 72 * MIB);
@@ -175,8 +175,9 @@ fn reply_to_sync(tls: bool, entries: impl FnOnce(&AttackCluster) -> Vec<DigestEn
     let mut cluster = AttackCluster::new(tls);
     let link = cluster.member_link();
     cluster.is_victim_muted = true;
-    cluster.start_job(PendingPeerRequest::Sync);
-    cluster.send(digest_frames(entries(&cluster)));
+    cluster.start_sync();
+    let id = cluster.unanswered_id("Sync");
+    cluster.send(digest_frames(id, entries(&cluster)));
     assert!(cluster.accepted.contains("Digest"));
     cluster.nodes[VICTIM].connections().peer(link).is_some()
 }
@@ -212,17 +213,8 @@ fn duplicate_sync_digest_entries_get_one_reply() {
 fn duplicate_ids_in_record_request_get_one_reply() {
     let mut cluster = AttackCluster::new(true);
     let id = id_hash(cluster.id(VICTIM).as_str());
-    cluster.send(vec![Frame::Want(vec![id; HASHES_MAX])]);
-    assert!(cluster.accepted.contains("Want"));
-}
-
-#[test]
-fn duplicate_hashes_in_metadata_request_get_one_reply() {
-    let mut cluster = AttackCluster::new(true);
-    let digest = cluster.nodes[VICTIM].local().record().metadata.digest;
-    let digests = vec![digest.unwrap(); WANTED_METADATA_MAX];
-    cluster.send(vec![Frame::WantMetadata(digests)]);
-    assert!(cluster.accepted.contains("WantMetadata"));
+    cluster.send(vec![request(Request::WantMembers(vec![id; HASHES_MAX]))]);
+    assert!(cluster.accepted.contains("WantMembers"));
 }
 
 #[test]
@@ -242,22 +234,4 @@ fn duplicate_stale_records_in_sync_get_one_reply() {
         last: true,
     }]);
     assert!(cluster.accepted.contains("Page"));
-}
-
-/// Each value replaces the one before, so the decoded metadata alone would be within its limit.
-#[test]
-fn metadata_with_repeated_keys_is_refused() {
-    let entry = ("key".to_owned(), vec![0; METADATA_LEN_MAX - 3]);
-    let sealed = seal_metadata(&vec![entry; 7]);
-    assert!(sealed.decode().is_err());
-
-    let mut cluster = AttackCluster::new(true);
-    cluster.member_link();
-    let digest = sealed.digest();
-    let values = BoundaryValues::new(&cluster, 0, 0);
-    frames::offer_metadata(&mut cluster, sealed, values);
-    cluster.advance(Duration::from_secs(1));
-    assert!(cluster.replace.is_none(), "the victim asks for it");
-    assert_eq!(cluster.nodes[VICTIM].metadata(&cluster.id(ATTACKER)), None);
-    cluster.send(vec![Frame::WantMetadata(vec![digest])]);
 }
