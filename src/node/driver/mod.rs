@@ -86,8 +86,28 @@ const LINK_EVENTS_MAX: usize = 256;
 /// The capacity of the queue of task results. A task waits while the queue is full.
 const TASK_RESULTS_MAX: usize = 256;
 
-/// The number of sources that [`Driver::wait`] waits for.
-const INPUT_SOURCES: usize = 7;
+/// The sources that [`Driver::wait`] polls in turn, so that a flood from one starves no other.
+/// `tokio::select!` is fair too, but its random order would differ between two runs of a seed.
+const INPUT_SOURCES: [InputSource; 7] = [
+    InputSource::Datagrams,
+    InputSource::Links,
+    InputSource::Pool,
+    InputSource::TaskResults,
+    InputSource::Commands,
+    InputSource::FinishedTasks,
+    InputSource::Timer,
+];
+
+#[derive(Clone, Copy)]
+enum InputSource {
+    Datagrams,
+    Links,
+    Pool,
+    TaskResults,
+    Commands,
+    FinishedTasks,
+    Timer,
+}
 
 /// Everything that can wake the loop.
 enum DriverInput {
@@ -100,6 +120,8 @@ enum DriverInput {
     Timer,
     Link((LinkId, LinkEvent)),
     TaskResult(TaskResult),
+    /// A task has ended, and its memory is freed.
+    TaskFinished,
     /// A request from the pool of message connections.
     PoolTask(PoolNodeTask),
 }
@@ -164,7 +186,7 @@ pub(super) struct Driver {
     accepted: u64,
     overflowed: Vec<LinkId>,
     wakeup: Option<Timestamp>,
-    /// The source from which the last input came.
+    /// The index of the source from which the last input came.
     last_source: usize,
     leave: LeaveProgress,
     stop_reason: Option<StopReason>,
@@ -319,27 +341,27 @@ impl Driver {
             DriverInput::Timer
         });
         poll_fn(|cx| {
-            for _ in 0..INPUT_SOURCES {
-                *last_source = (*last_source + 1) % INPUT_SOURCES;
-                let input = match *last_source {
-                    0 => datagram.as_mut().poll(cx).map(Some),
-                    1 => link_events
+            for _ in 0..INPUT_SOURCES.len() {
+                *last_source = (*last_source + 1) % INPUT_SOURCES.len();
+                let input = match INPUT_SOURCES[*last_source] {
+                    InputSource::Datagrams => datagram.as_mut().poll(cx).map(Some),
+                    InputSource::Links => link_events
                         .poll_recv(cx)
                         .map(|it| it.map(DriverInput::Link)),
-                    2 => node_tasks
+                    InputSource::Pool => node_tasks
                         .poll_recv(cx)
                         .map(|it| it.map(DriverInput::PoolTask)),
-                    3 => results
+                    InputSource::TaskResults => results
                         .poll_recv(cx)
                         .map(|it| it.map(DriverInput::TaskResult)),
-                    4 if !self.has_handles => Poll::Pending,
-                    4 => commands
+                    InputSource::Commands if !self.has_handles => Poll::Pending,
+                    InputSource::Commands => commands
                         .poll_recv(cx)
                         .map(|it| Some(DriverInput::Command(it))),
-                    5 => tasks
+                    InputSource::FinishedTasks => tasks
                         .poll_join_next(cx)
-                        .map(|it| it.map(|_| DriverInput::Timer)),
-                    _ => due.as_mut().poll(cx).map(Some),
+                        .map(|it| it.map(|_| DriverInput::TaskFinished)),
+                    InputSource::Timer => due.as_mut().poll(cx).map(Some),
                 };
                 if let Poll::Ready(Some(input)) = input {
                     return Poll::Ready(input);
@@ -360,7 +382,7 @@ impl Driver {
                 self.leave(DROP_LEAVE_TIMEOUT);
             }
             DriverInput::Datagram { from, len } => self.handle_datagram(from, len),
-            DriverInput::Timer => {}
+            DriverInput::Timer | DriverInput::TaskFinished => {}
             DriverInput::Link((link, event)) => self.handle_link_event(link, event),
             DriverInput::TaskResult(task_result) => {
                 self.handle_task_result(task_result);
