@@ -370,11 +370,13 @@ impl fmt::Display for StopReason {
         let RefusalHelp {
             meaning, remedy, ..
         } = code.help();
-        write!(
-            f,
-            ": {code}: {}; {remedy}",
-            detail.as_deref().unwrap_or(meaning)
-        )?;
+        match detail {
+            // Our own error says the same as the code, but more exactly.
+            Some(detail) if *by_us => write!(f, ": {code}: {detail}; {remedy}")?,
+            // The other node may have sent only a TLS alert, which explains nothing.
+            Some(detail) => write!(f, ": {code}: {meaning} ({detail}); {remedy}")?,
+            None => write!(f, ": {code}: {meaning}; {remedy}")?,
+        }
         if let Some(id) = correlation {
             write!(f, ". Search the log of the other node for {id}")?;
         }
