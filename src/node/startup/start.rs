@@ -12,7 +12,7 @@ use crate::api::events::EventStream;
 use crate::api::live_view;
 use crate::api::node::Node;
 use crate::config::{NodeConfig, NodeSecurity, membership_options};
-use crate::driver::address::AddressWatcher;
+use crate::driver::address::{AddressWatcher, Rule};
 use crate::driver::cert_reload::{CertReloader, DEBOUNCE_DELAY, REQUESTS_MAX};
 use crate::driver::tasks::DialConfig;
 use crate::driver::{Driver, DriverSetup};
@@ -232,7 +232,10 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundSockets) -> (Node, D
     let (messaging, node_tasks) =
         MessagingState::new(id.clone(), leaf, config.messaging, clock.clone());
     let choice = address.choice();
-    tracing::info!(node = %id, %bound, %advertised, rule = %choice.rule, tls = tls.is_some(), udp = udp.is_some(), quic = options.local.quic, "listening");
+    tracing::info!(node = %id, %bound, %advertised, tls = tls.is_some(), udp = udp.is_some(), quic = options.local.quic, "listening");
+    if choice.rule != Rule::Literal {
+        tracing::info!(node = %id, addr = %advertised, rule = %choice.rule, "chose the advertised address");
+    }
     let mut core = Membership::new(clock.now(), options, seed);
     if choice.status != AddressStatus::Known {
         let first = EnvironmentChange::AdvertisedAddr(address.addr(), choice.status);

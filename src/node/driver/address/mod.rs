@@ -31,7 +31,8 @@ use crate::telemetry::isolation::DNS_GRACE_PERIOD;
 use crate::transport::tcp::ClusterListener;
 use phalanx_protocol::membership::{AddressStatus, ContactPoint};
 use phalanx_time::Timestamp;
-use rule::{Choice, Facts, Peers, Rule, choose};
+pub(crate) use rule::Rule;
+use rule::{Choice, Facts, Peers, choose};
 
 /// The interval between checks while the address is unverified.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
