@@ -212,6 +212,10 @@ fn startup_errors_name_setting_and_remedy() {
             &BrokerSecurity::Plain
         };
         let mut variables: Vec<(&str, String)> = fixture.variables(0, security, &[]);
+        if matches!(security, BrokerSecurity::Plain) {
+            // Otherwise, a host other than loopback would cause a warning too.
+            variables.push(("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "false".to_owned()));
+        }
         variables.retain(|(name, _)| *name != variable);
         variables.push((&variable, value.clone()));
         let words = words.iter().copied().chain([setting, &variable, &value]);
