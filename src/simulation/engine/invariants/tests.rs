@@ -670,7 +670,7 @@ fn report_previous_version(
     node: NodeId,
     output: MembershipOutput,
 ) -> Option<MembershipOutput> {
-    let MembershipOutput::Event(Event::MemberUpdated(record)) = output else {
+    let MembershipOutput::SuppressedEvent(Event::MemberUpdated(record)) = output else {
         return Some(output);
     };
     let updated = Event::MemberUpdated(record.clone());
