@@ -375,8 +375,11 @@ impl InvariantChecker {
         let checked = datagrams::datagrams_go_to_members_only(hosts, &self.views, node, recipients);
         self.record_result(context, node, checked);
         let now = hosts[node].time(context.now);
-        // A member is in the probe order only after its address is validated.
-        let live = process.membership.swim().view().validated_len() - 1;
+        // The count follows the events, so that it also has members that the node has dropped
+        // silently. But a member is in the probe order only after its address is validated.
+        let view = process.membership.swim().view();
+        let unvalidated = view.live_len() - view.validated_len();
+        let live = self.views.live(node).saturating_sub(unvalidated);
         let live_max = self.views.live_max(node);
         let history = self.history_mut(node);
         let probed =
