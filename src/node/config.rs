@@ -137,7 +137,7 @@ pub struct NodeConfig {
     /// an unauthenticated node could name any address.
     pub dial_back: Option<DialBackPolicy>,
     /// The time for which a gossip key is used before a new one is created. With `None`, this
-    /// happens only on request ([`super::AdminHandle::rotate_keys`]). It should be many times
+    /// happens only on request (`phalanx keys rotate`). It should be many times
     /// [`SwimConfig::sync_interval`], because keys are distributed in syncs. This has no effect
     /// without TLS.
     #[serde(with = "humantime_serde")]

@@ -704,7 +704,7 @@ impl MessagingState {
 
 impl fmt::Debug for MessagingState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Messaging").finish_non_exhaustive()
+        f.debug_struct("MessagingState").finish_non_exhaustive()
     }
 }
 

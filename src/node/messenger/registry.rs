@@ -276,7 +276,7 @@ impl Drop for HandlerGuard {
 
 impl fmt::Debug for HandlerGuard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Registration")
+        f.debug_struct("HandlerGuard")
             .field("kind", &self.kind)
             .field("subject", &self.subject)
             .finish_non_exhaustive()

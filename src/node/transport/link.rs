@@ -93,7 +93,7 @@ struct LinkShared {
 impl fmt::Debug for DetachedStream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let buffered = &self.buffered.len();
-        f.debug_struct("GivenUp")
+        f.debug_struct("DetachedStream")
             .field("early", buffered)
             .finish_non_exhaustive()
     }

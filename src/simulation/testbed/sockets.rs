@@ -46,7 +46,7 @@ impl SharedNet {
 
 impl fmt::Debug for SharedNet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Network")
+        f.write_str("SharedNet")
     }
 }
 

@@ -231,7 +231,7 @@ impl Stream for HttpListener {
 
 impl fmt::Debug for HttpListener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Listener").finish_non_exhaustive()
+        f.debug_struct("HttpListener").finish_non_exhaustive()
     }
 }
 
