@@ -109,7 +109,12 @@ impl IncomingQuic {
 impl QuicConnection {
     /// There is no connection.
     #[expect(clippy::unused_async, reason = "the real one waits")]
-    pub async fn carry(&self, _: ConnectionSide, _: QuicFrameReceiver, _: FrameSink) -> Infallible {
+    pub async fn run_native_streams(
+        &self,
+        _: ConnectionSide,
+        _: QuicFrameReceiver,
+        _: FrameSink,
+    ) -> Infallible {
         match self.0 {}
     }
 

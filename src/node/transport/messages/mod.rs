@@ -138,13 +138,13 @@ pub fn open(
 ) {
     let side = opened.side;
     let quic = opened.quic.take();
-    let (carrier, carried) = mpsc::unbounded_channel();
-    let carrier = quic.is_some().then_some(carrier);
+    let (native_sender, native_receiver) = mpsc::unbounded_channel();
+    let native_sender = quic.is_some().then_some(native_sender);
     let shared = Arc::new(SharedSession::new(
         side,
         options,
         runtime,
-        carrier,
+        native_sender,
         opened.budget.take(),
     ));
     let mut small = None;
@@ -160,11 +160,11 @@ pub fn open(
     let task = SessionTask::new(opened, Arc::clone(&shared), inbox, small).run();
     let run = async move {
         let Some(quic) = quic else { return task.await };
-        let sink = Arc::new(move |id, frame| shared.handle_carried(id, frame));
+        let sink = Arc::new(move |id, frame| shared.handle_native_frame(id, frame));
         tokio::select! {
             biased;
             closed = task => closed,
-            never = quic.carry(side, carried, sink) => match never {},
+            never = quic.run_native_streams(side, native_receiver, sink) => match never {},
         }
     };
     (channel, run)

@@ -38,8 +38,8 @@ pub(super) struct ChannelState {
     pub(super) session: MessageSession,
     /// The budget of the peer's key, if that key is foreign.
     budget: Option<Arc<MemoryBudget>>,
-    /// Receives the session's frames on streams that the transport carries.
-    carrier: Option<mpsc::UnboundedSender<(StreamId, SessionFrame)>>,
+    /// Receives the session's frames on native streams, if the transport has them.
+    native_sender: Option<mpsc::UnboundedSender<(StreamId, SessionFrame)>>,
     pub(super) calls: BTreeMap<CallId, oneshot::Sender<Result<EncodedPayload, MessageError>>>,
     pub(super) openings: BTreeMap<StreamId, oneshot::Sender<Result<(), MessageError>>>,
     pub(super) responders: BTreeMap<InboundCallId, Waker>,
@@ -77,11 +77,11 @@ impl SharedSession {
         side: ConnectionSide,
         mut options: SessionOptions,
         runtime: Arc<dyn NodeRuntime>,
-        carrier: Option<mpsc::UnboundedSender<(StreamId, SessionFrame)>>,
+        native_sender: Option<mpsc::UnboundedSender<(StreamId, SessionFrame)>>,
         budget: Option<Arc<MemoryBudget>>,
     ) -> Self {
         let started = Instant::now();
-        options.native_streams = carrier.is_some();
+        options.native_streams = native_sender.is_some();
         Self {
             state: Mutex::new(ChannelState {
                 session: MessageSession::with_budget(
@@ -91,7 +91,7 @@ impl SharedSession {
                     budget.clone(),
                 ),
                 budget,
-                carrier,
+                native_sender,
                 calls: BTreeMap::new(),
                 openings: BTreeMap::new(),
                 responders: BTreeMap::new(),
@@ -129,8 +129,8 @@ impl SharedSession {
         result
     }
 
-    /// Handles a frame of the peer on a stream that the transport carries.
-    pub(super) fn handle_carried(&self, id: StreamId, frame: SessionFrame) {
+    /// Handles a frame of the peer on a native stream.
+    pub(super) fn handle_native_frame(&self, id: StreamId, frame: SessionFrame) {
         self.with(|state, now| {
             state.bytes_in += frame.data().map_or(0, |data| data.len() as u64);
             state.session.handle_native_frame(now, id, frame);
@@ -244,10 +244,10 @@ impl ChannelState {
 
     /// Moves the session's output into `out`, until about `len_max` bytes wait there.
     pub(super) fn poll_transmit(&mut self, now: Timestamp, out: &mut SendBuffer, len_max: usize) {
-        if let Some(carrier) = &self.carrier {
+        if let Some(native_sender) = &self.native_sender {
             while let Some((id, frame)) = self.session.poll_native_frame() {
                 self.bytes_out += frame.data().map_or(0, |data| data.len() as u64);
-                let _ = carrier.send((id, frame));
+                let _ = native_sender.send((id, frame));
             }
         }
         let before = out.len();

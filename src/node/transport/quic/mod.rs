@@ -13,7 +13,7 @@
 //! * The dialer opens the first bidirectional stream. It carries the same data as a TCP connection,
 //!   which are frames and then a session of messages. The exporter value comes from the QUIC
 //!   connection, so proofs are bound to it. Only the bytes of byte streams use other streams
-//!   (`carrier`). Therefore a lost packet delays only one of them.
+//!   (`streams`). Therefore a lost packet delays only one of them.
 //! * If a certificate is refused, the peer receives the same code as over TCP. It is the error code
 //!   that closes the connection.
 //! * The socket, the clock and the randomness that decides the lengths and times of packets come

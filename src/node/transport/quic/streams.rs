@@ -1,4 +1,5 @@
-//! Carries each byte stream of a session on its own QUIC stream.
+//! Carries each byte stream of a session on its own QUIC stream. The session calls that a *native
+//! stream*.
 //!
 //! The session decides which frames are sent on a stream. Each has an equivalent in QUIC:
 //!
@@ -8,7 +9,7 @@
 //! | `Data`, `Fin`, `Reset` | the same |
 //!
 //! The peer's credit comes on the first stream, as over TCP. This end always reads, so unread bytes
-//! wait in the session, where they count against its limits. A `Window` from the carrier tells the
+//! wait in the session, where they count against its limits. A `Window` from this module tells the
 //! session how many bytes QUIC has taken.
 //!
 //! `Stop` also comes on the first stream. With QUIC's own signal, an idle writer would have to wait
@@ -40,7 +41,7 @@ const STREAMS_SPARE: usize = 256;
 
 impl QuicConnection {
     /// Carries the streams of a session until the future is dropped.
-    pub async fn carry(
+    pub async fn run_native_streams(
         &self,
         side: ConnectionSide,
         mut frames: QuicFrameReceiver,
