@@ -68,6 +68,10 @@ use tls::AdminCertificate;
 
 /// The name of the token in the log.
 const TOKEN_DESCRIPTION: &str = "the token of the management server";
+/// The time that a leave may wait for open work and for the other members. The daemon uses it after
+/// a signal too.
+#[doc(hidden)]
+pub const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for resolving the bind address.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -30,6 +30,7 @@ use super::{AdminServer, TOKEN_DESCRIPTION, api};
 use crate::auth::HttpClientInfo;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::transport::pending_handshakes::{FIRST_BYTE_TIMEOUT, PendingHandshakes};
+use phalanx_node::transport::tls::sniff::TLS_HANDSHAKE;
 use phalanx_node::{AdminHandle, EventStream};
 use phalanx_trust::ClientHandshakeFailure;
 
@@ -44,8 +45,6 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum size of a request head, in bytes.
 const HEAD_LEN_MAX: usize = 16 * 1024;
-/// The first byte of every TLS connection (RFC 8446 §5.1).
-const TLS_HANDSHAKE: u8 = 0x16;
 /// The delay after `accept` has failed.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 

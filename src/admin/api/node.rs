@@ -9,6 +9,7 @@ use axum::http::StatusCode;
 use axum::http::header::{CONTENT_TYPE, HeaderName};
 use tokio::time::timeout;
 
+use crate::LEAVE_TIMEOUT;
 use crate::context::AdminState;
 use crate::metrics;
 use crate::responses::SettingView;
@@ -16,8 +17,6 @@ use phalanx_node::AdminHandle;
 
 /// The time within which the event loop of a healthy node responds.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
-/// The time that a leave may wait for open work and for the other members.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn alive(State(context): State<Arc<AdminState>>) -> StatusCode {
     if is_done(context.node.stopped()).await {

@@ -9,7 +9,6 @@ use std::io;
 use std::panic;
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
@@ -24,13 +23,10 @@ use crate::settings::SettingArgs;
 use crate::term::exit::CommandError;
 use crate::term::exit::ExitStatus;
 use crate::term::output::{error_lines, warnings};
-use phalanx_admin::AdminServer;
+use phalanx_admin::{AdminServer, LEAVE_TIMEOUT};
 use phalanx_config::{ConfigReloadError, LoadedConfig, ReloadableConfig};
 use phalanx_gossip::member::Role;
 use phalanx_node::{EventStream, Node, ReloadError, StopReason};
-
-/// The time that a leave may wait for open work and for the other members.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maximum number of tokio workers. One task runs the protocol, so more cores do not help.
 const WORKERS_MAX: usize = 4;

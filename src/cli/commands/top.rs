@@ -12,7 +12,7 @@ use crate::daemon::signals::SignalListener;
 use crate::term::escape;
 use crate::term::exit::ExitStatus;
 use crate::term::output::OutputFormat;
-use crate::term::terminal::{self, KeyboardReader, wrap};
+use crate::term::terminal::{self, CLEAR, KeyboardReader, wrap};
 use phalanx_admin::{EventView, RecentEventsView, TopologyView};
 use phalanx_gossip::member::MemberState;
 use phalanx_node::wall_clock;
@@ -22,8 +22,6 @@ use phalanx_time::UtcDateTime;
 const EVENTS_SHOWN: usize = 10;
 /// The maximum number of refusals among them.
 const REFUSALS_SHOWN: usize = 3;
-/// Moves the cursor of a terminal to the upper left, and clears the rest.
-const CLEAR: &str = "\x1b[H\x1b[J";
 
 /// Arguments of `phalanx top`.
 #[derive(Debug, clap::Args)]

@@ -11,6 +11,8 @@ use tokio::sync::oneshot;
 
 use phalanx_gossip::member::MemberState;
 
+/// Moves the cursor to the upper left, and clears the rest.
+pub(crate) const CLEAR: &str = "\x1b[H\x1b[J";
 /// Moves the cursor to the start of the line, and erases the line.
 const ERASE: &str = "\r\x1b[K";
 /// The maximum number of characters of a progress line, because a second line would not be erased.

@@ -33,7 +33,7 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 pub const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The time for which an idle connection stays open after its eviction.
-const LINGER: Duration = Duration::from_secs(1);
+const EVICTION_DELAY: Duration = Duration::from_secs(1);
 
 /// The permits for unauthenticated connections. Clones share the permits.
 #[derive(Clone, Debug)]
@@ -161,7 +161,7 @@ impl HandshakePermit {
             table.lingering
         };
         if count(|lingering| lingering + 1) <= self.capacity {
-            sleep(LINGER).await;
+            sleep(EVICTION_DELAY).await;
         }
         count(|lingering| lingering - 1);
     }

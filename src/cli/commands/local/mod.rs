@@ -25,6 +25,7 @@ use crate::daemon::signals::SignalListener;
 use crate::term::exit::CommandError;
 use crate::term::exit::ExitStatus;
 use crate::term::output::{OutputFormat, columns, stdout_closed};
+use crate::term::terminal::CLEAR;
 use plan::LocalClusterPlan;
 use view_matrix::MemberStateMatrix;
 
@@ -38,8 +39,6 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// The interval at which the table is drawn.
 const DRAW_INTERVAL: Duration = Duration::from_millis(500);
 const LEAVING: &str = "the nodes leave; a second signal kills them";
-/// Moves the cursor of a terminal to the upper left, and clears the rest.
-const CLEAR: &str = "\x1b[H\x1b[J";
 
 /// Arguments of `phalanx local`.
 #[derive(Debug, clap::Args)]
