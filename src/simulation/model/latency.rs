@@ -1,10 +1,9 @@
-//! [`Latency`]: the time that a packet takes, as a distribution. It is computed with integers, so
-//! that every machine draws the same values.
+//! [`Latency`]: the time that a packet takes, as a distribution. It is computed with `libm` instead
+//! of the platform's mathematics library, so that every machine draws the same values.
 
 use std::fmt;
 use std::time::Duration;
 
-use super::fixed_point::{FixedPoint, LN_2, ONE, div, log2, mul, mul_exp2};
 use super::rng::SimRng;
 
 /// The time that a packet takes, in whole microseconds. No draw is longer than
@@ -15,16 +14,8 @@ pub struct Latency(LatencyDistribution);
 /// A distribution. Its durations are in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LatencyDistribution {
-    /// `spread` is the standard deviation of the binary logarithm.
-    LogNormal {
-        median: u64,
-        p99: u64,
-        spread: FixedPoint,
-    },
-    Uniform {
-        min: u64,
-        max: u64,
-    },
+    LogNormal { median: u64, p99: u64 },
+    Uniform { min: u64, max: u64 },
 }
 
 impl Latency {
@@ -53,18 +44,14 @@ impl Latency {
     #[must_use]
     pub const fn lognormal(median: Duration, p99: Duration) -> Self {
         let (median, p99) = ordered(median, p99);
-        let spread = div(log2(p99) - log2(median), NORMAL_P99);
-        Self(LatencyDistribution::LogNormal {
-            median,
-            p99,
-            spread,
-        })
+        Self(LatencyDistribution::LogNormal { median, p99 })
     }
 
     pub(crate) fn sample(self, rng: &mut SimRng) -> Duration {
         let micros = match self.0 {
-            LatencyDistribution::LogNormal { median, spread, .. } => {
-                mul_exp2(median, mul(spread, normal(rng)))
+            LatencyDistribution::LogNormal { median, p99 } => {
+                let sigma = libm::log(p99 as f64 / median as f64) / NORMAL_P99;
+                (median as f64 * libm::exp(sigma * normal(rng))) as u64
             }
             LatencyDistribution::Uniform { min, max } => rng.between(min, max),
         };
@@ -76,7 +63,7 @@ impl fmt::Display for Latency {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let show = Duration::from_micros;
         match self.0 {
-            LatencyDistribution::LogNormal { median, p99, .. } => {
+            LatencyDistribution::LogNormal { median, p99 } => {
                 write!(f, "{:?}, {:?} at p99", show(median), show(p99))
             }
             LatencyDistribution::Uniform { min, max } if min == max => write!(f, "{:?}", show(min)),
@@ -88,7 +75,7 @@ impl fmt::Display for Latency {
 }
 
 /// The 99th percentile of the standard normal distribution.
-const NORMAL_P99: FixedPoint = 9_991_588_038;
+const NORMAL_P99: f64 = 2.326_347_874;
 
 /// Returns whole microseconds, at most [`u64::MAX`].
 const fn micros(duration: Duration) -> u64 {
@@ -109,26 +96,19 @@ const fn ordered(median: Duration, p99: Duration) -> (u64, u64) {
 }
 
 /// Draws from the standard normal distribution, with Marsaglia's polar method.
-fn normal(rng: &mut SimRng) -> FixedPoint {
+fn normal(rng: &mut SimRng) -> f64 {
     loop {
-        let x = coordinate(rng);
-        let y = coordinate(rng);
-        let square = |x: FixedPoint| u128::from(x.unsigned_abs().pow(2));
-        // Both coordinates are odd, so this is never 0.
-        let Ok(radius) = u64::try_from(square(x) + square(y)) else {
-            continue; // outside the circle
-        };
-        // The root of -2 ln r / r has 24 fractional bits, because `radius` itself has 64.
-        let numerator = 2 * mul(LN_2, 64 * ONE - log2(radius));
-        let ratio = (u128::from(numerator.unsigned_abs()) << 80) / u128::from(radius);
-        let root = FixedPoint::try_from(ratio.isqrt()).expect("59 bits at most");
-        return ((i128::from(x) * i128::from(root)) >> 24) as FixedPoint;
+        let (x, y) = (coordinate(rng), coordinate(rng));
+        let square = x * x + y * y;
+        if square < 1.0 {
+            return x * libm::sqrt(-2.0 * libm::log(square) / square);
+        }
     }
 }
 
 /// Draws a number between -1 and 1 that is neither -1, 0 nor 1.
-fn coordinate(rng: &mut SimRng) -> FixedPoint {
-    2 * i64::from(rng.bits()) + 1 - ONE
+fn coordinate(rng: &mut SimRng) -> f64 {
+    (f64::from(rng.bits()) + 0.5) / f64::from(1_u32 << 31) - 1.0
 }
 
 #[cfg(test)]

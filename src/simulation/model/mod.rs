@@ -4,7 +4,6 @@
 pub(crate) mod ca;
 pub(crate) mod fabric;
 pub(crate) mod fault_rule;
-mod fixed_point;
 pub(crate) mod latency;
 pub(crate) mod link;
 pub(crate) mod nodes;
