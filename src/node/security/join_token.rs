@@ -110,8 +110,9 @@ impl JoinTokenSource {
         apply: impl Fn(JoinToken),
     ) {
         let mut last = Ok(current);
-        let is_regular = matches!(&self, Self::File(file) if file.is_file());
-        if !is_regular {
+        // A file that is being replaced may be missing for a moment.
+        let can_change = matches!(&self, Self::File(file) if file.is_file() || !file.exists());
+        if !can_change {
             return;
         }
         loop {
@@ -224,6 +225,32 @@ mod tests {
         std::fs::write(&file, "8d6bff1b2c0e4a7f93\r\n# a note\n").unwrap();
         let token = JoinTokenSource::File(file).read().unwrap();
         assert_eq!(token, JoinToken::new("8d6bff1b2c0e4a7f93").unwrap());
+    }
+
+    #[tokio::test]
+    async fn token_watch_survives_missing_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("token");
+        let [old, new] = ["8d6bff1b2c0e4a7f93", "51c07ae9d3b8f2640a"];
+        let (sender, mut tokens) = tokio::sync::mpsc::unbounded_channel();
+        let watch = JoinTokenSource::File(file.clone()).watch(
+            "the token",
+            JoinToken::new(old).unwrap(),
+            Duration::from_millis(1),
+            Arc::default(),
+            move |token| sender.send(token).unwrap(),
+        );
+        let replace = async {
+            let next = dir.path().join("next");
+            std::fs::write(&next, new).unwrap();
+            std::fs::rename(&next, &file).unwrap();
+            tokens.recv().await
+        };
+        tokio::select! {
+            biased;
+            () = watch => panic!("the watch has ended"),
+            token = replace => assert_eq!(token, Some(JoinToken::new(new).unwrap())),
+        }
     }
 
     #[test]
