@@ -115,6 +115,9 @@ impl ValueKind {
                 parse::choice(text, choices).map(|word| SettingValue::Text(word.to_owned()))
             }
             Self::ContactPoint => {
+                if text.parse::<u16>().is_ok() {
+                    return Err(ValueError::new(format!("no host; write HOST:{text}")));
+                }
                 let contact: ContactUrl = text.parse().map_err(ValueError::new)?;
                 check_numeric_host(&contact.point.host)?;
                 Some(SettingValue::ContactPoint(contact))

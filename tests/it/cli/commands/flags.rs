@@ -111,6 +111,8 @@ fn bare_number_is_not_a_host() {
         assert_eq!(code, Some(2), "{flag}: {err}");
         assert!(err.contains("neither a name nor an IP address"), "{err}");
     }
+    let (_, _, err) = run(phalanx(&[]).args(["config", "show", "--join=26502"]));
+    assert!(err.contains("no host; write HOST:26502"), "{err}");
 }
 
 #[cfg(unix)]
