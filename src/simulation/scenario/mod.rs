@@ -352,6 +352,10 @@ fn explain(error: &YamlError) -> spec::validate::ScenarioLineError {
             ),
             word => format!("{word} is not known here{}", suggest(word, expected)),
         },
+        YamlError::Unexpected {
+            expected: "mapping start",
+            ..
+        } => "keys and values are expected here, as in nodes: {count: 3}".to_owned(),
         error => {
             let text = error.render_with_formatter(&UserMessageFormatter);
             let end = text.rfind(" at line ").unwrap_or(text.len());

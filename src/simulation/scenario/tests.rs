@@ -56,6 +56,12 @@ fn scenario_needs_only_nodes_and_timeline() {
 }
 
 #[test]
+fn scalar_in_place_of_mapping_gets_example() {
+    let error = parse("nodes: 3").unwrap_err().to_string();
+    assert!(error.contains("as in nodes: {count: 3}"), "{error}");
+}
+
+#[test]
 fn default_duration_covers_faults_and_expectations() {
     for (keys, secs) in [
         ("", 60),
