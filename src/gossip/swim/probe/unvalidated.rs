@@ -243,8 +243,10 @@ impl ProbeHandler<'_> {
             return;
         };
         // A member can cause a ping in each probe timeout. They share a nonce while it is not
-        // acked, so that the member cannot fill the table.
-        let nonce = entry.nonce.filter(|nonce| pings.get(*nonce).is_some());
+        // acked, so that the member cannot fill the table. But a nonce that validates the address
+        // must never go over a connection, even if the member has given up UDP since.
+        let is_same = |nonce: &u64| pings.get(*nonce).is_some_and(|it| it.purpose == purpose);
+        let nonce = entry.nonce.filter(is_same);
         let nonce = nonce.unwrap_or_else(|| pings.insert(self.now, index, purpose));
         entry.nonce = Some(nonce);
         self.sender.ping(index, nonce);
