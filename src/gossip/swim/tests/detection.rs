@@ -6,7 +6,7 @@ use super::*;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Returns `me`, which has validated the members `a` to `d` and starts its first probe. Also
-/// returns the time, the target and the sequence number of this probe.
+/// returns the time, the target and the nonce of this probe.
 fn start_probe(config: SwimConfig) -> (Swim, Timestamp, String, u64) {
     let names = ["a", "b", "c", "d"];
     let others = names.map(|name| record(name, 1, 0));
@@ -25,24 +25,22 @@ fn start_probe(config: SwimConfig) -> (Swim, Timestamp, String, u64) {
     (swim, start, to.to_owned(), probe)
 }
 
-/// Returns the relays that get a ping-req after the timeout, and its nonce.
-fn requested_relays(swim: &mut Swim, at: Timestamp) -> (Vec<String>, u64) {
+/// Returns the relays that get a ping-req after the timeout, each with its nonce. Also returns the
+/// nonce of the fallback probe.
+fn requested_relays(swim: &mut Swim, at: Timestamp) -> (Vec<(String, u64)>, u64) {
     swim.handle_timeout(at);
     let actions = drain(swim);
-    assert!(
-        actions
-            .iter()
-            .any(|action| matches!(action, SwimAction::FallbackProbe { .. }))
-    );
-    let mut nonce = 0;
+    let fallback = actions.iter().find_map(|action| match action {
+        SwimAction::FallbackProbe { probe, .. } => Some(*probe),
+        _ => None,
+    });
     let mut relays = Vec::new();
     for (to, body) in sends(&actions) {
         if let GossipMessage::PingReq { probe, .. } = GossipBody::decode(body).unwrap().message {
-            nonce = probe;
-            relays.push(to.to_owned());
+            relays.push((to.to_owned(), probe));
         }
     }
-    (relays, nonce)
+    (relays, fallback.unwrap())
 }
 
 fn nack(probe: u64) -> GossipMessage<'static> {
@@ -59,15 +57,15 @@ fn probe_goes_indirect_at_timeout_and_fails_at_interval() {
             suspect_probes: suspect_probes.try_into().unwrap(),
             ..SwimConfig::lan()
         };
-        let (mut swim, start, target, probe) = start_probe(config.clone());
+        let (mut swim, start, target, _) = start_probe(config.clone());
         swim.handle_timeout(start + config.probe_timeout - Duration::from_micros(1));
         assert_eq!(drain(&mut swim), []);
-        let (requested, _) = requested_relays(&mut swim, start + config.probe_timeout);
+        let (requested, fallback) = requested_relays(&mut swim, start + config.probe_timeout);
         assert_eq!(requested.len(), relays);
-        assert!(!requested.contains(&target));
+        assert!(requested.iter().all(|(relay, _)| *relay != target));
         swim.handle_fallback(
             start + config.probe_timeout,
-            probe,
+            fallback,
             FallbackProbeOutcome::Failed,
         );
         swim.handle_timeout(start + config.probe_interval - Duration::from_micros(1));
@@ -78,7 +76,7 @@ fn probe_goes_indirect_at_timeout_and_fails_at_interval() {
 }
 
 #[test]
-fn ack_needs_matching_sender_seq_and_generation() {
+fn ack_needs_matching_sender_nonce_and_generation() {
     #[derive(Debug)]
     enum AckSender {
         Target,
@@ -105,18 +103,19 @@ fn ack_needs_matching_sender_seq_and_generation() {
     ];
     for (sender, make_ack, expected) in table {
         let (mut swim, start, target, probe) = start_probe(SwimConfig::lan());
-        let (relays, nonce) = requested_relays(&mut swim, start + Duration::from_millis(100));
+        let (relays, fallback) = requested_relays(&mut swim, start + Duration::from_millis(100));
         swim.handle_fallback(
             start + Duration::from_millis(200),
-            probe,
+            fallback,
             FallbackProbeOutcome::Failed,
         );
         let bystander = ["a", "b", "c", "d"]
             .into_iter()
-            .find(|name| *name != target && !relays.iter().any(|relay| relay == name));
+            .find(|name| *name != target && !relays.iter().any(|(relay, _)| relay == name));
+        let (relay, nonce) = relays[0].clone();
         let from = match sender {
             AckSender::Target => &target,
-            AckSender::Relay => &relays[0],
+            AckSender::Relay => &relay,
             AckSender::Bystander => bystander.unwrap(),
         };
         let message = match sender {
@@ -137,20 +136,23 @@ fn ack_needs_matching_sender_seq_and_generation() {
 #[test]
 fn failed_probe_without_nack_worsens_local_health() {
     for nacks in 0..=2 {
-        let (mut swim, start, _, probe) = start_probe(SwimConfig::lan());
-        let (relays, nonce) = requested_relays(&mut swim, start + Duration::from_millis(100));
-        for relay in &relays[..nacks] {
+        let (mut swim, start, target, _) = start_probe(SwimConfig::lan());
+        let asked = start + Duration::from_millis(100);
+        let (relays, fallback) = requested_relays(&mut swim, asked);
+        // Only the nack of the relay itself counts.
+        receive(&mut swim, asked, &target, &nack(relays[0].1), &[]);
+        for (relay, nonce) in &relays[..nacks] {
             receive(
                 &mut swim,
                 start + Duration::from_millis(200),
                 relay,
-                &nack(nonce),
+                &nack(*nonce),
                 &[],
             );
         }
         swim.handle_fallback(
             start + Duration::from_millis(200),
-            probe,
+            fallback,
             FallbackProbeOutcome::Failed,
         );
         swim.handle_timeout(start + SECOND);
@@ -171,15 +173,16 @@ fn unhealthy_node_does_not_gossip_suspicions() {
         (true, 3, false, false),
         (false, 3, true, true),
     ] {
-        let (mut swim, start, target, probe) = start_probe(SwimConfig::lan());
-        let (relays, nonce) = requested_relays(&mut swim, start + Duration::from_millis(100));
+        let (mut swim, start, target, _) = start_probe(SwimConfig::lan());
+        let (relays, fallback) = requested_relays(&mut swim, start + Duration::from_millis(100));
+        let (relay, nonce) = &relays[0];
         let late = start + Duration::from_millis(200);
-        swim.handle_fallback(late, probe, FallbackProbeOutcome::Failed);
+        swim.handle_fallback(late, fallback, FallbackProbeOutcome::Failed);
         if has_response {
-            receive(&mut swim, late, &relays[0], &ack(999), &[]);
+            receive(&mut swim, late, relay, &ack(999), &[]);
         }
         if has_nack {
-            receive(&mut swim, late, &relays[0], &nack(nonce), &[]);
+            receive(&mut swim, late, relay, &nack(*nonce), &[]);
         }
         swim.prober.awareness.worsen(score);
         swim.dissemination.clear();
@@ -323,10 +326,10 @@ fn refused_fallback_probe_causes_no_suspicion() {
         (FallbackProbeOutcome::Refused, MemberState::Alive, 0),
         (FallbackProbeOutcome::Failed, MemberState::Suspect, 1),
     ] {
-        let (mut swim, start, target, probe) = start_probe(SwimConfig::lan());
-        swim.handle_timeout(start + swim.context.config.probe_timeout);
-        drain(&mut swim);
-        swim.handle_fallback(start + swim.context.config.probe_timeout, probe, outcome);
+        let (mut swim, start, target, _) = start_probe(SwimConfig::lan());
+        let asked = start + swim.context.config.probe_timeout;
+        let (_, fallback) = requested_relays(&mut swim, asked);
+        swim.handle_fallback(asked, fallback, outcome);
         swim.handle_timeout(start + SECOND);
         assert_eq!(state(&swim, &target), Some(expected), "{outcome:?}");
         assert!(swim.prober().awareness() >= awareness, "{outcome:?}");
@@ -384,7 +387,7 @@ fn suspected_member_is_notified_before_other_members() {
         requested_relays(&mut swim, start + Duration::from_millis(100));
         swim.handle_fallback(
             start + Duration::from_millis(200),
-            probe,
+            fallback,
             FallbackProbeOutcome::Failed,
         );
         drain(&mut swim);

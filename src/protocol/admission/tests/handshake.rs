@@ -479,7 +479,7 @@ fn handshake_frames_are_rejected_after_handshake() {
             );
         }
         let ours = world.nodes[1].inbox.iter().map(|(_, frame)| frame.name());
-        assert!(ours.eq(["Body", "Bye", "Keys", "Page", "Probe", "Same", "Want"]));
+        assert!(ours.eq(["Body", "Bye", "Keys", "Page", "Ping", "Same", "WantMembers"]));
     }
 }
 

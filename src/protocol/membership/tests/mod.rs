@@ -14,7 +14,7 @@ use crate::admission::{
     JoinOutcome, JoinVerdict, LIVE_OLD_ADDRESS_TIMEOUT, OldAddressCheck, PeerInfo,
 };
 use crate::crypto::RngSeed;
-use phalanx_gossip::member::{Incarnation, Lifecycle, MemberRecord, Metadata, Role};
+use phalanx_gossip::member::{ClusterOrigin, Incarnation, Lifecycle, MemberRecord, Metadata, Role};
 use phalanx_gossip::wire::datagram::{DatagramHeader, DatagramScope, encode_header};
 use phalanx_gossip::wire::hello::IdentityHash;
 use phalanx_gossip::wire::message::{GossipMessage, encode_message};
@@ -175,6 +175,7 @@ fn invalid_datagrams_are_counted_and_dropped() {
 #[test]
 fn unknown_gossip_key_triggers_rate_limited_sync() {
     let mut node = tls_node();
+    node.admission.set_origin(ClusterOrigin([1; 16]));
     add_member(&mut node, &record("2", 2, 5));
     outputs(&mut node);
     let key = phalanx_gossip::wire::datagram::KeyId(42);

@@ -155,7 +155,7 @@ fn is_accepted(entries: Vec<(String, Vec<u8>)>) -> bool {
 fn metadata_with_repeated_keys_is_refused() {
     let entry = ("key".to_owned(), vec![0; METADATA_LEN_MAX - 3]);
     assert!(is_accepted(vec![entry.clone()]));
-    assert!(!is_accepted(vec![entry; 7]));
+    assert!(!is_accepted(vec![entry; 3]));
 }
 
 #[test]
