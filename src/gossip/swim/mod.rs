@@ -401,7 +401,7 @@ impl Swim {
         self.finish(now);
     }
 
-    /// Reports that a member has sent a probe frame or started a sync on an authenticated
+    /// Reports that a member has sent a ping or started a sync on an authenticated
     /// connection. If this node sees the member as suspect or dead, it notifies the member at once,
     /// so that the member can refute.
     pub fn handle_contact(&mut self, now: Timestamp, from: &str, from_generation: Generation) {

@@ -29,7 +29,7 @@
 //!
 //! A proxy beside this node that restarts also closes connections and refuses new ones. With UDP,
 //! the final check then reaches X. Without UDP it does not, so the proof needs a *witness*: a
-//! member that acks a probe frame which was sent after the connection closed. Only a port check
+//! member that acks a ping on a connection, sent after the first one closed. Only a port check
 //! after that ack counts.
 
 use std::collections::BTreeMap;
