@@ -231,6 +231,36 @@ fn relay_translates_probe_sequence_numbers() {
 }
 
 #[test]
+fn relay_passes_suspicion_on_or_returns_refutation() {
+    for has_refuted in [false, true] {
+        let target = record("b", 1, has_refuted.into());
+        let mut swim = swim_with_members(SwimConfig::lan(), &[record("a", 1, 0), target]);
+        swim.dissemination.clear();
+        let request = GossipMessage::PingReq {
+            probe: 900,
+            target: "b",
+            suspected: Some((Generation::new(1), Incarnation::new(0))),
+        };
+        receive(&mut swim, START, "a", &request, &[]);
+        let actions = drain(&mut swim);
+        let mut told = Vec::new();
+        for (to, body) in sends(&actions) {
+            let updates = GossipBody::decode(body).unwrap().updates();
+            told.extend(updates.map(|update| (to, matches!(update, Ok(UpdateRef::Record(_))))));
+        }
+        assert_eq!(
+            told,
+            [if has_refuted {
+                ("a", true)
+            } else {
+                ("b", false)
+            }]
+        );
+        assert_eq!(state(&swim, "b"), Some(MemberState::Alive));
+    }
+}
+
+#[test]
 fn relay_nacks_unknown_target_immediately() {
     let mut swim = swim_with_members(SwimConfig::lan(), &[record("a", 1, 0)]);
     let request = GossipMessage::PingReq {
@@ -383,8 +413,8 @@ fn suspected_member_is_notified_before_other_members() {
             notify_suspect,
             ..SwimConfig::lan()
         };
-        let (mut swim, start, target, probe) = start_probe(config);
-        requested_relays(&mut swim, start + Duration::from_millis(100));
+        let (mut swim, start, target, _) = start_probe(config);
+        let (_, fallback) = requested_relays(&mut swim, start + Duration::from_millis(100));
         swim.handle_fallback(
             start + Duration::from_millis(200),
             fallback,
