@@ -293,7 +293,7 @@ impl Membership {
 
 // Actions of failure detection.
 impl Membership {
-    fn dispatch_swim(&mut self, action: swim::SwimAction) {
+    pub(super) fn dispatch_swim(&mut self, action: swim::SwimAction) {
         use swim::SwimAction;
         let (mut context, parts) = self.split();
         let context = &mut context;

@@ -432,6 +432,30 @@ mod tests {
         assert_eq!(sent.count(), 1);
     }
 
+    /// A joiner has no other connection with its contact point, which is not in its view yet.
+    #[test]
+    fn identity_fetch_reuses_connection_that_delivered_member_record() {
+        let mut records = PendingRecords::default();
+        let mut peers = Peers::default();
+        let from = MemberId::new("3").unwrap();
+        let [link, other] = [LinkId::dialed(0), LinkId::dialed(1)];
+        peers.table.open_join(NOW, link, &from, Generation::new(1));
+        peers
+            .table
+            .open_member(NOW, other, &from, Generation::new(1));
+        let mut node = node(None);
+        let (mut context, _) = node.split();
+        let entry = SyncPageEntry {
+            record: encode_record(&record("2", 2, 5), &[]),
+            accusation: None,
+        };
+        records.insert(NOW, IdentityDigest([1; 16]), from, Some(link), entry);
+        records.send_requests(&mut context, &mut peers);
+        assert!(peers.requests.has_on(RequestOwner::Identities, link));
+        assert!(!peers.requests.uses(other));
+        assert_eq!(peers.next_timeout(), Some(context.deadline()));
+    }
+
     #[test]
     fn identity_fetch_asks_sender_first_then_other_members() {
         let mut node = node(None);

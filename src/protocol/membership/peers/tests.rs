@@ -1,14 +1,511 @@
 //! Tests of connections and requests.
 
-use super::table::LINKS_MAX;
+use std::time::Duration;
+
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
+use rand_pcg::Pcg64;
+
+use super::liveness::LIVENESS_PING;
+use super::table::{LINKS_MAX, QUEUED_BODIES_MAX};
 use super::*;
-use crate::membership::tests::node;
+use crate::admission::AdmissionAction;
+use crate::membership::tests::{NOW, add_member, node, record};
+use crate::membership::{Membership, MembershipOutput};
 use phalanx_gossip::member::Generation;
+use phalanx_gossip::swim::DisconnectKind;
+use phalanx_test_support::seeds;
 
 const GENERATION: Generation = Generation::new(1);
+const OWNER: RequestOwner = RequestOwner::Metadata;
+const LINKS: [LinkId; 3] = [
+    LinkId::accepted(0),
+    LinkId::accepted(1),
+    LinkId::accepted(2),
+];
 
 fn id(text: &str) -> MemberId {
     MemberId::new(text).unwrap()
+}
+
+/// What the owner of a request is told.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Notice {
+    Delayed,
+    Done,
+    Failed(RefusalCode),
+    Part,
+}
+
+/// [`Peers`] of a node that knows the member `a`. The test plays that member and the network.
+struct Fixture {
+    node: Membership,
+    peers: Peers,
+    /// The frames that were sent, until a test takes them.
+    sent: Vec<(LinkId, Frame)>,
+    /// All dials, each with its time in milliseconds.
+    dials: Vec<(u128, LinkId)>,
+    notices: Vec<(RequestId, Notice)>,
+    /// The losses that failure detection is told.
+    lost: Vec<(Generation, Option<DisconnectKind>)>,
+}
+
+impl Fixture {
+    /// Begins with these connections with `a`, which have been silent for a millisecond.
+    fn new(links: &[LinkId]) -> Self {
+        let mut fixture = Self {
+            node: node(None),
+            peers: Peers::default(),
+            sent: Vec::new(),
+            dials: Vec::new(),
+            notices: Vec::new(),
+            lost: Vec::new(),
+        };
+        add_member(&mut fixture.node, &record("a", 2, 1));
+        fixture.node.outbox.clear();
+        for link in links {
+            let opened_at = NOW - Duration::from_millis(1);
+            fixture
+                .peers
+                .table
+                .open_member(opened_at, *link, &id("a"), GENERATION);
+        }
+        fixture
+    }
+
+    /// Passes in an input, and collects what follows from it.
+    fn input<T>(&mut self, input: impl FnOnce(&mut Peers, &mut MembershipContext<'_>) -> T) -> T {
+        let (mut context, _) = self.node.split();
+        let result = input(&mut self.peers, &mut context);
+        while let Some(event) = self.peers.poll(&mut context) {
+            match event {
+                PeerEvent::Closed(closed) => self.lost.extend(closed.lost),
+                PeerEvent::Delayed(request) => self.notices.push((request.id, Notice::Delayed)),
+                PeerEvent::Failed(request, code) => {
+                    self.notices.push((request.id, Notice::Failed(code)));
+                }
+            }
+        }
+        while let Some(action) = context.admission.poll() {
+            if let AdmissionAction::Open { link, .. } = action {
+                self.dials
+                    .push((context.now.saturating_since(NOW).as_millis(), link));
+            }
+        }
+        for output in context.outbox.drain(..) {
+            if let MembershipOutput::Send(link, frame) = output {
+                self.sent.push((link, frame));
+            }
+        }
+        result
+    }
+
+    /// Asks a member for metadata, with a deadline of 15 s. Requests count from 1.
+    fn request(&mut self, peer: &str) -> RequestId {
+        let body = Request::WantMetadata(Vec::new());
+        self.input(|peers, context| {
+            peers.request(context, &id(peer), OWNER, body, context.deadline())
+        })
+    }
+
+    fn receive(
+        &mut self,
+        link: LinkId,
+        id: u64,
+        reply: &Reply,
+        last: bool,
+    ) -> Result<(), ProtocolViolation> {
+        let request = self.input(|peers, context| {
+            let is_ack = matches!(reply, Reply::Ack { .. });
+            peers.table.record_received(context, link, is_ack);
+            peers.requests.receive(context, link, id, reply, last)
+        })?;
+        let notice = if last { Notice::Done } else { Notice::Part };
+        self.notices
+            .extend(request.map(|request| (request.id, notice)));
+        Ok(())
+    }
+
+    fn reply(&mut self, link: LinkId, id: u64, last: bool) {
+        self.receive(link, id, &Reply::Metadata(Vec::new()), last)
+            .unwrap();
+    }
+
+    fn ack(&mut self, link: LinkId) {
+        self.receive(link, LIVENESS_PING, &Reply::Ack { view: 0 }, true)
+            .unwrap();
+    }
+
+    fn open(&mut self, link: LinkId) {
+        let peer = PeerInfo {
+            addr: record("a", 2, 1).addr,
+            id: id("a"),
+            generation: GENERATION,
+            identity: None,
+            leaf: None,
+            key_ids: Vec::new(),
+            origin: None,
+        };
+        self.input(|peers, context| peers.handle_opened(context, link, &peer));
+    }
+
+    fn lose(&mut self, link: LinkId) {
+        self.input(|peers, _| {
+            peers
+                .table
+                .remove(link, Some(DisconnectKind::Lost))
+                .is_some()
+        });
+    }
+
+    /// Fails the dial with this number. Returns whether that counts.
+    fn fail_dial(&mut self, n: usize, code: RefusalCode) -> bool {
+        let (_, link) = self.dials[n];
+        self.input(|peers, _| peers.handle_dial_failed(link, &id("a"), code))
+    }
+
+    fn advance(&mut self, millis: u64) {
+        let end = self.node.now + Duration::from_millis(millis);
+        while let Some(at) = self.peers.next_timeout().filter(|at| *at <= end) {
+            assert!(at > self.node.now, "a timer is due again and again");
+            self.node.now = at;
+            self.input(Peers::handle_timeout);
+        }
+        self.node.now = end;
+    }
+
+    fn take_sent(&mut self) -> Vec<(LinkId, &'static str)> {
+        self.sent
+            .drain(..)
+            .map(|(link, frame)| (link, frame.name()))
+            .collect()
+    }
+
+    fn take_notices(&mut self) -> Vec<Notice> {
+        self.notices.drain(..).map(|(_, notice)| notice).collect()
+    }
+}
+
+#[test]
+fn successful_dial_releases_work_queued_for_peer() {
+    let mut fixture = Fixture::new(&[]);
+    fixture.request("a");
+    fixture.request("a");
+    let [(0, link)] = fixture.dials[..] else {
+        panic!("the requests share one dial");
+    };
+    assert_eq!(fixture.take_sent(), []);
+    fixture.open(link);
+    assert_eq!(fixture.take_sent(), [(link, "WantMetadata"); 2]);
+    fixture.reply(link, 2, true);
+    fixture.reply(link, 1, true);
+    assert_eq!(fixture.take_notices(), [Notice::Done; 2]);
+    assert_eq!(fixture.peers.next_timeout(), None);
+
+    fixture.lose(link);
+    assert_eq!(fixture.lost, [(GENERATION, Some(DisconnectKind::Lost))]);
+    assert_eq!(fixture.peers.table.find_link(NOW, &id("a"), false), None);
+}
+
+#[test]
+fn failed_dial_fails_each_waiting_request() {
+    let mut fixture = Fixture::new(&[]);
+    let requests: Vec<_> = (0..100).map(|_| fixture.request("a")).collect();
+    assert!(fixture.fail_dial(0, RefusalCode::Busy));
+    assert!(!fixture.fail_dial(0, RefusalCode::Busy), "twice");
+    let failed = requests
+        .into_iter()
+        .map(|id| (id, Notice::Failed(RefusalCode::Busy)));
+    assert_eq!(fixture.notices, failed.collect::<Vec<_>>());
+    assert_eq!(fixture.peers.next_timeout(), None);
+}
+
+#[test]
+fn request_to_unknown_member_fails_at_once() {
+    let mut fixture = Fixture::new(&[]);
+    fixture.request("unknown");
+    assert_eq!(
+        fixture.take_notices(),
+        [Notice::Failed(RefusalCode::Unreachable)]
+    );
+    assert_eq!(fixture.dials, []);
+}
+
+#[test]
+fn dial_queues_limited_number_of_bodies() {
+    let mut fixture = Fixture::new(&[]);
+    for n in 0..100 {
+        fixture.input(|peers, context| peers.table.send_body(context, &id("a"), vec![n / 2]));
+    }
+    fixture.open(fixture.dials[0].1);
+    assert_eq!(fixture.sent.len(), QUEUED_BODIES_MAX);
+    assert_eq!(
+        fixture.sent[1].1,
+        Frame::Body(vec![1]),
+        "a copy is not queued"
+    );
+}
+
+#[test]
+fn slow_dial_is_hedged_with_growing_pauses() {
+    let mut fixture = Fixture::new(&[]);
+    fixture.request("a");
+    fixture.advance(14_000);
+    let times: Vec<_> = fixture.dials.iter().map(|(at, _)| *at).collect();
+    assert_eq!(times, [0, 1_200, 3_600, 10_800]);
+    assert!(
+        !fixture.fail_dial(1, RefusalCode::Unreachable),
+        "a later dial may succeed"
+    );
+    assert_eq!(fixture.take_notices(), [Notice::Delayed]);
+
+    let (_, first) = fixture.dials[0];
+    fixture.open(first);
+    assert_eq!(fixture.take_sent(), [(first, "WantMetadata")]);
+}
+
+#[test]
+fn request_does_not_wait_for_ping() {
+    let link = LINKS[0];
+    let mut fixture = Fixture::new(&[link]);
+    fixture.request("a");
+    assert_eq!(
+        fixture.take_sent(),
+        [(link, "Ping"), (link, "WantMetadata")]
+    );
+}
+
+#[test]
+fn unanswered_request_fails_at_its_deadline() {
+    let link = LINKS[0];
+    let mut fixture = Fixture::new(&[link]);
+    fixture.request("a");
+    fixture.ack(link);
+    fixture.advance(14_999);
+    assert_eq!(fixture.take_notices(), []);
+    fixture.advance(1);
+    fixture.reply(link, 1, true);
+    assert_eq!(
+        fixture.take_notices(),
+        [Notice::Failed(RefusalCode::HandshakeTimeout)]
+    );
+    assert_eq!(
+        (fixture.peers.next_timeout(), fixture.dials.len()),
+        (None, 0)
+    );
+}
+
+/// Returns a request that was sent on a connection that has stalled, and then on a new one.
+fn repeated_request() -> (Fixture, [LinkId; 2]) {
+    let mut fixture = Fixture::new(&LINKS[..1]);
+    fixture.request("a");
+    fixture.take_sent();
+    fixture.advance(1_500);
+    let [(1_500, new)] = fixture.dials[..] else {
+        panic!("{:?}", fixture.dials);
+    };
+    fixture.open(new);
+    let request = Request::WantMetadata(Vec::new());
+    assert_eq!(fixture.sent, [(new, Frame::Request { id: 1, request })]);
+    assert_eq!(fixture.take_notices(), [Notice::Delayed]);
+    (fixture, [LINKS[0], new])
+}
+
+#[test]
+fn repeated_request_takes_reply_from_one_connection() {
+    for first in 0..2 {
+        let (mut fixture, links) = repeated_request();
+        fixture.reply(links[first], 1, false);
+        fixture.reply(links[1 - first], 1, true);
+        assert_eq!(fixture.take_notices(), [Notice::Part]);
+        fixture.reply(links[first], 1, true);
+        assert_eq!(fixture.take_notices(), [Notice::Done]);
+    }
+}
+
+#[test]
+fn stalled_connection_is_closed_as_lost() {
+    let mut fixture = Fixture::new(&LINKS[..1]);
+    fixture.request("a");
+    fixture.advance(16_499);
+    let timed_out = Notice::Failed(RefusalCode::HandshakeTimeout);
+    assert_eq!(fixture.take_notices(), [Notice::Delayed, timed_out]);
+    assert!(fixture.peers.table.is_connected(&id("a")));
+    fixture.advance(1);
+    assert_eq!(fixture.lost, [(GENERATION, Some(DisconnectKind::Lost))]);
+}
+
+#[test]
+fn arriving_bytes_prevent_a_stall() {
+    let link = LINKS[0];
+    let mut fixture = Fixture::new(&[link]);
+    fixture.request("a");
+    for _ in 0..10 {
+        fixture.advance(1_400);
+        fixture.input(|peers, context| peers.table.record_received(context, link, false));
+    }
+    assert_eq!((fixture.take_notices(), fixture.dials.len()), (vec![], 0));
+}
+
+#[test]
+fn stall_timeout_follows_shorter_round_trip() {
+    let mut round_trips = RoundTrips::default();
+    round_trips.record(Duration::from_secs(4));
+    assert_eq!(round_trips.stall_timeout(), STALL_TIMEOUT, "one pause");
+    round_trips.record(Duration::from_secs(2));
+    assert_eq!(round_trips.stall_timeout(), Duration::from_secs(6));
+}
+
+#[test]
+fn request_is_repeated_once_after_loss() {
+    let mut fixture = Fixture::new(&LINKS);
+    fixture.request("a");
+    for _ in 0..2 {
+        assert_eq!(fixture.take_notices(), []);
+        let (link, name) = fixture.take_sent().pop().unwrap();
+        assert_eq!(name, "WantMetadata");
+        fixture.lose(link);
+    }
+    assert_eq!(
+        fixture.take_notices(),
+        [Notice::Failed(RefusalCode::Unreachable)]
+    );
+    assert_eq!(fixture.take_sent(), []);
+}
+
+#[test]
+fn request_is_not_repeated_after_part_or_refusal() {
+    for has_part in [true, false] {
+        let mut fixture = Fixture::new(&LINKS);
+        fixture.request("a");
+        let (link, _) = fixture.take_sent()[0];
+        if has_part {
+            fixture.reply(link, 1, false);
+            fixture.lose(link);
+        } else {
+            let code = Some(RefusalCode::ProtocolViolation);
+            fixture.input(|peers, context| peers.table.close(context, link, code));
+        }
+        assert_eq!(
+            fixture.take_notices().pop(),
+            Some(Notice::Failed(RefusalCode::Unreachable))
+        );
+        assert_eq!(fixture.take_sent(), []);
+    }
+}
+
+#[test]
+fn reply_must_match_its_request() {
+    let link = LINKS[0];
+    let mut fixture = Fixture::new(&[link]);
+    fixture.request("a");
+    let metadata = Reply::Metadata(Vec::new());
+    for (id, reply) in [
+        (1, &Reply::Same),
+        (2, &metadata),
+        (LIVENESS_PING, &metadata),
+    ] {
+        assert_eq!(
+            fixture.receive(link, id, reply, true),
+            Err(ProtocolViolation)
+        );
+    }
+    fixture.reply(LINKS[1], 1, true);
+    assert_eq!(fixture.take_notices(), [], "nobody else can answer");
+}
+
+#[test]
+fn key_group_gets_quarter_of_slots() {
+    const SLOTS: usize = 16;
+    let mut fixture = Fixture::new(&[]);
+    // Asks those of ten new members with this key that have a slot. Returns their number.
+    let ask_group = |fixture: &mut Fixture, key: u8| {
+        let has_slot = |n: &u8| {
+            let member = record(&format!("{key}-{n}"), 10 * key + n, 1);
+            add_member(&mut fixture.node, &member);
+            fixture
+                .node
+                .swim
+                .set_key(member.id.as_str(), Some([key; 32]));
+            let has_slot = fixture
+                .input(|peers, context| peers.requests.has_slot(context, OWNER, &member.id, SLOTS));
+            if has_slot {
+                fixture.request(member.id.as_str());
+            }
+            has_slot
+        };
+        (0..10).filter(has_slot).count()
+    };
+    assert_eq!(
+        [1, 2, 3, 4, 5].map(|key| ask_group(&mut fixture, key)),
+        [4, 4, 4, 4, 0]
+    );
+    fixture.advance(1_200);
+    assert_eq!(
+        ask_group(&mut fixture, 6),
+        4,
+        "delayed requests hold no slot"
+    );
+}
+
+#[test]
+fn each_request_has_exactly_one_outcome() {
+    for seed in seeds(1..=100) {
+        let mut rng = Pcg64::seed_from_u64(seed);
+        let mut fixture = Fixture::new(&[]);
+        let mut requests = Vec::new();
+        let mut finished_dials = Vec::new();
+        for step in 0..3_000 {
+            let open: Vec<_> = fixture
+                .peers
+                .table
+                .members()
+                .map(|(link, _)| link)
+                .collect();
+            let link = open.choose(&mut rng).copied();
+            let request = (requests.len() as u64).saturating_sub(rng.random_range(0..3));
+            let dial = fixture.dials.len().checked_sub(rng.random_range(1..3));
+            let dial = dial.filter(|dial| !finished_dials.contains(dial));
+            match (rng.random_range(0..12), link, dial) {
+                (0 | 1, ..) => requests.push(fixture.request("a")),
+                (2 | 3, Some(link), _) if request > 0 => fixture.reply(link, request, rng.random()),
+                (4, Some(link), _) => fixture.ack(link),
+                (5 | 6, Some(link), _) => fixture.lose(link),
+                (7, _, Some(dial)) => {
+                    finished_dials.push(dial);
+                    fixture.open(fixture.dials[dial].1);
+                }
+                (8, _, Some(dial)) => {
+                    finished_dials.push(dial);
+                    fixture.fail_dial(dial, RefusalCode::Unreachable);
+                }
+                (9, ..) => fixture.open(LinkId::accepted(step)),
+                _ => fixture.advance(rng.random_range(0..2_000)),
+            }
+        }
+        fixture.advance(60_000);
+        assert_eq!(fixture.peers.next_timeout(), None);
+        for (id, request) in (1..).zip(requests) {
+            let notices = fixture.notices.iter().filter(|(it, _)| *it == request);
+            let mut notices: Vec<_> = notices.map(|(_, notice)| *notice).collect();
+            notices.retain(|notice| *notice != Notice::Part);
+            let outcomes = notices.strip_prefix(&[Notice::Delayed]).unwrap_or(&notices);
+            assert!(
+                matches!(outcomes, [Notice::Done | Notice::Failed(_)]),
+                "{id}: {notices:?}"
+            );
+            let is_sent =
+                |frame: &Frame| matches!(frame, Frame::Request { id: it, .. } if *it == id);
+            assert!(
+                fixture
+                    .sent
+                    .iter()
+                    .filter(|(_, frame)| is_sent(frame))
+                    .count()
+                    <= 2
+            );
+        }
+    }
 }
 
 #[test]

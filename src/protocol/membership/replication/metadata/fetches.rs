@@ -295,3 +295,45 @@ fn tree_parent(context: &MembershipContext<'_>, root: &MemberId) -> (MemberId, u
     }
     (peer, depth)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admission::LinkId;
+    use crate::membership::MembershipOutput;
+    use crate::membership::tests::{NOW, add_member, node, record};
+    use phalanx_gossip::wire::frame::Frame;
+
+    /// Other members may have the record, and still wait for the content themselves.
+    #[test]
+    fn metadata_request_goes_only_to_chosen_member() {
+        let mut node = node(None);
+        let mut peers = Peers::default();
+        let mut fetches = MetadataFetches::default();
+        for (n, id) in (0..).zip(["a", "b"]) {
+            let member = record(id, 2 + n, 1);
+            add_member(&mut node, &member);
+            let link = LinkId::accepted(n.into());
+            peers
+                .table
+                .open_member(NOW, link, &member.id, member.generation);
+            let (mut context, _) = node.split();
+            let fetch = MetadataFetch::new(context.swim.member(id).unwrap(), None);
+            fetches.start(&mut context, &peers.table, fetch, member.id, false);
+        }
+        let (mut context, _) = node.split();
+        fetches.send_requests(&mut context, &mut peers);
+        let mut asked = Vec::new();
+        for output in &node.outbox {
+            if let MembershipOutput::Send(link, Frame::Request { request, .. }) = output
+                && let Request::WantMetadata(wanted) = request
+            {
+                asked.extend(wanted.iter().map(|it| (*link, it.id.as_str())));
+            }
+        }
+        assert_eq!(
+            asked,
+            [(LinkId::accepted(0), "a"), (LinkId::accepted(1), "b")]
+        );
+    }
+}

@@ -1,0 +1,134 @@
+//! Tests of the syncs that a single node starts.
+
+use std::time::Duration;
+
+use super::{NOW, add_member, node, outputs, record};
+use crate::membership::sync::SYNCS_MAX;
+use crate::membership::*;
+use phalanx_gossip::member::ClusterOrigin;
+use phalanx_gossip::swim::SwimAction;
+use phalanx_gossip::wire::frame::{DigestEntry, Reply, Request};
+
+/// The connection with member `m0`.
+const LINK: LinkId = LinkId::accepted(0);
+
+/// Returns a node that has a connection with each of the members `m0` to `m9`.
+fn connected() -> Membership {
+    let mut node = node(None);
+    node.admission.set_origin(ClusterOrigin([1; 16]));
+    for n in 0..10 {
+        let member = record(&format!("m{n}"), 2 + n, 1);
+        add_member(&mut node, &member);
+        let link = LinkId::accepted(n.into());
+        node.parts
+            .peers
+            .table
+            .open_member(NOW, link, &member.id, member.generation);
+    }
+    outputs(&mut node);
+    node
+}
+
+/// Returns the requests that the node has sent, with their ids, except pings.
+fn requests(node: &mut Membership) -> Vec<(u64, Request)> {
+    let request = |output| match output {
+        MembershipOutput::Send(_, Frame::Request { id, request }) => Some((id, request)),
+        _ => None,
+    };
+    let requests = outputs(node).into_iter().filter_map(request);
+    requests
+        .filter(|(_, request)| *request != Request::Ping)
+        .collect()
+}
+
+/// Lets failure detection ask for a sync with a member. Returns the id of its request, if it starts.
+fn start(node: &mut Membership, member: usize, is_scheduled: bool) -> Option<u64> {
+    let with = MemberId::new(&format!("m{member}")).unwrap();
+    node.dispatch_swim(SwimAction::StartSync { with, is_scheduled });
+    requests(node).pop().map(|(id, _)| id)
+}
+
+fn reply(node: &mut Membership, id: u64, reply: Reply, last: bool) -> Result<(), FrameError> {
+    let result = node.dispatch_frame(LINK, Frame::Reply { id, last, reply });
+    node.run_to_quiescence();
+    result
+}
+
+/// Lets time pass for requests. The members ack no probe here, so failure detection does not run.
+fn advance(node: &mut Membership, duration: Duration) {
+    node.now += duration;
+    node.wakeup = None;
+    let (mut context, parts) = node.split();
+    parts.peers.handle_timeout(&mut context);
+    node.run_to_quiescence();
+}
+
+fn completed_and_failed(node: &Membership) -> (u64, u64) {
+    (node.stats().syncs.completed, node.stats().syncs.failed)
+}
+
+fn digest(id: u64) -> Reply {
+    Reply::Digest(vec![DigestEntry {
+        id,
+        generation: 1,
+        incarnation: 0,
+    }])
+}
+
+#[test]
+fn only_one_sync_per_peer_runs_at_once() {
+    let mut node = connected();
+    let id = start(&mut node, 0, true).unwrap();
+    assert_eq!(start(&mut node, 0, true), None);
+    reply(&mut node, id, digest(1), false).unwrap();
+    assert_eq!(requests(&mut node), []);
+    reply(&mut node, id, digest(2), true).unwrap();
+    let [(id, Request::WantMembers(wanted))] = &requests(&mut node)[..] else {
+        panic!("the whole digest is answered once");
+    };
+    assert_eq!(*wanted, [1, 2]);
+
+    reply(&mut node, *id, Reply::Members(Vec::new()), false).unwrap();
+    assert_eq!(start(&mut node, 0, true), None);
+    reply(&mut node, *id, Reply::Members(Vec::new()), true).unwrap();
+    assert_eq!(completed_and_failed(&node), (1, 0));
+    let id = start(&mut node, 0, true).unwrap();
+    reply(&mut node, id, Reply::Same, true).unwrap();
+    assert_eq!(completed_and_failed(&node), (2, 0));
+}
+
+#[test]
+fn periodic_sync_waits_for_unfinished_sync_to_expire() {
+    let mut node = connected();
+    start(&mut node, 0, true).unwrap();
+    advance(&mut node, Duration::from_secs(14));
+    assert_eq!(start(&mut node, 0, true), None);
+    advance(&mut node, Duration::from_secs(1));
+    assert_eq!(completed_and_failed(&node), (0, 1));
+    assert!(start(&mut node, 0, true).is_some());
+}
+
+#[test]
+fn concurrent_syncs_are_limited_and_expire() {
+    let mut node = connected();
+    assert!((0..SYNCS_MAX).all(|member| start(&mut node, member, false).is_some()));
+    assert_eq!(start(&mut node, 8, false), None);
+    assert!(
+        start(&mut node, 9, true).is_some(),
+        "the schedule has no limit"
+    );
+    advance(&mut node, Duration::from_secs(15));
+    assert!(start(&mut node, 8, false).is_some());
+}
+
+#[test]
+fn invalid_reply_fails_sync_once() {
+    for last in [false, true] {
+        let mut node = connected();
+        let id = start(&mut node, 0, true).unwrap();
+        assert!(reply(&mut node, id, Reply::Members(Vec::new()), last).is_err());
+        assert_eq!(node.connections().peer(LINK), None);
+        advance(&mut node, Duration::from_secs(15));
+        assert_eq!(completed_and_failed(&node), (0, 1));
+    }
+}
