@@ -114,19 +114,21 @@ impl Peers {
         self.table.check_older_links(context, &peer.id);
     }
 
-    /// Fails the requests that have waited for a dial. Returns false if a later dial has replaced
-    /// it.
+    /// Fails the requests that have waited for a dial. Returns false if the failure does not count,
+    /// because a later dial may still succeed.
     pub(super) fn handle_dial_failed(
         &mut self,
         link: LinkId,
         peer: &MemberId,
         code: RefusalCode,
     ) -> bool {
-        let is_current = self.table.fail_dial(link, peer);
-        if is_current {
+        // On a slow path, each dial is hedged before its refusal arrives. This node would then
+        // never learn that it must join again.
+        let counts = self.table.fail_dial(link, peer) || code == RefusalCode::JoinFirst;
+        if counts {
             self.requests.handle_dial_failed(&self.table, peer, code);
         }
-        is_current
+        counts
     }
 
     /// Handles silent connections, slow dials and overdue requests.

@@ -264,6 +264,17 @@ fn slow_dial_is_hedged_with_growing_pauses() {
     assert_eq!(fixture.take_sent(), [(first, "WantMetadata")]);
 }
 
+/// On a slow path, new requests start a hedged dial before each refusal arrives.
+#[test]
+fn join_first_counts_after_hedged_dial() {
+    let mut fixture = Fixture::new(&[]);
+    fixture.request("a");
+    fixture.advance(2_000);
+    assert!(fixture.fail_dial(0, RefusalCode::JoinFirst));
+    let refused = Notice::Failed(RefusalCode::JoinFirst);
+    assert_eq!(fixture.take_notices(), [Notice::Delayed, refused]);
+}
+
 #[test]
 fn request_does_not_wait_for_ping() {
     let link = LINKS[0];
