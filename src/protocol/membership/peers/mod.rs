@@ -58,8 +58,9 @@ pub(super) struct Peers {
 pub(super) enum PeerEvent {
     /// A connection has ended.
     Closed(ClosedLink),
-    /// The connection of a request has stalled, or its dial is slow. The request goes on, but its
-    /// owner may want to ask another member too. This happens at most once for a request.
+    /// The connection of a request has stalled, or its dial or its reply is slow. The request goes
+    /// on, but its owner may want to ask another member too. This happens at most once for a
+    /// request.
     Delayed(PendingRequest),
     /// A request has ended without its whole reply.
     Failed(PendingRequest, RefusalCode),

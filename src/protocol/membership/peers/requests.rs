@@ -61,6 +61,8 @@ pub(in crate::membership) struct PendingRequest {
 struct Entry {
     request: PendingRequest,
     deadline: Timestamp,
+    /// The deadline before any part has extended it.
+    first_deadline: Timestamp,
     /// The open connections on which it was sent.
     links: Vec<LinkId>,
     sends: u8,
@@ -176,6 +178,7 @@ impl Requests {
                 body: Arc::new(body),
             },
             deadline,
+            first_deadline: deadline,
             links: Vec::new(),
             sends: 0,
             parts: 0,
@@ -303,6 +306,9 @@ impl Requests {
         entry.parts += 1;
         entry.links.retain(|sent_on| *sent_on == link);
         entry.deadline = context.deadline();
+        if context.now >= entry.first_deadline {
+            entry.report_delay(&mut self.events, "its reply is slow");
+        }
         Ok(Some(entry.request.clone()))
     }
 

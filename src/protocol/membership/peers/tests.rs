@@ -7,6 +7,7 @@ use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 
 use super::liveness::LIVENESS_PING;
+use super::requests::PARTS_MAX;
 use super::table::{LINKS_MAX, QUEUED_BODIES_MAX};
 use super::*;
 use crate::admission::AdmissionAction;
@@ -403,6 +404,27 @@ fn request_is_not_repeated_after_part_or_refusal() {
         );
         assert_eq!(fixture.take_sent(), []);
     }
+}
+
+/// Otherwise, a member could keep the owner from asking others for half an hour.
+#[test]
+fn trickling_reply_is_delayed_and_limited() {
+    let link = LINKS[0];
+    let mut fixture = Fixture::new(&[link]);
+    fixture.request("a");
+    fixture.ack(link);
+    for _ in 0..PARTS_MAX {
+        fixture.advance(14_000);
+        fixture.reply(link, 1, false);
+    }
+    let mut expected = vec![Notice::Part; PARTS_MAX.into()];
+    expected.insert(1, Notice::Delayed);
+    assert_eq!(fixture.take_notices(), expected);
+    let more = Reply::Metadata(Vec::new());
+    assert_eq!(
+        fixture.receive(link, 1, &more, false),
+        Err(ProtocolViolation)
+    );
 }
 
 #[test]
