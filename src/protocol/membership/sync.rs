@@ -26,7 +26,8 @@ use phalanx_gossip::member::MemberId;
 use phalanx_gossip::swim::{MEMBERS_MAX, UNTRUSTED_MAX};
 use phalanx_gossip::wire::frame::{DigestEntry, Frame, Reply, Request, SyncPageEntry};
 
-/// The number of running syncs from which on differing views start no further one.
+/// The number of running syncs from which on differing views start no further one. They count like
+/// other requests, so one key group gets a quarter.
 pub(super) const SYNCS_MAX: usize = 4;
 /// The maximum number of digest entries in one sync. A digest has its sender, the live members, and
 /// the members that its sender does not trust.

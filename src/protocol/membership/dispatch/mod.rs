@@ -364,8 +364,9 @@ impl Membership {
                 }
             }
             SwimAction::StartSync { with, is_scheduled } => {
-                let running = parts.peers.requests.peers(RequestOwner::Sync).count();
-                let may_start = is_scheduled || running < SYNCS_MAX;
+                let requests = &parts.peers.requests;
+                let may_start = is_scheduled
+                    || requests.has_slot(context, RequestOwner::Sync, &with, SYNCS_MAX);
                 if !(may_start && parts.keys.sync_with(context, &mut parts.peers, &with)) {
                     context.swim.handle_sync_failed(&with);
                 }
