@@ -384,8 +384,8 @@ impl Membership {
         self.run_to_quiescence();
     }
 
-    /// Reports that a part of a long frame has arrived. A driver need not call this. But without it,
-    /// a connection on a slow link can count as stalled while such a frame arrives.
+    /// Reports that a part of a long frame has arrived. A driver need not call this. But without
+    /// it, a connection on a slow link can count as stalled while such a frame arrives.
     pub fn handle_partial_frame(&mut self, now: Timestamp, link: LinkId) {
         self.now = now;
         let (mut context, parts) = self.split();

@@ -209,8 +209,8 @@ impl ProbeHandler<'_> {
         false
     }
 
-    /// Handles the ack to a ping over a connection. Checks the ports again whose evidence has waited
-    /// for it.
+    /// Handles the ack to a ping over a connection. Checks the ports again whose evidence has
+    /// waited for it.
     pub(crate) fn handle_witness(&mut self, sent_at: Timestamp) {
         let evidence = self.prober.ports.evidence.iter();
         let witnessed: Vec<_> = evidence
@@ -225,8 +225,8 @@ impl ProbeHandler<'_> {
         }
     }
 
-    /// Records that a member still runs, because it has responded to something that was sent at this
-    /// time.
+    /// Records that a member still runs, because it has responded to something that was sent at
+    /// this time.
     pub(crate) fn record_alive(&mut self, member: MemberIndex, sent_at: Timestamp) {
         let evidence = self.prober.ports.evidence.get(&member);
         if evidence.is_some_and(|evidence| evidence.is_proof && evidence.since <= sent_at) {

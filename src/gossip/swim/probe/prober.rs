@@ -15,9 +15,9 @@
 //! * its local health score was [`UNHEALTHY_SCORE`] or more before this failure,
 //! * the probe follows a probe burst.
 //!
-//! No other member notifies the target of a private suspicion. So this node does that at each gossip
-//! tick, directly and through a relay, and probes the target again soon. A death can be private too, for similar reasons (see
-//! [`Prober::may_accuse`]).
+//! No other member notifies the target of a private suspicion. So this node does that at each
+//! gossip tick, directly and through a relay, and probes the target again soon. A death can be
+//! private too, for similar reasons (see [`Prober::may_accuse`]).
 
 use std::collections::BTreeMap;
 use std::time::Duration;

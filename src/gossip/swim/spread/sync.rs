@@ -129,8 +129,8 @@ impl SyncScheduler {
         }
     }
 
-    /// Lets the same hashes cause another sync with a member, because the last one has failed or the
-    /// member is no longer live.
+    /// Lets the same hashes cause another sync with a member, because the last one has failed or
+    /// the member is no longer live.
     pub(crate) fn forget(&mut self, index: MemberIndex) {
         self.tried.remove(&index);
     }

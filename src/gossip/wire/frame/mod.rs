@@ -49,7 +49,8 @@ pub const PEER_CHECKS_MAX: usize = 128;
 /// The most signed identities in one request.
 pub const WANTED_IDENTITIES_MAX: usize = 128;
 
-/// The most members that a node asks for in one [`Request::WantMembers`]. An id hash takes up to 9 bytes.
+/// The most members that a node asks for in one [`Request::WantMembers`]. An id hash takes up to 9
+/// bytes.
 pub const WANTED_MEMBERS_MAX: usize = PAGE_LEN_MAX / 9;
 /// The most members in one request for metadata.
 pub const WANTED_METADATA_MAX: usize = 32;
@@ -346,7 +347,8 @@ impl Frame {
         )
     }
 
-    /// Returns the name of the frame for logs. That of a request or a reply is the name of its body.
+    /// Returns the name of the frame for logs. That of a request or a reply is the name of its
+    /// body.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         match self {

@@ -10,8 +10,8 @@ use crate::member::{ClusterOrigin, IdentityDigest, MEMBER_ID_LEN_MAX};
 use crate::wire::hello::SignedIdentity;
 use crate::wire::metadata::{MetadataDelta, MetadataDeltaRequest};
 
-/// The body of [`Frame::Request`](super::Frame::Request). Every request is idempotent, so the sender
-/// may repeat it on another connection.
+/// The body of [`Frame::Request`](super::Frame::Request). Every request is idempotent, so the
+/// sender may repeat it on another connection.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 pub enum Request {
     /// Asks for an ack.

@@ -95,7 +95,8 @@ impl MembershipComponents {
                     generation,
                     &body,
                 );
-                // A sender that is no longer a member violates no rule. It will learn its state later.
+                // A sender that is no longer a member violates no rule. It will learn its state
+                // later.
                 if matches!(result, Err(GossipBodyError::Malformed(_))) {
                     return Err(ProtocolViolation);
                 }

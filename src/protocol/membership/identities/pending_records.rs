@@ -250,7 +250,8 @@ impl PendingRecords {
             if digests.is_empty() {
                 continue;
             }
-            // Every member that knows a record has its identity, so one request can save many dials.
+            // Every member that knows a record has its identity, so one request can save many
+            // dials.
             digests.extend(others);
             digests.truncate(WANTED_IDENTITIES_MAX);
             let body = Request::WantIdentities(digests.clone());
@@ -308,8 +309,8 @@ impl PendingRecords {
         self.retry(context, &request.peer, digests, is_pending);
     }
 
-    /// Chooses another member than `failed` for these identities. If there is none, or after the last
-    /// attempt, their records are dropped, unless a request for them is still pending.
+    /// Chooses another member than `failed` for these identities. If there is none, or after the
+    /// last attempt, their records are dropped, unless a request for them is still pending.
     fn retry(
         &mut self,
         context: &mut MembershipContext<'_>,

@@ -9,8 +9,8 @@
 //! # Stalled connections
 //!
 //! A connection can be open and deliver nothing, for example because a firewall has forgotten it.
-//! So a ping precedes the work on a silent connection. The work does not wait for the ack. The ack is
-//! short and comes first, so neither a long reply nor a slow one looks like silence.
+//! So a ping precedes the work on a silent connection. The work does not wait for the ack. The ack
+//! is short and comes first, so neither a long reply nor a slow one looks like silence.
 //!
 //! ```text
 //!          Ping                   silent for stall_timeout           silent for handshake_timeout
@@ -22,9 +22,10 @@
 //! stays open for now, because the member may only be paused. If its process is then killed, the
 //! end of the connection is evidence of that.
 //!
-//! If a new connection works while the old one is still silent, the member is not paused. A firewall
-//! has probably forgotten the connections with other members too. So all of them count as stalled
-//! until they have acked a ping. Otherwise, a fetch would wait for each of its peers in turn.
+//! If a new connection works while the old one is still silent, the member is not paused. A
+//! firewall has probably forgotten the connections with other members too. So all of them count as
+//! stalled until they have acked a ping. Otherwise, a fetch would wait for each of its peers in
+//! turn.
 //!
 //! The stall timeout grows with the time that the member needed for its last acks. Otherwise, each
 //! ping to an overloaded member would cause a handshake, which adds to its load.

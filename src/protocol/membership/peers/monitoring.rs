@@ -1,9 +1,9 @@
 //! The idle connections that a node keeps, to detect when the processes of members end.
 //!
 //! A node dials until it has [`MONITORED_MAX`] connections, and counts those that others have
-//! dialed too. Requests may dial more. The node closes these when they are idle, but only until it has
-//! as many dialed connections as it may need itself. So closing a connection never makes this node
-//! dial again, and a cluster at rest ends up with a fixed set of connections.
+//! dialed too. Requests may dial more. The node closes these when they are idle, but only until it
+//! has as many dialed connections as it may need itself. So closing a connection never makes this
+//! node dial again, and a cluster at rest ends up with a fixed set of connections.
 
 use std::collections::BTreeMap;
 

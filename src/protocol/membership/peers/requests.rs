@@ -24,8 +24,8 @@ use phalanx_time::Timestamp;
 
 /// The most times that a request is sent.
 const SENDS_MAX: u8 = 2;
-/// The most parts of a reply. Each part extends the deadline, so without a limit a member could keep
-/// a request open for ever. The view of the largest cluster fits into that many pages.
+/// The most parts of a reply. Each part extends the deadline, so without a limit a member could
+/// keep a request open for ever. The view of the largest cluster fits into that many pages.
 pub(super) const PARTS_MAX: u8 = 128;
 
 /// The id of a request. It is never used twice.
@@ -118,9 +118,9 @@ impl Requests {
             .any(|entry| entry.is_delayed && entry.request.peer == *peer)
     }
 
-    /// Returns whether an owner may ask this member too, if it asks at most `max` members at a time.
-    /// One key group gets a quarter of that, so that silent Sybil members cannot hold all slots.
-    /// Delayed requests hold no slot.
+    /// Returns whether an owner may ask this member too, if it asks at most `max` members at a
+    /// time. One key group gets a quarter of that, so that silent Sybil members cannot hold all
+    /// slots. Delayed requests hold no slot.
     pub(in crate::membership) fn has_slot(
         &self,
         context: &MembershipContext<'_>,
@@ -223,8 +223,9 @@ impl Requests {
             trace!(request = id.0, %peer, kind = entry.request.body.name(), "a request waits for a dial");
             now
         });
-        // There are few voters, and the interval of quorum probes limits their dials. Under the limit
-        // for unvalidated addresses, voters that meet late would not find each other for minutes.
+        // There are few voters, and the interval of quorum probes limits their dials. Under the
+        // limit for unvalidated addresses, voters that meet late would not find each other for
+        // minutes.
         let is_unlimited =
             is_validated || matches!(entry.request.owner, RequestOwner::Quorum { .. });
         if let Some(dialed_at) = table.dialed_at(&peer) {

@@ -10,8 +10,8 @@
 //! | messages | either end, for the application | no frames, because the driver has taken it over |
 //!
 //! Frames go over the connection that was used last. So a second connection stays idle, and the
-//! member has no unread data on it. If its process is killed, the kernel closes this connection with
-//! a FIN, even if it resets the other one.
+//! member has no unread data on it. If its process is killed, the kernel closes this connection
+//! with a FIN, even if it resets the other one.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -41,7 +41,8 @@ fn requests(node: &mut Membership) -> Vec<(u64, Request)> {
         .collect()
 }
 
-/// Lets failure detection ask for a sync with a member. Returns the id of its request, if it starts.
+/// Lets failure detection ask for a sync with a member. Returns the id of its request, if it
+/// starts.
 fn start(node: &mut Membership, member: usize, is_scheduled: bool) -> Option<u64> {
     let with = MemberId::new(&format!("m{member}")).unwrap();
     node.dispatch_swim(SwimAction::StartSync { with, is_scheduled });
