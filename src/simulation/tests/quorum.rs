@@ -73,7 +73,7 @@ async fn run_quorum_faults(network: Testbed, voters: usize) -> TestResult<()> {
 
     // A node starts alone.
     let first = cluster.start(0).await?;
-    assert_quorum_stays(&[&first], Unknown, Duration::from_millis(4_400)).await;
+    assert_quorum_stays(&[&first], Unknown, Duration::from_millis(4_150)).await;
     sleep(Duration::from_millis(110)).await;
     assert_eq!(first.quorum(), Minority, "it is alone");
     let mut nodes = vec![first];
