@@ -368,10 +368,14 @@ impl ConnectionPool {
         if let Some(open) = member.open.iter_mut().find(|open| open.id == id) {
             open.is_stalled = is_stalled;
         }
-        if let Some(best) = member.preferred(*to < self.local)
-            && !best.is_stalled
-        {
+        let Some(best) = member.preferred(*to < self.local) else {
+            return;
+        };
+        if !best.is_stalled {
             self.outputs.extend(member.check_out(best.id));
+        } else if !self.is_stopped {
+            // A dial can be slow too, so it starts before the next caller needs it.
+            self.start_dial(to);
         }
     }
 

@@ -185,9 +185,9 @@ fn pool_with_stalled_connection(caller: PoolWaiter) -> ConnectionPool {
     pool.handle_opened(&id("c"), dialed(1), FIRST);
     pool.handle_opened(&id("c"), accepted(2), FIRST);
     pool.set_stalled(&id("c"), dialed(1), true);
-    assert_eq!(outputs(&mut pool), [], "nobody needs a connection");
-    pool.connect(&id("c"), caller);
     assert_eq!(outputs(&mut pool), [dial("c")]);
+    pool.connect(&id("c"), caller);
+    assert_eq!(outputs(&mut pool), []);
     pool.handle_dialed(START, &id("c"), Ok(LinkId::dialed(3)));
     pool
 }

@@ -206,7 +206,8 @@ fn request_survives_blackhole_during_handshake() {
         let began = Instant::now();
         let (reply, ()) = tokio::join!(biased; request, blackhole);
         reply.unwrap();
-        assert_eq!(began.elapsed().as_secs(), 2);
+        // The second dial starts after 1.2 s, and each of its round trips takes 0.4 s.
+        assert_eq!(began.elapsed().as_secs(), 3);
     });
 }
 

@@ -388,7 +388,13 @@ fn unanswered_call_stalls_connection_until_bytes_arrive() {
 #[test]
 fn slow_upload_does_not_stall_connection() {
     let mut pair = SessionPair::new(SessionOptions::default());
-    pair.call("x", vec![7; 40_000].into(), true);
+    let call = NewCall {
+        subject: "x",
+        message: EncodedPayload::plain(vec![7; 40_000].into()),
+        wants_reply: true,
+        deadline: LATER,
+    };
+    pair.dialer.session.call(pair.now, call).unwrap();
     let upload = pair.dialer.transmit(pair.now, usize::MAX);
     for part in upload.chunks(upload.len() / 40) {
         pair.now += Duration::from_millis(100);
