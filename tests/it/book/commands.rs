@@ -89,6 +89,7 @@ run_pages! {
     join_troubleshooting_howto_runs: "docs/howto/troubleshoot-joins.md",
     identity_howto_runs: "docs/howto/restrict-member-ids.md",
     join_token_howto_runs: "docs/howto/join-token.md",
+    mutual_tls_howto_runs: "docs/howto/mutual-tls.md",
     plaintext_to_tls_howto_runs: "docs/howto/plaintext-to-tls.md",
     certificate_renewal_howto_runs: "docs/howto/renew-a-certificate.md",
     ca_replacement_howto_runs: "docs/howto/replace-the-ca.md",
