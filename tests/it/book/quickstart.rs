@@ -60,13 +60,11 @@ fn embed_example_prints_documented_output() {
     run.args(["--quiet", "--example", "embed"]);
     let output = run.output().unwrap();
     let example = fs::read_to_string(repository().join("examples/embed.rs")).unwrap();
-    for page in ["README.md", PAGE] {
-        let page = fs::read_to_string(repository().join(page)).unwrap();
-        let program = block(&page, "rust");
-        assert!(example.ends_with(program), "{program}");
-        let shown = block(&page, "text");
-        assert_eq!(String::from_utf8_lossy(&output.stdout), shown, "{output:?}");
-    }
+    let page = fs::read_to_string(repository().join(PAGE)).unwrap();
+    let program = block(&page, "rust");
+    assert!(example.ends_with(program), "{program}");
+    let shown = block(&page, "text");
+    assert_eq!(String::from_utf8_lossy(&output.stdout), shown, "{output:?}");
 }
 
 /// Each list of dependencies on a page must suffice for the programs that the page names below it.

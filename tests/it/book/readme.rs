@@ -1,12 +1,14 @@
 //! Tests that the README's pictures and results are true. [`super`] runs its commands.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 use phalanx_test_support::repository;
 use tempfile::TempDir;
 
 use crate::support::browser::{HeadlessBrowser, save_screenshot};
+use crate::support::{ChildProcess, TIMEOUT, cargo, free_ports, wait_until};
 
 fn readme() -> String {
     fs::read_to_string(repository().join("README.md")).unwrap()
@@ -16,6 +18,62 @@ fn readme() -> String {
 fn between<'a>(text: &'a str, before: &str, after: &str) -> &'a str {
     let (_, rest) = text.split_once(before).unwrap();
     rest.split_once(after).unwrap().0
+}
+
+/// Starts a broker with the README's variables, but on a free port. Broker 0 has the port
+/// `contact`.
+fn start_broker(id: u16, contact: u16, dir: &Path) -> ChildProcess {
+    let readme = readme();
+    let exports = readme.lines().filter_map(|it| it.strip_prefix("export "));
+    let mut broker = Command::new(env!("CARGO_BIN_EXE_phalanx"));
+    broker
+        .current_dir(dir)
+        .env_clear()
+        .envs(exports.map(|export| export.split_once('=').unwrap()))
+        .args(["broker", "--management-port", "0", "--id", &id.to_string()])
+        .args(["--bind", &format!(":{}", contact + id)])
+        .args(["--join", &format!("127.0.0.1:{contact}")]);
+    ChildProcess::spawn(&format!("broker{id}"), &mut broker, dir)
+}
+
+#[test]
+fn readme_program_follows_the_brokers() {
+    let readme = readme();
+    let example = fs::read_to_string(repository().join("examples/follow.rs")).unwrap();
+    let (_, code) = example.split_once("\n\n").unwrap();
+    assert_eq!(between(&readme, "```rust\n", "```"), code);
+
+    // Cargo may have to wait for another build, which must not count towards a timeout.
+    let built = cargo("build").args(["--example", "follow"]).output();
+    assert!(built.as_ref().unwrap().status.success(), "{built:?}");
+    let binary = Path::new(env!("CARGO_BIN_EXE_phalanx"));
+    let dir = TempDir::new().unwrap();
+    let mut certs = Command::new(binary);
+    certs.current_dir(&dir).args(["certs", "dev", "certs"]);
+    assert!(certs.output().unwrap().status.success());
+    let contact = *free_ports(2).start();
+    let brokers = [0, 1].map(|id| start_broker(id, contact, dir.path()));
+    let mut follow = Command::new(binary.with_file_name("examples").join("follow"));
+    follow.current_dir(&dir).arg(format!("127.0.0.1:{contact}"));
+    let program = ChildProcess::spawn("follow", &mut follow, dir.path());
+
+    let shown: Vec<_> = between(&readme, "```text\n", "```").lines().collect();
+    let wait_for_lines = |count: usize| {
+        // The members may become live in any order.
+        let mut expected = shown[..count].to_vec();
+        expected.sort_unstable();
+        wait_until("the program prints its lines", TIMEOUT, || {
+            let output = String::from_utf8(program.stdout()).unwrap();
+            let mut lines: Vec<_> = output.lines().collect();
+            lines.sort_unstable();
+            (lines == expected).then_some(()).ok_or(output)
+        });
+    };
+    wait_for_lines(3);
+    brokers[1].signal("TERM");
+    wait_for_lines(4);
+    brokers[0].signal("TERM");
+    wait_for_lines(shown.len());
 }
 
 #[test]
