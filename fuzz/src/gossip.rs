@@ -19,8 +19,8 @@ use phalanx_gossip::wire::metadata::{
 };
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_gossip::wire::update::{
-    AccusationKind, AccusationRef, SIGNATURE_LEN, UpdateRef, decode_update, encode_accusation,
-    encode_record,
+    AccusationKind, AccusationRef, RECORD_LEN_MAX, SIGNATURE_LEN, UpdateRef, decode_update,
+    encode_accusation, encode_record, encode_signed_body, record_body,
 };
 
 /// Reads a datagram, its body and all updates in it.
@@ -57,6 +57,7 @@ fn check_update(update: &UpdateRef<'_>) {
             assert_eq!(decode_update(&bytes), Ok((update.clone(), bytes.len())));
         }
         UpdateRef::Record(record) => {
+            assert!(record.encoded.len() <= RECORD_LEN_MAX);
             let bytes = encode_record(&record.to_record(), record.signature);
             let Ok((UpdateRef::Record(again), len)) = decode_update(&bytes) else {
                 panic!("a record that was just encoded");
@@ -103,7 +104,9 @@ fn check_frame_contents(frame: &Frame) {
     match frame {
         Frame::Body(bytes) => check_body(bytes),
         Frame::Hello { hello, .. } => {
+            let protocols = Hello::decode_protocols(hello);
             if let Ok(hello) = Hello::decode(hello) {
+                assert_eq!(protocols, Ok(hello.protocols));
                 let _ = CorrelationId::from_hello(&hello);
                 assert_eq!(Hello::decode(&hello.encode()), Ok(hello));
             }
@@ -216,7 +219,7 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
         quic: Some(26_503),
     };
     let identity = SignedIdentity {
-        claims: claims.encode(),
+        claims: with_unknown_field(claims.encode()),
         chain: vec![vec![0x30, 0], vec![0x30, 0]],
         scheme: 0x0403,
         signature: vec![1; 8],
@@ -267,7 +270,7 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
             }],
         }),
         Frame::Hello {
-            hello: hello.encode(),
+            hello: with_unknown_field(hello.encode()),
             proof: vec![1; SIGNATURE_LEN],
         },
         Frame::Identity(identity.clone()),
@@ -300,11 +303,21 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
             view: 3,
             origin: ClusterOrigin([5; 16]),
         }),
+        request(Request::Unknown),
+        reply(Reply::Unsupported),
+        Frame::Unknown { kind: 0xff, len: 3 },
     ];
     frames
         .iter()
         .map(|frame| frame.encode().expect("the frame fits"))
+        .flat_map(|bytes| [with_unknown_field(bytes.clone()), bytes])
         .collect()
+}
+
+/// Appends a field, as a later version may.
+fn with_unknown_field(mut bytes: Vec<u8>) -> Vec<u8> {
+    bytes.extend([0xff; 3]);
+    bytes
 }
 
 fn record() -> MemberRecord {
@@ -336,6 +349,10 @@ fn sample_body() -> Vec<u8> {
         &mut bytes,
     );
     bytes.extend(encode_record(&record(), &[9; SIGNATURE_LEN]));
+    // An update of the reserved kind.
+    bytes.extend([250, 2, 7, 7]);
+    let longer = with_unknown_field(record_body(&record()));
+    bytes.extend(encode_signed_body(&longer, &[]));
     for kind in [
         AccusationKind::Suspect,
         AccusationKind::Dead,

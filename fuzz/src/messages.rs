@@ -162,6 +162,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         (0, SessionFrame::Settings(settings)),
         (2, SessionFrame::Request(head, compressed.bytes)),
         (4, SessionFrame::Request(plain, "ca".into())),
+        (4, SessionFrame::Unknown(0xff)),
         (4, SessionFrame::RequestMore("ll".into())),
         (6, SessionFrame::Open("stream".into())),
         (6, SessionFrame::Data("bytes".into())),

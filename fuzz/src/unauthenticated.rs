@@ -316,8 +316,15 @@ pub fn seeds() -> Vec<Vec<u8>> {
                         }
                         MembershipOutput::Send(link, frame) => {
                             let encoded = frame.encode().expect("the frame fits");
-                            let payload = encoded[FRAME_HEADER_LEN..].to_vec();
+                            let mut payload = encoded[FRAME_HEADER_LEN..].to_vec();
                             let end = link_number(remote_ends[&(host, link)]);
+                            // A later version may add frames after the handshake, and fields.
+                            if !frame.is_handshake() {
+                                steps.push_back((other, FuzzStep::Frame(end, 0xff, vec![7])));
+                            }
+                            if !matches!(frame, Frame::Body(_)) {
+                                payload.push(0xff);
+                            }
                             steps.push_back((other, FuzzStep::Frame(end, encoded[3], payload)));
                         }
                         MembershipOutput::Close(link) => {

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use super::state::suspicion::CONFIRMATIONS_MAX;
 use crate::member::MEMBER_ID_LEN_MAX;
 use crate::wire::datagram;
+use crate::wire::update::RECORD_LEN_MAX;
 
 /// The smallest limit for datagrams, in bytes. Two ids of maximal length, a message and one signed
 /// record fit into it.
@@ -220,10 +221,14 @@ impl SwimConfig {
 }
 
 // The sum is a header with two ids of maximal length, a tag, a message with one such id, and a
-// signed record with all optional fields.
+// record of maximal length.
 const _: () = assert!(
     DATAGRAM_LEN_MIN
-        >= 36 + 2 * MEMBER_ID_LEN_MAX + datagram::TAG_LEN + (30 + MEMBER_ID_LEN_MAX) + 256
+        >= 36
+            + 2 * MEMBER_ID_LEN_MAX
+            + datagram::TAG_LEN
+            + (30 + MEMBER_ID_LEN_MAX)
+            + RECORD_LEN_MAX
 );
 
 #[cfg(test)]

@@ -36,7 +36,7 @@ pub enum DecodeError {
         /// The type of the expected value.
         what: &'static str,
     },
-    /// There are additional bytes after the value.
+    /// There are more bytes after the value than its place allows.
     #[error("{left} bytes behind {what}")]
     Trailing {
         /// The type of the expected value.
@@ -67,16 +67,13 @@ pub(crate) fn decode_prefix<'a, T: BorrowDecode<'a, ()>>(
     bincode::borrow_decode_from_slice(bytes, CONFIG).map_err(|_| DecodeError::Malformed { what })
 }
 
-/// Decodes a value that takes all of `bytes`.
+/// Decodes the value at the start of `bytes`. The rest is skipped, because a later release may append
+/// fields. The caller must limit the length of `bytes`.
 pub(crate) fn decode<'a, T: BorrowDecode<'a, ()>>(
     what: &'static str,
     bytes: &'a [u8],
 ) -> Result<T, DecodeError> {
-    let (value, used) = decode_prefix(what, bytes)?;
-    match bytes.len() - used {
-        0 => Ok(value),
-        left => Err(DecodeError::Trailing { what, left }),
-    }
+    decode_prefix(what, bytes).map(|(value, _)| value)
 }
 
 /// Returns the start of a text, up to `len_max` bytes. It never cuts a character.

@@ -3,7 +3,7 @@
 //!
 //! There was no release yet, so a change may update the file:
 //! `UPDATE_BYTES=1 cargo test -p phalanx-gossip golden`. After the first release, its lines must
-//! not change, and a new layout needs a new protocol version.
+//! not change, except as "Changing the protocol" in `docs/reference/protocol.md` allows.
 
 use std::fmt::Write;
 use std::path::Path;

@@ -94,7 +94,21 @@ impl Hello {
         codec::encode(self)
     }
 
-    /// Decodes a hello.
+    /// Decodes only the versions of a hello. They come first in every version of the protocol, so
+    /// this works even if the rest has another layout.
+    ///
+    /// # Errors
+    ///
+    /// [`DecodeError`] if the bytes do not begin with a range of versions.
+    pub fn decode_protocols(bytes: &[u8]) -> Result<ProtocolRange, DecodeError> {
+        let what = "hello";
+        let protocols: ProtocolRange = codec::decode(what, bytes)?;
+        (protocols.min <= protocols.max)
+            .then_some(protocols)
+            .ok_or(DecodeError::Malformed { what })
+    }
+
+    /// Decodes a hello, and skips the fields of later versions.
     ///
     /// # Errors
     ///
@@ -232,7 +246,7 @@ impl IdentityClaims {
         codec::encode(self)
     }
 
-    /// Decodes the fields.
+    /// Decodes the claims, and skips those of later versions.
     ///
     /// # Errors
     ///
@@ -251,7 +265,8 @@ impl IdentityClaims {
 /// connection, the member also needs a signature over [`proof_statement`].
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 pub struct SignedIdentity {
-    /// The encoded [`IdentityClaims`]. These bytes are signed.
+    /// The encoded [`IdentityClaims`]. These bytes are signed, and a later version may append
+    /// fields to them.
     pub claims: Vec<u8>,
     /// The certificate chain, beginning with the member's own certificate. Each is in DER.
     pub chain: Vec<Vec<u8>>,
@@ -302,6 +317,14 @@ pub(super) mod tests {
         let bytes = sent.encode();
         assert_eq!(Hello::decode(&bytes).unwrap(), sent);
         assert!(bytes.ends_with(&[[1].as_slice(), &[10; 16]].concat()));
+    }
+
+    #[test]
+    fn hello_and_claims_skip_unknown_fields() {
+        let longer = |bytes: Vec<u8>| [bytes, vec![0xff; 9]].concat();
+        assert_eq!(Hello::decode(&longer(hello().encode())), Ok(hello()));
+        let decoded = IdentityClaims::decode(&longer(claims().encode()));
+        assert_eq!(decoded, Ok(claims()));
     }
 
     #[test]

@@ -16,7 +16,7 @@
 use bincode::{BorrowDecode, Encode};
 
 use super::codec::{self, DecodeError};
-use super::update::{RECORD, UpdateRef, decode_update, validate_id};
+use super::update::{RECORD, UpdateRef, decode_update, unknown_update_len, validate_id};
 use crate::member::{Generation, Incarnation};
 
 /// The length of an [`AckMac`] in bytes.
@@ -203,8 +203,8 @@ impl<'a> GossipBody<'a> {
         })
     }
 
-    /// Returns the updates in order. If an update is invalid, the iterator returns an error and
-    /// ends. The updates before it still count.
+    /// Returns the updates in order, without those of unknown kinds. If an update is invalid, the
+    /// iterator returns an error and ends. The updates before it still count.
     #[must_use]
     pub fn updates(&self) -> UpdateIter<'a> {
         UpdateIter { rest: self.updates }
@@ -221,7 +221,7 @@ impl<'a> UpdateIter<'a> {
     /// If the next update is a record, returns its bytes and its member id. This does not decode
     /// the record, so both may be invalid.
     pub(crate) fn peek(&self) -> Option<(&'a [u8], &'a [u8])> {
-        // Lengths up to 250 take one byte, and no record has a longer body.
+        // Lengths up to 250 take one byte. For a longer body, the result equals no valid record.
         let [RECORD, body_len, id_len, rest @ ..] = self.rest else {
             return None;
         };
@@ -240,6 +240,9 @@ impl<'a> Iterator for UpdateIter<'a> {
     type Item = Result<UpdateRef<'a>, DecodeError>;
 
     fn next(&mut self) -> Option<Self::Item> {
+        while let Some(len) = unknown_update_len(self.rest) {
+            self.advance(len);
+        }
         if self.rest.is_empty() {
             return None;
         }
@@ -432,6 +435,20 @@ pub(super) mod tests {
         let body = GossipBody::decode(&bytes).unwrap();
         let results: Vec<_> = body.updates().collect();
         assert!(results[0].is_ok() && results[1].is_err() && results.len() == 2);
+    }
+
+    #[test]
+    fn gossip_decoding_skips_unknown_updates() {
+        let known = encode_record(&record("1"), &[]);
+        let unknown = |kind: u8, len| codec::encode(&(kind, vec![RECORD; len]));
+        let mut bytes = vec![MessageKind::Gossip as u8];
+        bytes.extend([unknown(4, 0), unknown(250, 1_000), known, unknown(4, 1)].concat());
+        let is_ok = |bytes| -> Vec<_> {
+            let updates = GossipBody::decode(bytes).unwrap().updates();
+            updates.map(|update| update.is_ok()).collect()
+        };
+        assert_eq!(is_ok(&bytes), [true]);
+        assert_eq!(is_ok(&bytes[..bytes.len() - 1]), [true, false], "cut");
     }
 
     proptest! {

@@ -14,9 +14,10 @@
 //! | [`refusal`] | the codes of refusals, in datagrams, logs, JSON and documentation |
 //! | [`hash`] | the hashes that all nodes must calculate in the same way |
 //!
-//! Decoding never panics, allocates memory only in proportion to the input, and refuses additional
-//! bytes at the end. Datagrams have no field for data of the application.
-//! `docs/reference/protocol.md` specifies every byte.
+//! Decoding never panics, and allocates memory only in proportion to the input. It skips what a
+//! later release may add: fields behind the known ones, and new kinds of frame, request and update.
+//! Datagrams have no field for data of the application. `docs/reference/protocol.md` specifies every
+//! byte, and has the rules for changes.
 
 pub mod codec;
 pub mod correlation_id;

@@ -3,9 +3,11 @@
 //!
 //! Decoded updates borrow the received bytes, so that they need no allocation. This matters,
 //! because most updates are known already. The bytes of a record are stored and forwarded
-//! unchanged, because its signature covers them.
+//! unchanged, because its signature covers them. They include the fields of later versions, which
+//! this version skips.
 
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 
 use bincode::{BorrowDecode, Encode};
 
@@ -17,6 +19,9 @@ use crate::member::{
 
 /// The length of an Ed25519 signature, in bytes.
 pub const SIGNATURE_LEN: usize = 64;
+/// The longest record as an update, in bytes. It includes the signature, and the fields of later
+/// versions. Each record must fit into the shortest datagram, because every node forwards it.
+pub const RECORD_LEN_MAX: usize = 256;
 
 /// An update that borrows the received bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -166,11 +171,13 @@ impl AccusationRef<'_> {
 /// signed.
 #[must_use]
 pub fn encode_record(record: &MemberRecord, signature: &[u8]) -> Vec<u8> {
-    let body = record_body(record);
-    codec::encode(&WireUpdate::Record {
-        body: &body,
-        signature,
-    })
+    encode_signed_body(&record_body(record), signature)
+}
+
+/// Like [`encode_record`], but takes the bytes that were signed.
+#[must_use]
+pub fn encode_signed_body(body: &[u8], signature: &[u8]) -> Vec<u8> {
+    codec::encode(&WireUpdate::Record { body, signature })
 }
 
 /// Returns the bytes of a record for [`record_statement`].
@@ -225,6 +232,14 @@ pub fn decode_update(bytes: &[u8]) -> Result<(UpdateRef<'_>, usize), DecodeError
     Ok((update, used))
 }
 
+/// Returns the length of the update at the start of `bytes`, if a later version has defined its kind.
+/// Such an update is a number and a byte string.
+pub(super) fn unknown_update_len(bytes: &[u8]) -> Option<usize> {
+    bytes.first().filter(|kind| UNKNOWN_KINDS.contains(kind))?;
+    let (_, len) = codec::decode_prefix::<(u8, &[u8])>("update", bytes).ok()?;
+    Some(len)
+}
+
 /// Decodes a record that takes all of `bytes`.
 ///
 /// # Errors
@@ -246,6 +261,8 @@ const CONTEXT: &[u8] = b"Phalanx record v1";
 
 /// The encoded number of [`WireUpdate::Record`].
 pub(super) const RECORD: u8 = 0;
+/// The numbers that [`WireUpdate`] does not use, and that take one byte.
+const UNKNOWN_KINDS: RangeInclusive<u8> = 4..=250;
 
 #[derive(Encode, BorrowDecode)]
 enum WireUpdate<'a> {
@@ -293,6 +310,7 @@ fn record_ref<'a>(
         identity,
     ) = codec::decode::<(_, _, _, u8, SocketAddr, _, bool, ProtocolRange, _, _)>("record", body)?;
     let is_valid = (signature.is_empty() || signature.len() == SIGNATURE_LEN)
+        && encoded.len() <= RECORD_LEN_MAX
         && protocols.min <= protocols.max
         && addr.port() != 0
         && !addr.ip().is_unspecified();
@@ -386,6 +404,39 @@ pub(crate) mod tests {
         assert_eq!(received.signature, [9; SIGNATURE_LEN]);
         assert_eq!(received.body, record_body(&sent));
         assert_eq!(received.encoded, bytes);
+    }
+
+    #[test]
+    fn record_keeps_unknown_fields_within_limit() {
+        let sent = record("1");
+        let with_len = |len: usize| {
+            let mut body = record_body(&sent);
+            // The kind and both lengths take one byte each.
+            body.resize(len - SIGNATURE_LEN - 3, 0xff);
+            (encode_signed_body(&body, &[9; SIGNATURE_LEN]), body)
+        };
+        let (bytes, body) = with_len(RECORD_LEN_MAX);
+        let received = decode_record(&bytes).unwrap();
+        assert_eq!(received.to_record(), sent);
+        assert_eq!((received.body, received.encoded), (&body[..], &bytes[..]));
+        assert!(decode_record(&with_len(RECORD_LEN_MAX + 1).0).is_err());
+    }
+
+    #[test]
+    fn longest_record_leaves_space_for_new_fields() {
+        let longest = MemberRecord {
+            generation: Generation::MAX,
+            incarnation: Incarnation::MAX,
+            addr: "[fd77::1]:65535".parse().unwrap(),
+            metadata: MetadataVersion {
+                version: u64::MAX,
+                digest: Some(MetadataDigest([7; 16])),
+            },
+            identity: Some(IdentityDigest([5; 16])),
+            ..record(&"x".repeat(crate::member::MEMBER_ID_LEN_MAX))
+        };
+        let len = encode_record(&longest, &[9; SIGNATURE_LEN]).len();
+        assert_eq!(RECORD_LEN_MAX - len, 42, "the reference has this number");
     }
 
     #[test]

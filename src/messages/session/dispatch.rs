@@ -166,6 +166,7 @@ impl MessageSession {
             | SessionFrame::Reset(_)
             | SessionFrame::Stop(_)
             | SessionFrame::Window(_) => self.streams.handle_frame(id, frame, work),
+            SessionFrame::Unknown(_) => Ok(()),
         }
     }
 
@@ -217,6 +218,7 @@ impl MessageSession {
             | SessionFrame::Stop(_)
             | SessionFrame::Window(_)
             | SessionFrame::Continue => id != 0,
+            SessionFrame::Unknown(_) => true,
         };
         is_valid
             .then_some(())

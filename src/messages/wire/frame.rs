@@ -127,6 +127,8 @@ pub enum SessionFrame {
     Stop(u32),
     /// The number of further bytes of the stream that may be sent.
     Window(u32),
+    /// A frame of a later version, with its kind. It is skipped.
+    Unknown(u8),
 }
 
 impl SessionFrame {
@@ -183,6 +185,7 @@ impl SessionFrame {
             Self::Reset(_) => 0x25,
             Self::Stop(_) => 0x26,
             Self::Window(_) => 0x27,
+            Self::Unknown(kind) => *kind,
         }
     }
 
@@ -193,7 +196,7 @@ impl SessionFrame {
     /// [`WireError`]. The connection cannot go on.
     pub fn decode(kind: u8, mut payload: Bytes) -> Result<Self, WireError> {
         let bytes = &mut payload;
-        let frame = match kind {
+        Ok(match kind {
             0x01 => return SessionSettings::decode(bytes).map(Self::Settings),
             0x02 => Self::Ping(take_u64(bytes)?),
             0x03 => Self::Pong(take_u64(bytes)?),
@@ -220,13 +223,8 @@ impl SessionFrame {
             0x25 => Self::Reset(take_u32(bytes)?),
             0x26 => Self::Stop(take_u32(bytes)?),
             0x27 => Self::Window(take_u32(bytes)?),
-            _ => return Err(WireError::Kind(kind)),
-        };
-        if payload.is_empty() {
-            Ok(frame)
-        } else {
-            Err(MALFORMED)
-        }
+            _ => Self::Unknown(kind),
+        })
     }
 
     fn request(mut payload: Bytes) -> Result<Self, WireError> {
@@ -289,7 +287,8 @@ impl SessionFrame {
             | Self::Continue
             | Self::Opened
             | Self::Data(_)
-            | Self::Fin => {}
+            | Self::Fin
+            | Self::Unknown(_) => {}
         }
     }
 }
@@ -357,7 +356,7 @@ impl RemoteFailure {
 
     fn decode(mut bytes: Bytes) -> Result<Self, WireError> {
         let bytes = &mut bytes;
-        let failure = match take_u8(bytes)? {
+        Ok(match take_u8(bytes)? {
             1 => Self::NoHandler,
             2 if bytes.len() <= FAILURE_LEN_MAX => {
                 let text = std::mem::take(bytes);
@@ -371,8 +370,7 @@ impl RemoteFailure {
             5 => Self::Cancelled,
             6 => Self::Refused(take_code(bytes)?),
             _ => return Err(MALFORMED),
-        };
-        bytes.is_empty().then_some(failure).ok_or(MALFORMED)
+        })
     }
 }
 

@@ -14,7 +14,8 @@
 //! | 12 | … | payload | fixed fields in big endian, then bytes up to the end |
 //!
 //! These frames differ from those of [`phalanx_gossip::wire::frame`], which end with `Ready`.
-//! Decoding copies nothing, because payloads are slices of the received bytes.
+//! Decoding copies nothing, because payloads are slices of the received bytes. It drops what a later
+//! version may add: bytes behind the fields of a frame without data, and frames of unknown kinds.
 
 mod frame;
 mod settings;
@@ -45,9 +46,6 @@ pub enum WireError {
     /// The payload does not have the shape of its kind.
     #[error("malformed {0}")]
     Frame(&'static str),
-    /// No frame has this number.
-    #[error("unknown kind of frame 0x{0:02x}")]
-    Kind(u8),
     /// The payload is longer than permitted.
     #[error("a frame of {0} bytes, above {PAYLOAD_LEN_MAX}")]
     TooLong(usize),

@@ -75,6 +75,7 @@ fn samples() -> Vec<SessionFrame> {
         SessionFrame::Reset(1),
         SessionFrame::Stop(2),
         SessionFrame::Window(3),
+        SessionFrame::Unknown(0xff),
     ];
     frames.extend(failures.iter().cloned().map(SessionFrame::Failed));
     frames.extend(failures.into_iter().map(SessionFrame::Rejected));
@@ -101,15 +102,29 @@ fn every_session_frame_round_trips() {
 }
 
 #[test]
-fn truncated_or_padded_frame_never_decodes_as_original() {
+fn appended_bytes_are_data_or_skipped() {
     for frame in samples() {
         let bytes = encoded(&frame, 1).split_off(HEADER_LEN).freeze();
-        let mut longer = bytes.to_vec();
-        longer.push(0xff);
-        assert_ne!(
-            SessionFrame::decode(frame.kind(), longer.into()),
-            Ok(frame.clone())
+        // For `Settings`, this is an empty field with an unknown number.
+        let longer = [&bytes[..], &[0x7f, 0]].concat();
+        let has_text = matches!(
+            frame,
+            SessionFrame::Open(_)
+                | SessionFrame::Failed(RemoteFailure::HandlerFailed(_))
+                | SessionFrame::Rejected(RemoteFailure::HandlerFailed(_))
         );
+        assert_eq!(
+            SessionFrame::decode(frame.kind(), longer.into()).as_ref() == Ok(&frame),
+            frame.data().is_none() && !has_text,
+            "{frame:?}"
+        );
+    }
+}
+
+#[test]
+fn truncated_frame_never_decodes_as_original() {
+    for frame in samples() {
+        let bytes = encoded(&frame, 1).split_off(HEADER_LEN).freeze();
         for len in 0..bytes.len() {
             let cut = SessionFrame::decode(frame.kind(), bytes.slice(..len));
             assert_ne!(cut, Ok(frame.clone()), "{len} of {}", bytes.len());

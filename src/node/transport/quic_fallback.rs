@@ -179,8 +179,9 @@ fn next_delay(previous: Duration) -> Duration {
 /// messages. Joins, syncs and probes use TCP.
 pub(crate) fn is_allowed_over_quic(frame: &Frame) -> bool {
     match frame {
+        // Admission refuses a hello that it cannot decode, and knows the right code for that.
         Frame::Hello { hello, .. } => {
-            Hello::decode(hello).is_ok_and(|hello| hello.purpose == LinkPurpose::Messages)
+            !Hello::decode(hello).is_ok_and(|hello| hello.purpose != LinkPurpose::Messages)
         }
         frame => frame.is_handshake(),
     }
@@ -189,6 +190,16 @@ pub(crate) fn is_allowed_over_quic(frame: &Frame) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn hello_of_another_version_reaches_admission() {
+        let (hello, proof) = (vec![2, 3, 0xff], Vec::new());
+        assert!(is_allowed_over_quic(&Frame::Hello { hello, proof }));
+        assert!(!is_allowed_over_quic(&Frame::Unknown {
+            kind: 0xff,
+            len: 0
+        }));
+    }
 
     #[test]
     fn quic_retry_backs_off_exponentially() {

@@ -32,7 +32,7 @@ use super::link::{AuthenticatedLink, LinkId, OpenedLink};
 use super::local_identity::LocalIdentity;
 use crate::crypto;
 use phalanx_gossip::wire::correlation_id::CorrelationId;
-use phalanx_gossip::wire::frame::Frame;
+use phalanx_gossip::wire::frame::{Frame, HANDSHAKE_TAIL_LEN_MAX};
 use phalanx_gossip::wire::hello::{
     ConnectionSide, Hello, IdentityClaims, IdentityHash, LinkPurpose, LinkSecurity, SignedIdentity,
     proof_statement, token_statement,
@@ -41,7 +41,7 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 /// The maximum number of bytes that a peer may send before it is authenticated, including frame
-/// headers.
+/// headers. Until a join is complete, unknown frames count too.
 pub const UNAUTHENTICATED_LEN_MAX: usize = 32 * 1024;
 
 #[derive(Debug)]
@@ -137,10 +137,7 @@ impl LinkHandshake {
         own_nonces: &BTreeSet<[u8; 32]>,
         frame: Frame,
     ) -> Result<HandshakeStep, RefusalCode> {
-        self.received_len += frame.encoded_len();
-        if self.received_len > UNAUTHENTICATED_LEN_MAX {
-            return Err(RefusalCode::ProtocolViolation);
-        }
+        self.count_received(&frame)?;
         match (self.stage, frame) {
             (HandshakeStage::Hello, Frame::Hello { hello, proof }) => {
                 self.handle_hello(local, own_nonces, hello, proof)?;
@@ -164,6 +161,15 @@ impl LinkHandshake {
         }
     }
 
+    /// Counts a frame against [`UNAUTHENTICATED_LEN_MAX`]. An error refuses the peer.
+    pub(super) fn count_received(&mut self, frame: &Frame) -> Result<(), RefusalCode> {
+        // The decoder has dropped the bytes behind the known fields, so their limit counts.
+        self.received_len += frame.encoded_len() + HANDSHAKE_TAIL_LEN_MAX;
+        (self.received_len <= UNAUTHENTICATED_LEN_MAX)
+            .then_some(())
+            .ok_or(RefusalCode::ProtocolViolation)
+    }
+
     /// Continues after the verification of the peer's identity, which is in `cache` now.
     pub(super) fn handle_verified(
         &mut self,
@@ -184,9 +190,13 @@ impl LinkHandshake {
         encoded: Vec<u8>,
         proof: Vec<u8>,
     ) -> Result<(), RefusalCode> {
-        let hello = Hello::decode(&encoded).map_err(|_| RefusalCode::ProtocolViolation)?;
+        // The versions come first, because the hello of another version may have any layout.
+        let versions = local.check_protocols(&encoded);
+        let hello = Hello::decode(&encoded)
+            .map_err(|_| versions.err().unwrap_or(RefusalCode::ProtocolViolation))?;
         let is_own = own_nonces.contains(&hello.nonce);
-        let verdict = local.check_hello(&self.opened.channel, &hello, &proof, is_own);
+        let verdict =
+            versions.and_then(|()| local.check_hello(&self.opened.channel, &hello, &proof, is_own));
         let is_same_purpose = self
             .ours
             .as_ref()

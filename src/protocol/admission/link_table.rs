@@ -314,6 +314,10 @@ impl LinkTable {
                 let step = handshake.handle_frame(now, local, cache, own_nonces, frame)?;
                 return Ok(self.advance(context, link, step));
             }
+            (frame @ Frame::Unknown { .. }, _) => {
+                handshake.count_received(&frame)?;
+                return Ok(LinkInputOutcome::Nothing);
+            }
             (frame, LinkOwner::JoinAttempt(join)) => {
                 return Ok(LinkInputOutcome::FromContact(*join, frame));
             }

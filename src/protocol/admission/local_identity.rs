@@ -20,6 +20,8 @@ use phalanx_time::Timestamp;
 #[derive(Debug)]
 pub(super) struct LocalIdentity {
     options: AdmissionOptions,
+    /// The versions that this node speaks.
+    protocols: ProtocolRange,
     identity: Option<NodeIdentity>,
     /// The credentials before the last change of the certificate in this generation. They are
     /// needed for connections whose TLS handshake used the previous certificate.
@@ -33,6 +35,7 @@ impl LocalIdentity {
     pub(super) const fn new(options: AdmissionOptions) -> Self {
         Self {
             options,
+            protocols: ProtocolRange::CURRENT,
             identity: None,
             previous: None,
             key_ids: Vec::new(),
@@ -113,7 +116,7 @@ impl LocalIdentity {
     ) -> Option<Hello> {
         let identity = self.identity.as_ref()?;
         Some(Hello {
-            protocols: ProtocolRange::CURRENT,
+            protocols: self.protocols,
             cluster: self.options.cluster.clone(),
             cluster_id: self.options.cluster_id.clone(),
             tls: self.options.tls,
@@ -168,6 +171,13 @@ impl LocalIdentity {
         }
     }
 
+    /// Checks that this node speaks one of the versions in an encoded hello.
+    pub(super) fn check_protocols(&self, hello: &[u8]) -> Result<(), RefusalCode> {
+        let theirs = Hello::decode_protocols(hello).map_err(|_| RefusalCode::ProtocolViolation)?;
+        let common = self.protocols.highest_common(theirs);
+        common.map(drop).ok_or(RefusalCode::ProtocolMismatch)
+    }
+
     /// Validates the hello of a peer that is not authenticated yet. Returns the first error.
     /// `is_own` is true if the hello is this node's own, because this node has dialed itself.
     pub(super) fn check_hello(
@@ -189,12 +199,6 @@ impl LocalIdentity {
             Err(RefusalCode::ClusterNameMismatch)
         } else if ids.is_some_and(|(ours, theirs)| ours != theirs) {
             Err(RefusalCode::ClusterIdMismatch)
-        } else if hello
-            .protocols
-            .highest_common(ProtocolRange::CURRENT)
-            .is_none()
-        {
-            Err(RefusalCode::ProtocolMismatch)
         } else if is_own {
             Err(RefusalCode::OwnAddress)
         } else if hello.id == self.options.id {

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::wire::datagram;
+use crate::wire::update;
 
 fn records(n: usize) -> Vec<MemberRecord> {
     (0..n).map(|i| record(&format!("m{i}"), 1, 0)).collect()
@@ -128,6 +129,41 @@ fn known_updates_are_not_gossiped_again() {
     assert_eq!(swim.queue().len(), 0);
     let stats = swim.stats();
     assert_eq!((stats.updates_received, stats.updates_new), (30, 0));
+}
+
+/// Returns a record with one more byte, as a later version would send it.
+fn longer_record(record: &MemberRecord, byte: u8) -> Vec<u8> {
+    let body = [update::record_body(record), vec![byte]].concat();
+    update::encode_signed_body(&body, &[])
+}
+
+#[test]
+fn relay_keeps_unknown_fields_and_drops_unknown_updates() {
+    let mut swim = swim_with_members(SwimConfig::lan(), &records(3));
+    swim.dissemination.clear();
+    let newer = longer_record(&record("m1", 1, 1), 7);
+    let updates = [vec![250, 2, 8, 8], newer.clone()];
+    receive(&mut swim, START, "m0", &GossipMessage::Gossip, &updates);
+    let actions = run_until(&mut swim, START);
+    let gossip = |body: &&[u8]| GossipBody::decode(body).unwrap().message == GossipMessage::Gossip;
+    let bodies = sends(&actions).into_iter().map(|(_, body)| body);
+    let bodies: Vec<_> = bodies.filter(gossip).collect();
+    assert!(!bodies.is_empty());
+    let expected = body(&GossipMessage::Gossip, &[newer]);
+    assert!(bodies.iter().all(|body| *body == expected), "{bodies:?}");
+}
+
+/// The first record of a version stays, and the owner refutes one that it has not issued.
+#[test]
+fn unknown_fields_make_no_record_newer() {
+    let mut swim = swim_with_members(SwimConfig::lan(), &records(3));
+    let updates = [1, 2].map(|byte| longer_record(&record("m1", 1, 1), byte));
+    receive(&mut swim, START, "m0", &GossipMessage::Gossip, &updates);
+    assert_eq!(**swim.member("m1").unwrap().encoded(), *updates[0]);
+
+    let own = longer_record(swim.local().record(), 1);
+    receive(&mut swim, START, "m0", &GossipMessage::Gossip, &[own]);
+    assert_eq!(swim.local().record().incarnation, Incarnation::new(1));
 }
 
 #[test]

@@ -17,6 +17,9 @@
 //!
 //! The layout of `Refused` never changes, so that all versions can read it. It has two bytes for a
 //! code and four bytes for a delay in milliseconds, big endian. It has no name, id or address.
+//!
+//! Decoding drops the bytes behind the known fields, and the payload of an unknown kind. So a node
+//! can neither store nor forward them.
 
 mod payloads;
 mod peer_check;
@@ -42,6 +45,9 @@ pub const FRAME_MAGIC: [u8; 2] = *b"PH";
 pub const FRAME_VERSION: u8 = 1;
 /// The length of a frame's header, in bytes.
 pub const FRAME_HEADER_LEN: usize = 8;
+/// The most bytes behind the known fields of a frame of the handshake. A longer addition belongs
+/// into the hello or the claims.
+pub const HANDSHAKE_TAIL_LEN_MAX: usize = 64;
 /// The most bytes of entries in a page or digest. Further entries are sent in further frames.
 pub const PAGE_LEN_MAX: usize = 256 * 1024;
 /// The most peer checks in one report.
@@ -61,6 +67,8 @@ pub const VOTERS_MAX: usize = 7;
 const BODY: u8 = 0x32;
 /// The kind of [`Frame::Refused`], whose layout is the same in all versions of the protocol.
 const REFUSED: u8 = 0x02;
+/// The kind of [`Frame::Request`].
+const REQUEST: u8 = 0x30;
 
 /// The kind and the name of each frame. The order is that of the variants of [`Frame`], because
 /// bincode encodes a variant as its index.
@@ -82,7 +90,7 @@ const KINDS: [(u8, &str); 19] = [
     (0x16, "DryRunResult"),
     (0x03, "WantIdentity"),
     (0x33, "Voters"),
-    (0x30, "Request"),
+    (REQUEST, "Request"),
     (0x31, "Reply"),
 ];
 
@@ -213,6 +221,14 @@ pub enum Frame {
         /// The content.
         reply: Reply,
     },
+    /// A frame of a later version. It is skipped after the handshake. This variant must stay the
+    /// last one, because it has no row in the table of kinds.
+    Unknown {
+        /// Its kind.
+        kind: u8,
+        /// The length of its payload in bytes. An encoded frame has that many zeros.
+        len: usize,
+    },
 }
 
 /// A frame is too long to be sent. Close its connection, because the peer may wait for it.
@@ -296,6 +312,10 @@ impl Frame {
                 out.extend(after_ms.to_be_bytes());
                 REFUSED
             }
+            Self::Unknown { kind, len } => {
+                out.resize(FRAME_HEADER_LEN + len, 0);
+                *kind
+            }
             frame => {
                 codec::encode_into(frame, &mut out);
                 let variant = out.remove(FRAME_HEADER_LEN);
@@ -314,21 +334,21 @@ impl Frame {
     ///
     /// # Errors
     ///
-    /// [`DecodeError`] if the kind is unknown or the payload does not fit it. Then end the
-    /// connection.
+    /// [`DecodeError`] if the payload does not fit its kind. Then end the connection.
     pub fn decode(header: FrameHeader, payload: &[u8]) -> Result<Self, DecodeError> {
-        match header.kind {
+        let (frame, used) = match header.kind {
             BODY => return Ok(Self::Body(payload.to_vec())),
-            REFUSED => return decode_refused(payload),
-            _ => {}
+            REFUSED => decode_refused(payload)?,
+            REQUEST => decode_fields(REQUEST, payload)
+                .or_else(|error| decode_unknown_request(payload).ok_or(error))?,
+            kind => decode_fields(kind, payload)?,
+        };
+        let left = payload.len() - used;
+        if frame.is_handshake() && left > HANDSHAKE_TAIL_LEN_MAX {
+            let what = frame.name();
+            return Err(DecodeError::Trailing { what, left });
         }
-        let variant = KINDS
-            .iter()
-            .position(|(kind, _)| *kind == header.kind)
-            .ok_or(DecodeError::Malformed { what: "frame kind" })?;
-        let (_, what) = KINDS[variant];
-        let variant = u8::try_from(variant).expect("there are few kinds");
-        codec::decode::<Self>(what, &[&[variant], payload].concat())?.validate()
+        frame.validate()
     }
 
     /// Returns whether a node may send this frame before the other end is authenticated. These are
@@ -371,6 +391,7 @@ impl Frame {
             Self::Voters(_) => "Voters",
             Self::Request { request, .. } => request.name(),
             Self::Reply { reply, .. } => reply.name(),
+            Self::Unknown { .. } => "Unknown",
         }
     }
 
@@ -394,15 +415,35 @@ fn is_chain(chain: &[Vec<u8>]) -> bool {
     (1..=CHAIN_LEN_MAX).contains(&chain.len())
 }
 
-fn decode_refused(payload: &[u8]) -> Result<Frame, DecodeError> {
-    let Ok([c0, c1, after @ ..]) = <[u8; 6]>::try_from(payload) else {
+/// Decodes the known fields of a payload. Returns the frame and their length in bytes.
+fn decode_fields(kind: u8, payload: &[u8]) -> Result<(Frame, usize), DecodeError> {
+    let Some(variant) = KINDS.iter().position(|(known, _)| *known == kind) else {
+        let len = payload.len();
+        return Ok((Frame::Unknown { kind, len }, len));
+    };
+    let (_, what) = KINDS[variant];
+    let variant = u8::try_from(variant).expect("there are few kinds");
+    let (frame, used) = codec::decode_prefix(what, &[&[variant], payload].concat())?;
+    Ok((frame, used - 1))
+}
+
+/// Like [`decode_fields`], for a request whose number is above those of all variants.
+fn decode_unknown_request(payload: &[u8]) -> Option<(Frame, usize)> {
+    let ((id, number), used) = codec::decode_prefix::<(u64, u32)>("Request", payload).ok()?;
+    let request = Request::Unknown;
+    let is_unknown = number > u32::from(codec::encode(&request)[0]);
+    is_unknown.then_some((Frame::Request { id, request }, used))
+}
+
+/// Like [`decode_fields`], for a refusal.
+fn decode_refused(payload: &[u8]) -> Result<(Frame, usize), DecodeError> {
+    const LEN: usize = 6;
+    let Some(&[c0, c1, after @ ..]) = payload.first_chunk::<LEN>() else {
         return Err(DecodeError::Malformed { what: "Refused" });
     };
     let code = RefusalCode::from_number(u16::from_be_bytes([c0, c1]));
-    Ok(Frame::Refused {
-        code,
-        after_ms: u32::from_be_bytes(after),
-    })
+    let after_ms = u32::from_be_bytes(after);
+    Ok((Frame::Refused { code, after_ms }, LEN))
 }
 
 #[cfg(test)]

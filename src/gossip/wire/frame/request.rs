@@ -36,6 +36,9 @@ pub enum Request {
     /// Asks a member whether it would accept these 1 to 16 certificates, which the sender does not
     /// use yet. The first one is the sender's own.
     VerifyChain(Vec<Vec<u8>>),
+    /// A request of a later version. It gets [`Reply::Unsupported`]. This variant must stay the last
+    /// one, because it stands for its own number and for all higher ones.
+    Unknown,
 }
 
 /// The body of [`Frame::Reply`](super::Frame::Reply). It is one part of the reply to a [`Request`].
@@ -65,6 +68,8 @@ pub enum Reply {
         /// The result for each member that was dialed, at most [`PEER_CHECKS_MAX`].
         checks: Vec<PeerCheck>,
     },
+    /// Answers a request that the sender does not know.
+    Unsupported,
 }
 
 impl Request {
@@ -79,6 +84,7 @@ impl Request {
             Self::WantMetadata(_) => "WantMetadata",
             Self::CheckPeers => "CheckPeers",
             Self::VerifyChain(_) => "VerifyChain",
+            Self::Unknown => "UnknownRequest",
         }
     }
 
@@ -86,6 +92,9 @@ impl Request {
     #[must_use]
     pub const fn accepts(&self, reply: &Reply, last: bool) -> bool {
         match (self, reply) {
+            // Every version knows pings, because they test the connection.
+            (Self::Ping, Reply::Unsupported) => false,
+            (_, Reply::Unsupported) => last,
             (Self::Ping, Reply::Ack { .. })
             | (Self::Sync { .. }, Reply::Same)
             | (Self::CheckPeers | Self::VerifyChain(_), Reply::PeerChecks { .. }) => last,
@@ -125,6 +134,7 @@ impl Reply {
             Self::Identities(_) => "Identities",
             Self::Metadata(_) => "Metadata",
             Self::PeerChecks { .. } => "PeerChecks",
+            Self::Unsupported => "Unsupported",
         }
     }
 

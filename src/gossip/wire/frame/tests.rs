@@ -131,6 +131,7 @@ pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
         identities_frame(2),
         delta_frame(1, 2, "key"),
         peer_checks_frame(PEER_CHECKS_MAX),
+        reply(Reply::Unsupported),
     ]
 }
 
@@ -238,17 +239,40 @@ fn every_frame_is_documented() {
 }
 
 #[test]
-fn every_frame_rejects_trailing_bytes() {
+fn every_frame_skips_unknown_fields_within_limit() {
     for frame in one_of_each()
         .into_iter()
         .filter(|frame| !matches!(frame, Frame::Body(_)))
     {
-        let mut bytes = frame.encode().unwrap();
-        bytes.push(0);
-        let len = u32::try_from(bytes.len() - FRAME_HEADER_LEN).unwrap();
-        bytes[4..8].copy_from_slice(&len.to_be_bytes());
-        assert!(read(&bytes).is_err(), "{}", frame.name());
+        let with_tail = |len| {
+            let mut bytes = frame.encode().unwrap();
+            bytes.extend(vec![0xff; len]);
+            let len = u32::try_from(bytes.len() - FRAME_HEADER_LEN).unwrap();
+            bytes[4..8].copy_from_slice(&len.to_be_bytes());
+            read(&bytes)
+        };
+        assert_eq!(with_tail(HANDSHAKE_TAIL_LEN_MAX).as_ref(), Ok(&frame));
+        let is_refused = with_tail(HANDSHAKE_TAIL_LEN_MAX + 1).is_err();
+        assert_eq!(is_refused, frame.is_handshake(), "{}", frame.name());
+        assert!(with_tail(FRAME_LEN_MAX + 1).is_err(), "{}", frame.name());
     }
+}
+
+#[test]
+fn unknown_kinds_decode_without_their_content() {
+    let decode = |kind, payload: &[u8]| {
+        let len = payload.len();
+        Frame::decode(FrameHeader { kind, len }, payload)
+    };
+    let (kind, len) = (0xff, 2);
+    assert_eq!(decode(kind, &[1, 2]), Ok(Frame::Unknown { kind, len }));
+    let first_unknown = codec::encode(&Request::Unknown)[0];
+    for number in [first_unknown, first_unknown + 1, 250] {
+        let decoded = decode(REQUEST, &[1, number, 0xff]);
+        assert_eq!(decoded, Ok(request(Request::Unknown)), "{number}");
+    }
+    let known = codec::encode(&Request::WantMembers(Vec::new()))[0];
+    assert!(decode(REQUEST, &[1, known, 0xff]).is_err());
 }
 
 #[test]

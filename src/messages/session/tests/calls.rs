@@ -514,3 +514,38 @@ fn protocol_violation_closes_connection() {
     end.receive_frame(0, &SessionFrame::Ping(1));
     assert!(end.violation().is_some(), "settings come first");
 }
+
+#[test]
+fn unknown_frames_are_skipped_after_settings() {
+    let mut pair = SessionPair::new(SessionOptions::default());
+    let mut longest = vec![0xff];
+    longest.extend(&crate::wire::PAYLOAD_LEN_MAX.to_be_bytes()[size_of::<usize>() - 3..]);
+    longest.resize(crate::wire::HEADER_LEN + crate::wire::PAYLOAD_LEN_MAX, 7);
+    pair.listener.receive(START, &longest);
+    for id in 0..3 {
+        pair.listener
+            .receive_frame(id, &SessionFrame::Unknown(0x07));
+    }
+    assert!(pair.listener.buffer.is_empty() && !pair.listener.session.has_output());
+    pair.call("subject", Bytes::new(), true);
+    pair.received_call();
+
+    let mut end = TestEndpoint::new(ConnectionSide::Listener, SessionOptions::default());
+    end.receive(START, &longest);
+    assert!(end.violation().is_some(), "settings come first");
+}
+
+#[test]
+fn unknown_frames_keep_no_idle_connection_open() {
+    let options = SessionOptions::default();
+    let mut pair = SessionPair::new(options);
+    // Only the listener's timers run, so the dialer does not begin the shutdown.
+    while pair.now <= START + options.idle_timeout {
+        pair.now += Duration::from_secs(1);
+        let mut unknown = BytesMut::new();
+        SessionFrame::Unknown(0xff).encode_head(0, &mut unknown);
+        pair.listener.receive(pair.now, &unknown);
+        pair.listener.session.handle_timeout(pair.now);
+    }
+    assert!(!pair.listener.session.is_open() && pair.listener.violation().is_none());
+}

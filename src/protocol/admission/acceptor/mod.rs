@@ -274,7 +274,7 @@ impl JoinAcceptor {
             Frame::JoinDone { join, ring } => self.commit(context, links, link, join, ring)?,
             // The joiner has this node's view, but lacks identities of some members in it.
             Frame::Request {
-                request: Request::WantIdentities(_),
+                request: Request::WantIdentities(_) | Request::Unknown,
                 ..
             } if self.has_accepted(link) => return Ok(Some(frame)),
             _ => return Err(RefusalCode::ProtocolViolation),

@@ -353,7 +353,32 @@ fn invalid_hello_gets_specific_refusal_code() {
             assert_eq!(world.refusals(0, false), [(code, None)], "{what}");
         }
     }
-    for mut world in AdmissionNetwork::both(2) {
+}
+
+#[test]
+fn versions_are_compared_before_hello_is_decoded() {
+    for (versions, code) in [
+        ([2, 3], RefusalCode::ProtocolMismatch),
+        ([1, 3], RefusalCode::ProtocolViolation),
+        ([3, 2], RefusalCode::ProtocolViolation),
+    ] {
+        for mut world in AdmissionNetwork::both(2) {
+            world.interceptor = Some(Box::new(move |_, frame| {
+                if let Frame::Hello { hello, .. } = frame {
+                    *hello = [&versions[..], &[0xff; 9]].concat();
+                }
+                true
+            }));
+            world.join(1, 0);
+            assert_refused(&world, 0, 1, code);
+        }
+    }
+}
+
+#[test]
+fn proof_covers_unknown_fields_of_hello() {
+    let [mut plain, mut tls] = AdmissionNetwork::both(2);
+    for world in [&mut plain, &mut tls] {
         world.interceptor = Some(Box::new(|_, frame| {
             if let Frame::Hello { hello, .. } = frame {
                 hello.push(0);
@@ -361,7 +386,56 @@ fn invalid_hello_gets_specific_refusal_code() {
             true
         }));
         world.join(1, 0);
-        assert_refused(&world, 0, 1, RefusalCode::ProtocolViolation);
+    }
+    assert!(plain.joined(1));
+    assert_refused(&tls, 0, 1, RefusalCode::ConnectionNotBound);
+}
+
+#[test]
+fn unknown_frame_ends_incomplete_handshake() {
+    for name in ["Hello", "WantIdentity", "Identity", "Ready"] {
+        // Only the dialer sends `Ready`.
+        for sender in usize::from(name == "Ready")..2 {
+            let mut world = AdmissionNetwork::tls(2);
+            world.interceptor = Some(Box::new(move |from, frame| {
+                if (from, frame.name()) == (sender, name) {
+                    *frame = Frame::Unknown { kind: 0xff, len: 0 };
+                }
+                true
+            }));
+            world.join(1, 0);
+            let error = world.nodes[1 - sender].errors.pop();
+            assert_eq!(error.map(|it| it.frame), Some("Unknown"), "{name}");
+            assert!(!world.joined(1));
+            (0..2).for_each(|n| world.assert_idle(n));
+        }
+    }
+}
+
+/// The joiner has not shown the join token yet, so its connection has limits in bytes and in time.
+#[test]
+fn unknown_frames_prolong_no_join() {
+    for (len, code) in [
+        (0, RefusalCode::HandshakeTimeout),
+        (UNAUTHENTICATED_LEN_MAX / 4, RefusalCode::ProtocolViolation),
+    ] {
+        for tls in [false, true] {
+            // The contact point must give up before the joiner does.
+            let mut contact = options(0, tls);
+            contact.handshake_timeout = Duration::from_secs(5);
+            let mut world = AdmissionNetwork::new(vec![contact, options(1, tls)]);
+            let is_request = |frame: &Frame| matches!(frame, Frame::JoinRequest { .. });
+            world.interceptor = Some(Box::new(move |_, frame| !is_request(frame)));
+            world.join(1, 0);
+            let link = world.nodes[0].admission.links.ids()[0];
+            for _ in 0..4 {
+                assert_eq!(world.refusals(0, true), []);
+                world.inject(0, link, Frame::Unknown { kind: 0xff, len });
+                world.advance(Duration::from_secs(1));
+            }
+            world.advance(Duration::from_millis(1_500));
+            assert_eq!(world.refusals(0, true), [(code, None)]);
+        }
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::harness::{AdmissionNetwork, ip};
 use crate::admission::*;
+use phalanx_gossip::wire::frame::HANDSHAKE_TAIL_LEN_MAX;
 use phalanx_gossip::wire::hello::SignedIdentity;
 
 /// Lets the nodes 1..=n join through node 0, which leaves their joins pending.
@@ -178,7 +179,7 @@ fn unauthenticated_peer_is_limited_to_32_kib() {
             .frames
             .iter()
             .filter(|(from, _)| *from == 1)
-            .map(|(_, frame)| frame.encode().unwrap().len())
+            .map(|(_, frame)| frame.encode().unwrap().len() + HANDSHAKE_TAIL_LEN_MAX)
             .sum();
         (len, world.refusals(0, true))
     };

@@ -65,7 +65,14 @@ impl MembershipComponents {
                 self.identities
                     .handle_request(context, &self.local, reply_to, &digests);
             }
-            (_, None) => {}
+            (
+                Frame::Request {
+                    id,
+                    request: Request::Unknown,
+                },
+                _,
+            ) => ReplyTo { link, id }.send(context, Reply::Unsupported),
+            (Frame::Unknown { .. }, _) | (_, None) => {}
             (Frame::Reply { id, last, reply }, _) => {
                 if let Some(request) = self
                     .peers
@@ -162,8 +169,8 @@ impl MembershipComponents {
                 self.connectivity
                     .handle_verify_chain(context, reply_to, verified, chain);
             }
-            // Without TLS, there are no identities.
-            Request::WantIdentities(_) => return Err(ProtocolViolation),
+            // The caller answers these, but without TLS there are no identities.
+            Request::WantIdentities(_) | Request::Unknown => return Err(ProtocolViolation),
         }
         Ok(())
     }
@@ -190,6 +197,10 @@ impl MembershipComponents {
                 Ok(())
             }
             Reply::Same => Ok(()),
+            Reply::Unsupported => {
+                self.handle_failure(context, request, RefusalCode::ProtocolMismatch);
+                return Ok(());
+            }
             Reply::Digest(entries) => self
                 .syncs
                 .receive_digest(context, peers, link, request.id, entries, last),

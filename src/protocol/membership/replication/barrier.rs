@@ -117,7 +117,8 @@ fn find_member<'a>(membership: &'a Membership, id: &MemberId) -> Option<&'a Memb
 }
 
 fn has_update(membership: &Membership, from: &MemberId, request: &[u8]) -> bool {
-    let Ok(request) = <&[u8; REQUEST_LEN]>::try_from(request) else {
+    // A later version may append fields.
+    let Some(request) = request.first_chunk::<REQUEST_LEN>() else {
         return false;
     };
     let (numbers, is_draining) = request.split_at(REQUEST_LEN - 1);

@@ -22,7 +22,8 @@ use phalanx_gossip::wire::hash::{id_hash, sha256};
 use phalanx_gossip::wire::hello::{CHAIN_LEN_MAX, KEY_IDS_MAX};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_gossip::wire::update::{
-    AccusationKind, AccusationRef, encode_accusation, encode_record, record_body, record_statement,
+    AccusationKind, AccusationRef, RECORD_LEN_MAX, SIGNATURE_LEN, encode_accusation,
+    encode_signed_body, record_body, record_statement,
 };
 
 /// The number of rounds in which [`BoundaryValues::count`] returns each edge of up to three limits.
@@ -200,14 +201,28 @@ impl BoundaryValues {
         (0..count).map(entry).collect()
     }
 
-    /// Encodes a record, and signs it with the attacker's key if there is TLS.
-    pub(super) fn sign(&self, record: &MemberRecord) -> Vec<u8> {
-        let statement = record_statement("blue", &record_body(record));
-        let signature = self.key.as_ref().map(|key| key.sign(&statement));
-        encode_record(record, signature.as_ref().map_or(&[], |it| it))
+    /// Returns the fields of a later version, which are often none.
+    pub(super) fn unknown_fields(&mut self, len_max: usize) -> Vec<u8> {
+        vec![0xff; self.pick(&[0, 0, 0, 1, len_max])]
     }
 
-    /// Returns an unsigned record of a new member, whose identity nobody has.
+    /// Encodes a record, and signs it with the attacker's key if there is TLS. In some rounds,
+    /// unknown fields bring it to the limit of its length, or beyond.
+    pub(super) fn sign(&self, record: &MemberRecord) -> Vec<u8> {
+        let mut body = record_body(record);
+        let signature_len = self.key.as_ref().map_or(0, |_| SIGNATURE_LEN);
+        match self.round % ROUNDS {
+            1 | 3 | 5 => fill(&mut body, signature_len, RECORD_LEN_MAX),
+            6 => fill(&mut body, signature_len, RECORD_LEN_MAX + 1),
+            _ => {}
+        }
+        let statement = record_statement("blue", &body);
+        let signature = self.key.as_ref().map(|key| key.sign(&statement));
+        encode_signed_body(&body, signature.as_ref().map_or(&[], |it| it))
+    }
+
+    /// Returns an unsigned record of a new member, whose identity nobody has. Unknown fields make it
+    /// as long as possible.
     pub(super) fn sybil_record(&mut self) -> Vec<u8> {
         let record = MemberRecord {
             id: self.new_id(),
@@ -215,7 +230,9 @@ impl BoundaryValues {
             identity: Some(IdentityDigest(self.rng.random())),
             ..self.attacker.clone()
         };
-        encode_record(&record, &[])
+        let mut body = record_body(&record);
+        fill(&mut body, 0, RECORD_LEN_MAX);
+        encode_signed_body(&body, &[])
     }
 
     pub(super) fn change(&mut self, mut record: MemberRecord) -> MemberRecord {
@@ -274,9 +291,13 @@ impl BoundaryValues {
 
     pub(super) fn update(&mut self) -> Vec<u8> {
         use AccusationKind::{Dead, Forgotten, Suspect};
-        match self.rng.random_range(0..8) {
+        match self.rng.random_range(0..9) {
             0 => self.sybil_record(),
             1 | 2 => self.record(),
+            3 => {
+                let unknown = (self.pick(&[4_u8, 250]), self.unknown_fields(1_400));
+                bincode::encode_to_vec(unknown, bincode::config::standard()).unwrap()
+            }
             _ => {
                 let accused = self.member();
                 encode_accusation(&AccusationRef {
@@ -289,6 +310,20 @@ impl BoundaryValues {
             }
         }
     }
+}
+
+/// Appends unknown fields to the body of a record, until the whole update has at least `len` bytes.
+fn fill(body: &mut Vec<u8>, signature_len: usize, len: usize) {
+    // The kind and both lengths take three bytes, and two more if the body is longer than 250.
+    let body_len = len - signature_len - 3;
+    body.resize(
+        if body_len > 252 {
+            body_len - 2
+        } else {
+            body_len
+        },
+        0xff,
+    );
 }
 
 /// Returns the commitment to metadata with a salt of zeros, without the checks of `Metadata`.

@@ -46,10 +46,10 @@ pub(super) fn examples() -> Vec<Frame> {
         let frame = (0..64)
             .map(|len| vec![0; len])
             .chain([vec![0, 1, 0, 0, 0]])
-            .find_map(|payload| Frame::decode(header, &payload).ok());
-        let is_unknown = |error| format!("{error}").contains("frame kind");
-        assert!(frame.is_some() || Frame::decode(header, &[]).is_err_and(is_unknown));
-        frame
+            .find_map(|payload| Frame::decode(header, &payload).ok())
+            .unwrap();
+        // One unknown kind stands for all.
+        (kind == u8::MAX || !matches!(frame, Frame::Unknown { .. })).then_some(frame)
     };
     let with_bodies = |frame| match frame {
         Frame::Request { .. } => variants().map(request).collect(),
@@ -97,6 +97,7 @@ pub(super) fn attack_with_frame(
         | Frame::Keys(_)
         | Frame::Refused { .. }
         | Frame::Request { .. }
+        | Frame::Unknown { .. }
         | Frame::Voters(_) => cluster.send(forge(example.clone(), &mut values)),
         Frame::Reply { reply, .. } => attack_with_reply(cluster, example, reply, values),
         Frame::Hello { .. }
@@ -146,7 +147,7 @@ fn attack_with_reply(
             replace(cluster, &["Ack"], example, values);
             cluster.request(RequestOwner::Probe(probe), Request::Ping);
         }
-        Reply::Digest(_) | Reply::Keyring(_) | Reply::Same => {
+        Reply::Digest(_) | Reply::Keyring(_) | Reply::Same | Reply::Unsupported => {
             replace(cluster, &["Digest", "Same"], example, values);
             cluster.start_sync();
         }
@@ -243,10 +244,14 @@ pub(super) fn forge(mut frame: Frame, values: &mut BoundaryValues) -> Vec<Frame>
         Frame::Hello { hello, proof } => {
             if let Ok(decoded) = Hello::decode(hello) {
                 *hello = change_hello(decoded, values).encode();
+                hello.extend(values.unknown_fields(UNAUTHENTICATED_LEN_MAX - 1_024));
             }
             if values.flip() {
                 proof.resize(values.count(&[64, UNAUTHENTICATED_LEN_MAX]), 0);
             }
+        }
+        Frame::Unknown { len, .. } => {
+            *len = values.count(&[UNAUTHENTICATED_LEN_MAX, FRAME_LEN_MAX]);
         }
         Frame::Identity(signed_identity) => change_identity(signed_identity, values),
         Frame::JoinAccept { ring, origin, .. } => {
@@ -307,7 +312,7 @@ pub(super) fn forge(mut frame: Frame, values: &mut BoundaryValues) -> Vec<Frame>
 
 fn forge_request(request: &mut Request, values: &mut BoundaryValues) {
     match request {
-        Request::CheckPeers | Request::Ping => {}
+        Request::CheckPeers | Request::Ping | Request::Unknown => {}
         Request::VerifyChain(chain) => *chain = values.chain(),
         Request::Sync {
             key_ids,
@@ -383,7 +388,7 @@ fn forge_reply(id: u64, mut body: Reply, values: &mut BoundaryValues) -> Vec<Fra
             };
             *checks = (0..count).map(check).collect();
         }
-        Reply::Same => return vec![reply(id, body); values.count(&[2])],
+        Reply::Same | Reply::Unsupported => return vec![reply(id, body); values.count(&[2])],
     }
     vec![Frame::Reply {
         id,
@@ -531,7 +536,8 @@ fn offer_identity(cluster: &mut AttackCluster, mut values: BoundaryValues) {
         claims.advertised =
             BoundaryValues::text(values.count(&[255, UNAUTHENTICATED_LEN_MAX - 1_024]));
     }
-    let mut signed_identity = cluster.sign(claims.encode());
+    let unknown = values.unknown_fields(UNAUTHENTICATED_LEN_MAX - 1_024);
+    let mut signed_identity = cluster.sign([claims.encode(), unknown].concat());
     if values.flip() {
         change_identity(&mut signed_identity, &mut values);
     }

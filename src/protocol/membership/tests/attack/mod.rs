@@ -20,6 +20,7 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 
+use crate::membership::MembershipOutput;
 use crate::membership::sync::{DIGEST_ENTRIES_MAX, pages};
 use boundary_values::{BoundaryValues, ROUNDS};
 use cluster::{ATTACKER, AttackCluster, JOINER, VICTIM};
@@ -27,7 +28,7 @@ use frames::{
     HASHES_MAX, attack_with_datagrams, attack_with_frame, digest_frames, examples, forge, request,
 };
 use phalanx_gossip::swim::MEMBERS_MAX;
-use phalanx_gossip::wire::frame::{DigestEntry, Frame, Request, SyncPageEntry};
+use phalanx_gossip::wire::frame::{DigestEntry, Frame, Reply, Request, SyncPageEntry};
 use phalanx_gossip::wire::hash::id_hash;
 use phalanx_gossip::wire::message::MessageKind;
 use phalanx_test_support::seeds;
@@ -207,6 +208,35 @@ fn duplicate_sync_digest_entries_get_one_reply() {
         };
         vec![outdated; MEMBERS_MAX]
     }));
+}
+
+#[test]
+fn unknown_request_gets_unsupported_reply() {
+    let mut cluster = AttackCluster::new(true);
+    let link = cluster.member_link();
+    let victim = &mut cluster.nodes[VICTIM];
+    let unknown = Frame::Unknown { kind: 0xff, len: 9 };
+    for frame in [unknown, request(Request::Unknown)] {
+        victim.handle_frame(cluster.now, link, frame).unwrap();
+    }
+    let expected = frames::reply(1, Reply::Unsupported);
+    let output = victim.poll_output();
+    assert!(matches!(output, MembershipOutput::Send(to, frame) if to == link && frame == expected));
+    assert!(matches!(victim.poll_output(), MembershipOutput::Wait(_)));
+}
+
+#[test]
+fn unsupported_request_fails_and_keeps_its_connection() {
+    let mut cluster = AttackCluster::new(true);
+    let link = cluster.member_link();
+    cluster.is_victim_muted = true;
+    cluster.start_sync();
+    let failed = cluster.nodes[VICTIM].stats().syncs.failed;
+    let id = cluster.unanswered_id("Sync");
+    cluster.send(vec![frames::reply(id, Reply::Unsupported)]);
+    let victim = &cluster.nodes[VICTIM];
+    assert_eq!(victim.stats().syncs.failed, failed + 1);
+    assert!(victim.connections().peer(link).is_some());
 }
 
 #[test]
