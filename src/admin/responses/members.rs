@@ -42,6 +42,10 @@ pub struct MemberView {
     pub generation: u64,
     /// The incarnation, which the member raises in the same generation.
     pub incarnation: u32,
+    /// The highest version of the protocol that it speaks. It differs between members during a
+    /// rolling update.
+    #[serde(default)]
+    pub protocol: u8,
     /// True if it uses UDP.
     pub udp: bool,
     /// True if it responds over TCP, but datagrams between the two nodes are lost.
@@ -192,6 +196,7 @@ impl MemberView {
             address: record.addr,
             generation: record.generation.get(),
             incarnation: record.incarnation.get(),
+            protocol: record.protocols.max,
             udp: record.udp,
             udp_unreachable: member.is_udp_unreachable(),
             cluster: None,

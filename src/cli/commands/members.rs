@@ -237,6 +237,8 @@ pub(super) fn table(topology: &TopologyView, metadata: &MetadataByMember, width:
         .iter()
         .any(|member| !metadata_of(member).is_empty());
     let members = topology.members.iter();
+    let mut pairs = topology.members.windows(2);
+    let has_protocols = pairs.any(|pair| pair[0].protocol != pair[1].protocol);
     let rows = members.clone().map(|member| {
         let link = topology.links.iter().find(|link| link.member == member.id);
         let mut row = vec![
@@ -248,6 +250,7 @@ pub(super) fn table(topology: &TopologyView, metadata: &MetadataByMember, width:
             link.and_then(round_trip).unwrap_or_else(|| "-".to_owned()),
             link.and_then(loss).unwrap_or_else(|| "-".to_owned()),
         ];
+        row.extend(has_protocols.then(|| member.protocol.to_string()));
         row.extend(has_metadata.then(|| metadata_of(member)));
         row.push(note(topology, member));
         row
@@ -261,6 +264,7 @@ pub(super) fn table(topology: &TopologyView, metadata: &MetadataByMember, width:
         "round trip",
         "lost",
     ];
+    header.extend(has_protocols.then_some("protocol"));
     header.extend(has_metadata.then_some("metadata"));
     header.push("");
     let table = columns(header, rows);
@@ -318,6 +322,33 @@ fn note(topology: &TopologyView, member: &MemberView) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn table_shows_protocols_only_if_they_differ() {
+        let table = |protocols: [u8; 2]| {
+            let member = |protocol| {
+                json!({
+                    "id": "a", "self": false, "role": "broker", "state": "alive", "since": "now",
+                    "address": "10.0.0.1:1", "generation": 1, "incarnation": 0,
+                    "protocol": protocol, "udp": true, "udp_unreachable": false,
+                })
+            };
+            let topology = json!({
+                "observer": "a", "cluster": { "name": "blue" }, "members": protocols.map(member),
+                "links": [], "suspicions": [],
+            });
+            let topology = serde_json::from_value(topology).unwrap();
+            table(&topology, &MetadataByMember::new(), usize::MAX).to_lowercase()
+        };
+        assert!(!table([7, 7]).contains("protocol"));
+        let mixed = table([7, 8]);
+        let lines: Vec<_> = mixed.lines().collect();
+        assert!(lines[0].contains("protocol"), "{mixed}");
+        assert!(
+            lines[1].contains(" 7") && lines[2].contains(" 8"),
+            "{mixed}"
+        );
+    }
 
     #[test]
     fn until_flag_parses_member_id_and_state() {
