@@ -23,6 +23,7 @@
 //! | `metrics` | the table of all metrics, and the Prometheus formats |
 //! | [`transport`] | sockets, TLS, QUIC, framing, and the task of a message connection |
 //! | [`runtime`] | the traits for sockets, DNS, time, randomness and threads, and the node's clock |
+//! | `next_release` | a simulated next release for tests, only with the feature `fault-injection` |
 //!
 //! # Invariants
 //!
@@ -44,6 +45,9 @@ mod error;
 mod messenger;
 #[cfg(feature = "metrics")]
 pub mod metrics;
+#[cfg(feature = "fault-injection")]
+#[doc(hidden)]
+pub mod next_release;
 pub mod runtime;
 pub mod security;
 pub mod startup;

@@ -13,6 +13,7 @@
 //! | [`refusal_help`] | the meaning of each refusal code for humans, and a remedy |
 //! | [`refusal`] | the codes of refusals, in datagrams, logs, JSON and documentation |
 //! | [`hash`] | the hashes that all nodes must calculate in the same way |
+//! | `next_release` | the additions of a simulated next release, only with the feature `fault-injection` |
 //!
 //! Decoding never panics, and allocates memory only in proportion to the input. It skips what a
 //! later release may add: fields behind the known ones, and new kinds of frame, request and update.
@@ -29,6 +30,9 @@ pub mod hash;
 pub mod hello;
 pub mod message;
 pub mod metadata;
+#[cfg(feature = "fault-injection")]
+#[doc(hidden)]
+pub mod next_release;
 pub mod refusal;
 pub mod refusal_help;
 pub mod update;

@@ -107,7 +107,7 @@ impl LinkHandshake {
     /// Creates this node's hello. A dialer sends it immediately, and a listener after the peer is
     /// authenticated.
     pub(super) fn create_hello(&mut self, local: &LocalIdentity, hello: Hello) -> Frame {
-        let encoded = hello.encode();
+        let encoded = encode_own(&hello);
         let proof = local.sign_hello(self.opened.side, &self.opened.channel, &encoded);
         self.ours = Some(hello);
         if self.opened.side == ConnectionSide::Listener {
@@ -347,7 +347,7 @@ impl LinkHandshake {
     /// Returns the bytes over which the end `side` proves that it has the join token. Returns
     /// `None` before both ends have sent hellos.
     pub(super) fn token_statement(&self, side: ConnectionSide) -> Option<Vec<u8>> {
-        let ours = self.ours.as_ref()?.encode();
+        let ours = encode_own(self.ours.as_ref()?);
         let theirs = &self.theirs.as_ref()?.encoded;
         let (dialer, listener) = match self.opened.side {
             ConnectionSide::Dialer => (&ours, theirs),
@@ -364,6 +364,14 @@ impl LinkHandshake {
     fn peer_identity_hash(&self) -> Option<IdentityHash> {
         self.theirs.as_ref()?.hello.identity
     }
+}
+
+/// Returns the bytes of this node's hello. The proof and the proofs of the join token cover them.
+fn encode_own(hello: &Hello) -> Vec<u8> {
+    let bytes = hello.encode();
+    #[cfg(any(test, feature = "fault-injection"))]
+    let bytes = phalanx_gossip::wire::next_release::extend(hello.protocols, bytes);
+    bytes
 }
 
 impl PeerHello {

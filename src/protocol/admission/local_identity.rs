@@ -87,6 +87,11 @@ impl LocalIdentity {
         self.options.advertised = addr;
     }
 
+    #[cfg(any(test, feature = "fault-injection"))]
+    pub(super) const fn set_protocols(&mut self, protocols: ProtocolRange) {
+        self.protocols = protocols;
+    }
+
     /// Refuses all hellos from now on.
     pub(super) const fn set_leaving(&mut self) {
         self.is_leaving = true;

@@ -286,6 +286,12 @@ impl Admission {
         self.state.local.set_origin(origin);
     }
 
+    /// Sets the versions that each hello contains, for tests.
+    #[cfg(any(test, feature = "fault-injection"))]
+    pub(crate) const fn set_protocols(&mut self, protocols: phalanx_gossip::member::ProtocolRange) {
+        self.state.local.set_protocols(protocols);
+    }
+
     /// Refuses all joiners from now on, including those whose joins are pending.
     pub fn set_leaving(&mut self, now: Timestamp) {
         self.state.local.set_leaving();

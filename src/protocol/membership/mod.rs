@@ -44,7 +44,7 @@
 //! | `interned` | data that the nodes of one process share |
 //! | `replication::barrier` | waits until an update has reached all live members |
 //! | `status::live_view` | the members that an application can give work to, and which of them owns a key |
-//! | `byzantine` | attacks for tests, only with the feature `fault-injection` |
+//! | `byzantine` | attacks and the next release for tests, only with the feature `fault-injection` |
 
 #[cfg(any(test, feature = "fault-injection"))]
 mod byzantine;

@@ -24,6 +24,7 @@ mod slow_links;
 mod suspension;
 mod testbed;
 mod testbed_failures;
+mod upgrade;
 mod whole_nodes;
 
 use std::time::Duration;

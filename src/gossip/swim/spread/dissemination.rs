@@ -20,6 +20,8 @@ use crate::swim::state::members::{Member, MemberTable};
 use crate::swim::state::view::MembershipView;
 use crate::wire::datagram;
 use crate::wire::message::{AckMac, GossipMessage, MessageKind, ProbeOrigin, encode_message};
+#[cfg(feature = "fault-injection")]
+use crate::wire::next_release;
 use crate::wire::update::AccusationKind;
 use phalanx_time::Timestamp;
 
@@ -358,6 +360,10 @@ impl GossipSender<'_> {
             BODY_CAPACITY_MIN
         });
         encode_message(message, &mut body);
+        #[cfg(feature = "fault-injection")]
+        if self.view.local.member().record().protocols == next_release::PROTOCOLS {
+            body.extend(next_release::UPDATE);
+        }
         if let Some(accusation) = self.accusation_of(to) {
             body.extend_from_slice(&accusation);
         }

@@ -24,7 +24,7 @@ use crate::member::{Generation, Incarnation, Lifecycle, MemberId, MemberRecord};
 use crate::swim::context::SwimContext;
 use crate::swim::{Member, SwimAction};
 use crate::wire::update::{
-    AccusationRef, RecordRef, SIGNATURE_LEN, UpdateRef, encode_record, record_body,
+    AccusationRef, RecordRef, SIGNATURE_LEN, UpdateRef, encode_signed_body, record_body,
 };
 use phalanx_time::Timestamp;
 
@@ -245,9 +245,12 @@ impl RecordSigner {
 
     /// Encodes and signs a record of this node.
     pub(crate) fn encode(&self, record: &MemberRecord) -> Arc<[u8]> {
+        let body = record_body(record);
+        #[cfg(feature = "fault-injection")]
+        let body = crate::wire::next_release::extend(record.protocols, body);
         match &self.0 {
-            None => encode_record(record, &[]).into(),
-            Some(sign) => encode_record(record, &sign(&record_body(record))).into(),
+            None => encode_signed_body(&body, &[]).into(),
+            Some(sign) => encode_signed_body(&body, &sign(&body)).into(),
         }
     }
 }

@@ -4,6 +4,7 @@
 
 mod detection;
 mod gossip_keys;
+mod next_release;
 mod sybil;
 
 use phalanx_time::Timestamp;

@@ -19,7 +19,7 @@ use crate::NodeId;
 use crate::model::rng::SimRng;
 use phalanx_gossip::event::Event;
 use phalanx_gossip::member::MemberState;
-use phalanx_node::{Node, NodeBuilder, ReloadError, StreamItem};
+use phalanx_node::{Node, NodeBuilder, ReloadError, StreamItem, next_release};
 use phalanx_protocol::membership::{LiveMember, QuorumStatus};
 
 /// The chores, each as often as its weight.
@@ -136,7 +136,13 @@ impl Member {
             .map(|it| it.parse())
             .collect::<Result<_, _>>()?;
         config.messaging.handlers_max = HANDLERS_MAX;
-        let node = Node::start(config).await?;
+        let is_next_release = setup.has_two_releases && random.below(2) == 0;
+        let choose_release = |node: &Node| {
+            if is_next_release {
+                next_release::play(node);
+            }
+        };
+        let node = Node::start_with(config, choose_release).await?;
         cluster.nodes.lock().insert(name(id), node.clone());
         let life_id = LifeId {
             member: id,

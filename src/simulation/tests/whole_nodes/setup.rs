@@ -45,6 +45,8 @@ pub(super) struct Setup {
     pub(super) faults: FaultMix,
     pub(super) faults_at_once: u32,
     pub(super) addresses: AddressFaults,
+    /// True if each node that starts draws whether it is one of the next release.
+    pub(super) has_two_releases: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,6 +129,7 @@ impl Setup {
             },
             faults_at_once: pick(rng, &[1, 2, 2, 3]),
             addresses: AddressFaults::default(),
+            has_two_releases: rng.below(2) == 0,
         };
         setup.addresses = AddressFaults::draw(seed, members, setup.has_names);
         setup

@@ -1,0 +1,193 @@
+//! The simulated next release is rolled into a cluster of whole nodes, and out again.
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
+
+use super::leave::{Setup, TestResult, millis};
+use super::secs;
+use crate::{Testbed, for_each_seed};
+use phalanx_gossip::member::MemberState;
+use phalanx_gossip::wire::next_release::PROTOCOLS;
+use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_gossip::wire::update::{decode_record, record_body};
+use phalanx_messages::{DeliveryStatus, MessageError};
+use phalanx_node::transport::Transport;
+use phalanx_node::{AdminHandle, IncomingStream, Node, Request, StopReason, next_release};
+use phalanx_test_support::seeds;
+
+const MEMBERS: usize = 3;
+
+/// A node, and the task that sends its requests.
+struct Program {
+    node: Node,
+    is_next: bool,
+    load: JoinHandle<TestResult>,
+}
+
+impl Program {
+    async fn start(
+        network: &Testbed,
+        setup: Setup,
+        number: usize,
+        is_next: bool,
+    ) -> TestResult<Self> {
+        // The proofs of the token cover the hellos with their new fields.
+        let builder = network.node(number).token("k3Jq9vXw2LmZp7Rt5YbN");
+        let builder = builder
+            .voters(1..=MEMBERS)
+            .metadata("next", is_next.to_string());
+        let mut config = builder.config()?;
+        match setup {
+            Setup::Plaintext => config.security = None,
+            Setup::Quic => config.transport = Transport::Quic,
+            Setup::Tcp => {}
+            Setup::WithoutUdp => config.udp = false,
+        }
+        let register = |node: &Node| {
+            if is_next {
+                next_release::play(node);
+            }
+            let echo = async |request: Request| request.into_payload();
+            node.messenger().handle("echo", echo).forever();
+            let echo = async |incoming: IncomingStream| {
+                let (mut stream, mut bytes) = (incoming.accept(), Vec::new());
+                stream.read_to_end(&mut bytes).await.unwrap();
+                stream.write_all(&bytes).await.unwrap();
+                stream.finish().unwrap();
+            };
+            node.messenger().handle_streams("echo", echo).forever();
+        };
+        let node = Node::start_with(config, register).await?;
+        let load = tokio::spawn(send_requests(node.clone()));
+        Ok(Self {
+            node,
+            is_next,
+            load,
+        })
+    }
+
+    async fn leave(self) -> TestResult {
+        let reason = self.node.leave(secs(60)).await;
+        assert!(matches!(reason, StopReason::Left { .. }), "{reason}");
+        self.load.await?
+    }
+}
+
+/// Sends requests to all live members until the node has stopped. A request may fail only while one
+/// of its ends leaves, and only before it is sent.
+async fn send_requests(node: Node) -> TestResult {
+    let mut replies = 0;
+    while node.health_check().await {
+        for member in node.live().iter() {
+            match node.messenger().request(member.id(), "echo", "ping").await {
+                Ok(reply) => replies += usize::from(reply == "ping"),
+                Err(error) => {
+                    let is_leaving = matches!(
+                        error,
+                        MessageError::NodeStopped { .. }
+                            | MessageError::Refused {
+                                code: RefusalCode::Leaving
+                            }
+                    );
+                    let has_left = node.live().get(member.id()).is_none();
+                    let is_not_sent = error.delivery() == DeliveryStatus::NotSent;
+                    assert!((is_leaving || has_left) && is_not_sent, "{error}");
+                }
+            }
+        }
+        sleep(millis(100)).await;
+    }
+    assert!(replies > 0);
+    Ok(())
+}
+
+/// Checks that each node has the record and the metadata of each, and can exchange a stream with it.
+async fn check(programs: &[Program]) -> TestResult {
+    for Program { node, .. } in programs {
+        node.wait_until(|live| live.len() == MEMBERS).await?;
+    }
+    // Each member is probed in this time.
+    sleep(secs(3)).await;
+    for (from, to) in programs
+        .iter()
+        .flat_map(|from| programs.iter().map(move |to| (from, to)))
+    {
+        let owner = to.node.local();
+        let member = from.node.member(owner.id()).unwrap();
+        assert_eq!(member.encoded(), owner.encoded());
+        assert_eq!(member.record().protocols == PROTOCOLS, to.is_next);
+        let record = decode_record(member.encoded())?;
+        assert_eq!(record.body != record_body(member.record()), to.is_next);
+        assert_eq!(from.node.metadata(owner.id()), to.node.metadata(owner.id()));
+
+        let messenger = from.node.messenger();
+        let mut stream = messenger.open_stream(owner.id(), "echo").await?;
+        stream.write_all(b"stream").await?;
+        stream.finish()?;
+        let mut echoed = Vec::new();
+        stream.read_to_end(&mut echoed).await?;
+        assert_eq!(echoed, b"stream");
+    }
+    for Program { node, .. } in programs {
+        assert_eq!(
+            AdminHandle::new(node)
+                .stats()
+                .membership
+                .datagrams
+                .malformed,
+            0
+        );
+    }
+    Ok(())
+}
+
+fn roll_in_and_out(setup: Setup) {
+    for_each_seed(seeds(1..=10), async |network| {
+        network.set_timer_slack(millis(10));
+        let mut programs = Vec::new();
+        for number in 1..=MEMBERS {
+            programs.push(Program::start(&network, setup, number, false).await?);
+        }
+        check(&programs).await?;
+        for is_next in [true, false] {
+            for number in 1..=MEMBERS {
+                programs.remove(0).leave().await?;
+                programs.push(Program::start(&network, setup, number, is_next).await?);
+                check(&programs).await?;
+            }
+        }
+        for program in programs {
+            program.leave().await?;
+        }
+        let transcript = network.transcript();
+        for change in transcript.changes() {
+            let is_accused = matches!(change.to.state, MemberState::Suspect | MemberState::Dead);
+            assert!(!is_accused, "{change:?}");
+        }
+        for line in transcript.to_string().lines() {
+            assert!(!line.to_lowercase().contains("violat"), "{line}");
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn next_release_rolls_in_and_out_without_tls() {
+    roll_in_and_out(Setup::Plaintext);
+}
+
+#[test]
+fn next_release_rolls_in_and_out_with_tls() {
+    roll_in_and_out(Setup::Tcp);
+}
+
+#[test]
+fn next_release_rolls_in_and_out_over_quic() {
+    roll_in_and_out(Setup::Quic);
+}
+
+#[test]
+fn next_release_rolls_in_and_out_without_udp() {
+    roll_in_and_out(Setup::WithoutUdp);
+}
