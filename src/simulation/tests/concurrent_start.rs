@@ -44,7 +44,6 @@ fn concurrent_start_has_bounded_traffic_without_refusals() {
     }
     let each = |count| count / u32::from(NODES);
     // A contact point is dialed unless this node has already validated the member at that address.
-    // Members that have probed each other also open their idle second connection.
     assert!(each(handshakes) <= 32, "{handshakes} handshakes");
     assert!(each(sent[&PacketKind::Keys]) <= 50, "{sent:?}");
 }

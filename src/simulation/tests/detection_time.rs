@@ -59,6 +59,58 @@ fn crashes_are_detected_within_second() {
     }
 }
 
+/// Pauses a process for a second, and kills it. Returns the time that each other member needs to
+/// know it, in ascending order.
+fn detection_times_after_stall(count: u32, seed: u64) -> Vec<Duration> {
+    let (mut network, nodes) = idle_cluster(count, seed);
+    // By then, all members are connected, and have closed the connections that they do not need.
+    network.run_for(secs(30)).unwrap();
+    let killed = *nodes.last().unwrap();
+    network.pause(killed);
+    network.run_for(secs(1)).unwrap();
+    let killed_at = network.now();
+    network.crash(killed);
+    network.run_for(secs(15)).unwrap();
+    let times: Vec<_> = network
+        .transcript()
+        .changes()
+        .filter(|change| change.subject == killed && change.to.state == MemberState::Dead)
+        .map(|death| death.at.saturating_since(killed_at))
+        .collect();
+    assert_eq!(times.len(), nodes.len() - 1, "seed {seed}");
+    times
+}
+
+#[test]
+fn small_cluster_detects_kill_after_stall_at_once() {
+    for seed in seeds(1..=20) {
+        let times = detection_times_after_stall(7, seed);
+        assert!(times.iter().all(|it| *it <= secs(1)), "{seed}: {times:?}");
+    }
+}
+
+/// The kernel resets the only connection of a member that has sent something during the stall.
+#[test]
+fn few_members_detect_kill_after_stall_late() {
+    assert_few_members_detect_kill_late(12);
+}
+
+#[test]
+#[ignore = "large cluster"]
+fn few_members_of_large_cluster_detect_kill_after_stall_late() {
+    assert_few_members_detect_kill_late(50);
+}
+
+fn assert_few_members_detect_kill_late(count: u32) {
+    for seed in seeds(1..=20) {
+        let times = detection_times_after_stall(count, seed);
+        let late = &times[times.partition_point(|it| *it <= secs(1))..];
+        println!("{count} members, seed {seed}: {late:.1?}");
+        assert!(late.len() <= 6, "seed {seed}: {late:?}");
+        assert!(late.iter().all(|it| *it <= secs(6)), "{seed}: {late:?}");
+    }
+}
+
 #[test]
 fn local_preset_detects_silent_host_within_second() {
     for (count, seed) in [(2, 1), (2, 2), (3, 3), (10, 4)] {

@@ -4,6 +4,8 @@
 //! dialed too. Requests may dial more. The node closes these when they are idle, but only until it
 //! has as many dialed connections as it may need itself. So closing a connection never makes this
 //! node dial again, and a cluster at rest ends up with a fixed set of connections.
+//!
+//! Two members share one connection, unless the cluster has at most [`SPARE_MEMBERS_MAX`] members.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +19,10 @@ use phalanx_gossip::swim::{Member, Swim};
 
 /// The number of members with which this node keeps an idle connection.
 const MONITORED_MAX: usize = 64;
+/// The most members of a cluster in which two members keep a second, spare connection. If a process
+/// stalls and is then killed, its kernel resets the connections with unread data, which proves
+/// nothing. That concerns most members of a small cluster, but only a few of a larger one.
+const SPARE_MEMBERS_MAX: usize = 7;
 
 impl PeerTable {
     /// Opens an idle connection with a member if the limit allows it. When it closes, the member's
@@ -27,11 +33,11 @@ impl PeerTable {
         context: &mut MembershipContext<'_>,
         id: &MemberId,
     ) {
-        let is_small = context.swim.view().live_len() <= MONITORED_MAX;
+        let live_len = context.swim.view().live_len();
         let member = context.swim.member(id.as_str());
         let is_needed = match self.member_links(id).count() {
-            0 => is_small || self.has_room_for(context.swim, id),
-            1 => is_small && member.is_some_and(|member| uses_udp(context, member)),
+            0 => live_len <= MONITORED_MAX || self.has_room_for(context.swim, id),
+            1 => live_len <= SPARE_MEMBERS_MAX && member.is_some_and(|it| uses_udp(context, it)),
             _ => false,
         };
         if is_needed {
@@ -66,17 +72,51 @@ impl PeerTable {
         self.close(context, link, None);
     }
 
-    /// Closes one idle connection if this node has dialed more than it needs. Connections that
-    /// replace datagrams do not count, because the next probe would dial again.
+    /// Closes one idle connection that this node does not need, if there is one.
     pub(in crate::membership) fn close_unneeded(
         &mut self,
         context: &mut MembershipContext<'_>,
         is_used: impl Fn(LinkId) -> bool,
     ) {
+        let idle_since = context.now - context.options.handshake_timeout;
+        let is_idle = |link: &LinkId| {
+            let open = &self.open[link];
+            open.received_at <= idle_since
+                && matches!(open.purpose, LinkUsage::Member { last_used } if last_used <= idle_since)
+                && !is_used(*link)
+                && !self.checks.contains_key(link)
+        };
+        let duplicate = self.duplicates(context).into_iter().find(is_idle);
+        if let Some(link) = duplicate.or_else(|| self.over_limit(context).filter(is_idle)) {
+            self.close(context, link, None);
+        }
+    }
+
+    /// Returns the connections beside which a member has one that has delivered something later.
+    /// They remain when a cluster grows, when both ends dial at once, and when a stalled connection
+    /// recovers. Only the end with the lower id closes them, or else each might close another one.
+    fn duplicates(&self, context: &MembershipContext<'_>) -> Vec<LinkId> {
+        if context.swim.view().validated_len() <= SPARE_MEMBERS_MAX {
+            return Vec::new();
+        }
+        let mut links: Vec<_> = self
+            .open
+            .iter()
+            .filter(|(_, open)| open.is_member_link() && context.options.local.id < open.peer)
+            .map(|(link, open)| (&open.peer, open.received_at, *link))
+            .collect();
+        links.sort_unstable();
+        let pairs = links.windows(2).filter(|pair| pair[0].0 == pair[1].0);
+        pairs.map(|pair| pair[0].2).collect()
+    }
+
+    /// Returns the least needed connection if this node has dialed too many. Connections that
+    /// replace datagrams do not count, because the next probe would dial again.
+    fn over_limit(&self, context: &MembershipContext<'_>) -> Option<LinkId> {
         let swim = &*context.swim;
         let dialed = || self.members().filter(|(link, _)| link.is_dialed());
         if swim.view().validated_len() <= MONITORED_MAX || dialed().count() <= MONITORED_MAX {
-            return;
+            return None;
         }
         let gets_datagrams =
             |member: &Member| uses_udp(context, member) && !member.is_udp_unreachable();
@@ -85,18 +125,9 @@ impl PeerTable {
             .map(|(link, _)| link)
             .collect();
         if links.len() <= MONITORED_MAX {
-            return;
+            return None;
         }
-        let Some(link) = self.least_needed(swim, links) else {
-            return;
-        };
-        let idle_since = context.now - context.options.handshake_timeout;
-        let open = &self.open[&link];
-        let is_idle = open.received_at <= idle_since
-            && matches!(open.purpose, LinkUsage::Member { last_used } if last_used <= idle_since);
-        if is_idle && !is_used(link) && !self.checks.contains_key(&link) {
-            self.close(context, link, None);
-        }
+        self.least_needed(swim, links)
     }
 
     /// Returns a random validated member with which there is a connection. Each key group has the

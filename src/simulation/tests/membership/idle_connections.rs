@@ -70,6 +70,63 @@ fn assert_tls_keeps_connections(count: u32, certificates: u32) {
     assert_keeps_connections(&mut network, &nodes);
 }
 
+/// Returns the number of connections for frames that each node has.
+fn link_counts(network: &Network, nodes: &[NodeId]) -> Vec<usize> {
+    let links = |node: &NodeId| membership(network, *node).connections().members().count();
+    nodes.iter().map(links).collect()
+}
+
+#[test]
+fn eighth_member_ends_spare_connections() {
+    let mut network = Network::new(NetworkOptions::default(), 1);
+    let nodes = network.add_plain_nodes(8);
+    let (last, first) = nodes.split_last().unwrap();
+    for node in first {
+        network.start(*node);
+    }
+    network.run_for(SETTLE_TIME).unwrap();
+    let counts = link_counts(&network, first);
+    assert!(counts.iter().all(|count| *count >= 2 * 6), "{counts:?}");
+    network.start(*last);
+    network.run_for(SETTLE_TIME).unwrap();
+    assert_eq!(link_counts(&network, &nodes), [7; 8]);
+    assert_keeps_connections(&mut network, &nodes);
+}
+
+/// Starts nodes that all have each other as contact points, so that many dial each other at once.
+/// Returns the number of connections that each has at rest.
+fn link_counts_after_concurrent_start(count: u32, udp: bool) -> Vec<usize> {
+    let mut network = Network::new(NetworkOptions::default(), 1);
+    let addr = |number| plain_options(number).local.advertised.into();
+    let contacts: Vec<_> = (0..count).map(addr).collect();
+    let add = |number| {
+        let mut options = plain_options(number);
+        options.local.udp = udp;
+        network.add_node(options, None, contacts.clone())
+    };
+    let nodes: Vec<_> = (0..count).map(add).collect();
+    network.start_all();
+    network.run_for(SETTLE_TIME * 3).unwrap();
+    let counts = link_counts(&network, &nodes);
+    println!("{counts:?}");
+    counts
+}
+
+#[test]
+fn two_members_share_one_connection() {
+    assert_eq!(link_counts_after_concurrent_start(10, true), [9; 10]);
+}
+
+#[test]
+#[ignore = "large cluster"]
+fn members_of_large_cluster_keep_few_connections() {
+    for udp in [true, false] {
+        assert_eq!(link_counts_after_concurrent_start(50, udp), [49; 50]);
+    }
+    let counts = link_counts_after_concurrent_start(MEMBERS, true);
+    assert!(counts.iter().sum::<usize>() <= 70 * counts.len());
+}
+
 #[test]
 fn idle_cluster_opens_no_connections() {
     let (mut network, nodes) = settled(ABOVE_MONITORED);
