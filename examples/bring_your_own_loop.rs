@@ -169,7 +169,7 @@ impl EventLoop {
 
     fn handle_output(&mut self, host: usize, output: MembershipOutput) {
         match output {
-            MembershipOutput::CheckPort { check, addr } => {
+            MembershipOutput::CheckPort { check, addr, .. } => {
                 let state = match self.host_at(addr) {
                     Some(_) => PortState::Open,
                     None => PortState::Refused,

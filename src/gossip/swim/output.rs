@@ -15,13 +15,16 @@ pub use crate::event::Event;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum SwimAction {
-    /// Try a TCP connection to `to`, close it at once, and pass the outcome to
-    /// [`super::Swim::handle_port`]. Give up after [`PORT_CHECK_TIMEOUT`].
+    /// Try a TCP connection to `to`, close it after `wait`, and pass the outcome to
+    /// [`super::Swim::handle_port`]. Give up if there is no connection after [`PORT_CHECK_TIMEOUT`].
     CheckPort {
         /// The member whose port is tested.
         to: MemberId,
         /// The number of the check.
         check: u64,
+        /// The time for which the connection must stay open. If the host ends it sooner, try once
+        /// more, because the listener may have belonged to a process that was ending.
+        wait: Duration,
         /// True if the only reason for this check is an accusation of death by another member. Then
         /// you may report [`PortState::Open`] if an authenticated connection with `to` is open,
         /// because the host closes it when the process ends.
@@ -129,7 +132,7 @@ pub enum SwimTimer {
     Tombstone,
 }
 
-/// The time after which a driver gives up an [`SwimAction::CheckPort`].
+/// The time after which a driver gives up the dial of a [`SwimAction::CheckPort`].
 pub const PORT_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The result of a TCP connection attempt to a member's port, for [`super::Swim::handle_port`].

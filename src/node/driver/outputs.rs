@@ -15,11 +15,11 @@ impl Driver {
     /// Handles one output of the state machine.
     pub(super) fn handle_output(&mut self, core: &Membership, output: MembershipOutput) {
         match output {
-            MembershipOutput::CheckPort { check, addr } => {
+            MembershipOutput::CheckPort { check, addr, wait } => {
                 let config = self.dial_config.clone();
                 let results = self.result_sender.clone();
                 self.tasks
-                    .spawn(tasks::check_port(check, addr, config, results));
+                    .spawn(tasks::check_port(check, addr, wait, config, results));
             }
             MembershipOutput::Close(id) => {
                 self.remove_link(id);

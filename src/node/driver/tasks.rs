@@ -34,8 +34,6 @@ use phalanx_trust::{IdentitySignature, TlsContext, VerifiedIdentitySignature};
 
 /// The delay after a failed `accept`, because the cause usually lasts for a while.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
-/// The maximum time that the system needs to close the files of a killed process.
-const CLOSING_TIME: Duration = Duration::from_millis(50);
 /// The delay before a failed signature is retried.
 const SIGN_RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -81,30 +79,30 @@ pub(crate) enum TaskResult {
 pub(crate) async fn check_port(
     check: u64,
     addr: SocketAddr,
+    wait: Duration,
     config: DialConfig,
     results: mpsc::Sender<TaskResult>,
 ) {
-    let state = timeout(PORT_CHECK_TIMEOUT, port_state(addr, &config))
-        .await
-        .unwrap_or(PortState::NoResponse);
+    let state = port_state(addr, wait, &config).await;
     let _ = results.send(TaskResult::PortChecked(check, state)).await;
 }
 
 /// Returns the state of a port. The system closes the files of a killed process one by one.
-/// Therefore the port may still accept a connection a moment after another one was lost, and close
-/// it at once. In that case, this tests the port again.
-async fn port_state(addr: SocketAddr, config: &DialConfig) -> PortState {
+/// Therefore the port may still accept a connection after another one was closed, and end it within
+/// `wait`. In that case, this tests the port again.
+async fn port_state(addr: SocketAddr, wait: Duration, config: &DialConfig) -> PortState {
     for _ in 0..2 {
-        match config.runtime.connect(addr, config.source).await {
-            Ok(stream) => {
-                if timeout(CLOSING_TIME, stream.peek(&mut [0])).await.is_err() {
+        let connect = config.runtime.connect(addr, config.source);
+        match timeout(PORT_CHECK_TIMEOUT, connect).await {
+            Ok(Ok(stream)) => {
+                if timeout(wait, stream.peek(&mut [0])).await.is_err() {
                     return PortState::Open;
                 }
             }
-            Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
+            Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {
                 return PortState::Refused;
             }
-            Err(_) => return PortState::NoResponse,
+            Ok(Err(_)) | Err(_) => return PortState::NoResponse,
         }
     }
     PortState::Open

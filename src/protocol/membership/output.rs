@@ -1,6 +1,7 @@
 //! [`MembershipOutput`] is a request from the state machine to its driver.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use crate::admission::{JoinOutcome, LinkId, PeerInfo, VerificationId, VerifiedIdentity};
 use phalanx_gossip::member::{ContactPoint, MemberId};
@@ -16,14 +17,17 @@ pub use phalanx_gossip::event::Event;
 #[derive(Clone, Debug)]
 #[must_use]
 pub enum MembershipOutput {
-    /// Try a TCP connection to this address, close it immediately, and pass the outcome to
-    /// [`super::Membership::handle_port`]. Give up after
+    /// Try a TCP connection to this address, close it after `wait`, and pass the outcome to
+    /// [`super::Membership::handle_port`]. Give up if there is no connection after
     /// [`PORT_CHECK_TIMEOUT`](phalanx_gossip::swim::PORT_CHECK_TIMEOUT).
     CheckPort {
         /// The number of the check.
         check: u64,
         /// The address of a member.
         addr: SocketAddr,
+        /// The time for which the connection must stay open. If the host ends it sooner, try once
+        /// more, because the listener may have belonged to a process that was ending.
+        wait: Duration,
     },
     /// Close a connection after its queued frames are sent. Do not report the end.
     Close(LinkId),

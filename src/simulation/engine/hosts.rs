@@ -64,6 +64,7 @@ impl HostTable {
         self.hosts.push(SimHost {
             clocks: NodeClocks::new(start),
             is_reachable: true,
+            listens_until: Timestamp::ZERO,
             options,
             credentials: trust.map(|trust| HostCredentials::new(trust, &self.interned)),
             contacts,
@@ -231,6 +232,8 @@ pub(crate) struct SimHost {
     pub(crate) clocks: NodeClocks,
     /// False after the host has vanished. Otherwise its kernel responds even without a process.
     pub(crate) is_reachable: bool,
+    /// When the kernel closes the listener of the last process that has ended.
+    pub(crate) listens_until: Timestamp,
     /// The events that its processes have reported to applications, if a test records them.
     events: Option<Vec<(Timestamp, Event)>>,
     process: Option<SimProcess>,

@@ -2,6 +2,7 @@
 //! node.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use crate::model::nodes::NodeId;
 use crate::model::tcp::{TcpConnectionId, TcpEndpointId};
@@ -24,6 +25,8 @@ pub(crate) enum ScheduledEvent {
     Input(NodeId, NodeInput),
     /// The SYN of a port check reaches a host.
     PortCheck(PortCheckSyn),
+    /// The connection of a port check has lasted for its wait, or its listener is closed.
+    PortCheckWaited(PortCheckSyn),
     /// A segment reaches one end of a connection.
     Segment(TcpEndpointId, TcpSegment),
     /// A node may have finished the message that it was busy with.
@@ -100,6 +103,8 @@ pub(crate) struct PortCheckSyn {
     pub(crate) host: NodeId,
     /// The time at which the node gives up.
     pub(crate) deadline: Timestamp,
+    /// The time for which the node keeps an accepted connection open.
+    pub(crate) wait: Duration,
 }
 
 /// A unit that travels on a connection.

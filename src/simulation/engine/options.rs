@@ -26,6 +26,9 @@ pub struct NetworkOptions {
     pub stream_timeout: Duration,
     /// The time that a leaving node waits until others acknowledge that it leaves.
     pub leave_timeout: Duration,
+    /// The time for which the listener of an ended process outlives its connections, as on a busy
+    /// host. Only port checks see it.
+    pub closing_time: Duration,
     /// The size of each node's receive buffer for datagrams, in bytes as the kernel counts them.
     pub receive_buffer: usize,
     /// The time that a node needs for each datagram and each frame. The next one waits. At zero, no
@@ -49,6 +52,7 @@ impl Default for NetworkOptions {
             connect_timeout: Duration::from_secs(5),
             stream_timeout: Duration::from_secs(20),
             leave_timeout: Duration::from_secs(5),
+            closing_time: Duration::ZERO,
             receive_buffer: 1024 * 1024,
             service_time: Duration::ZERO,
             signing: Latency::between(Duration::from_micros(200), Duration::from_millis(2)),

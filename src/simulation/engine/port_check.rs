@@ -10,8 +10,12 @@
 //! The check times out if the host has vanished, the path is cut, or a packet is lost, because a
 //! lost SYN is retransmitted only after a second. A firewall that rejects connections refuses this
 //! one immediately.
+//!
+//! Like the real driver, the node keeps an accepted connection open for the wait of the check. If
+//! the listener is closed by then, the node tries once more.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use super::input::{DriverResponse, NodeInput, PortCheckSyn, ScheduledEvent};
 use super::net_context::NetContext;
@@ -25,7 +29,13 @@ use phalanx_time::Timestamp;
 
 impl PortCheckSyn {
     /// Sends the SYN of a node. The node always gets exactly one result.
-    pub(crate) fn begin(net: &mut NetContext<'_>, node: NodeId, seq: u64, addr: SocketAddr) {
+    pub(crate) fn begin(
+        net: &mut NetContext<'_>,
+        node: NodeId,
+        seq: u64,
+        addr: SocketAddr,
+        wait: Duration,
+    ) {
         let now = net.queue.now();
         let process_number = net.hosts[node].starts;
         let deadline = now + PORT_CHECK_TIMEOUT;
@@ -44,13 +54,19 @@ impl PortCheckSyn {
             seq,
             host,
             deadline,
+            wait,
         };
-        if net.fabric.rejects(node, host) {
-            return check.respond(net, now, PortState::Refused);
+        check.dial(net);
+    }
+
+    fn dial(self, net: &mut NetContext<'_>) {
+        if net.fabric.rejects(self.node, self.host) {
+            let now = net.queue.now();
+            return self.respond(net, now, PortState::Refused);
         }
-        match check.send(net, node, host) {
-            Some(at) => net.queue.push(at, ScheduledEvent::PortCheck(check)),
-            None => check.respond(net, deadline, PortState::NoResponse),
+        match self.send(net, self.node, self.host) {
+            Some(at) => net.queue.push(at, ScheduledEvent::PortCheck(self)),
+            None => self.respond(net, self.deadline, PortState::NoResponse),
         }
     }
 
@@ -59,14 +75,34 @@ impl PortCheckSyn {
         if !net.hosts[self.host].is_reachable {
             return self.respond(net, self.deadline, PortState::NoResponse);
         }
-        let state = if net.hosts.process(self.host).is_some() {
-            PortState::Open
-        } else {
-            PortState::Refused
-        };
+        let closes_at = self.listener_closes_at(net);
         match self.send(net, self.host, self.node) {
-            Some(at) => self.respond(net, at, state),
             None => self.respond(net, self.deadline, PortState::NoResponse),
+            Some(at) if closes_at <= net.queue.now() => self.respond(net, at, PortState::Refused),
+            Some(at) if self.wait.is_zero() => self.respond(net, at, PortState::Open),
+            Some(at) => {
+                let ends_at = closes_at.clamp(at, at + self.wait);
+                net.queue
+                    .push(ends_at, ScheduledEvent::PortCheckWaited(self));
+            }
+        }
+    }
+
+    /// Reports an open port, or tries again if the host has reset the connection.
+    pub(crate) fn finish_wait(mut self, net: &mut NetContext<'_>) {
+        let now = net.queue.now();
+        if self.listener_closes_at(net) > now || !is_path_open(net, self.node, self.host) {
+            return self.respond(net, now, PortState::Open);
+        }
+        self.deadline = now + PORT_CHECK_TIMEOUT;
+        self.wait = Duration::ZERO;
+        self.dial(net);
+    }
+
+    fn listener_closes_at(self, net: &NetContext<'_>) -> Timestamp {
+        match net.hosts.process(self.host) {
+            Some(_) => Timestamp::MAX,
+            None => net.hosts[self.host].listens_until,
         }
     }
 

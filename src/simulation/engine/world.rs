@@ -152,6 +152,7 @@ impl SimWorld {
             ScheduledEvent::ConnectTimeout(connection) => tcp.connect_timeout(connection),
             ScheduledEvent::Input(node, input) => Some((node, input)),
             ScheduledEvent::PortCheck(check) => return check.arrive(&mut net),
+            ScheduledEvent::PortCheckWaited(check) => return check.finish_wait(&mut net),
             ScheduledEvent::Segment(end, segment) => tcp.arrive(&mut net, end, segment),
             ScheduledEvent::ServiceDone(node) => return self.handle_service_done(node),
             ScheduledEvent::StreamTimeout(end, since) => tcp.stream_timeout(&mut net, end, since),
@@ -358,9 +359,9 @@ impl SimWorld {
             return;
         }
         match output {
-            MembershipOutput::CheckPort { check, addr } => {
+            MembershipOutput::CheckPort { check, addr, wait } => {
                 let (_, mut net) = self.tcp();
-                PortCheckSyn::begin(&mut net, node, check, addr);
+                PortCheckSyn::begin(&mut net, node, check, addr, wait);
             }
             MembershipOutput::Close(link) => {
                 let (tcp, mut net) = self.tcp();
@@ -544,6 +545,7 @@ impl SimWorld {
     /// Ends a process. The kernel closes its connections.
     pub(crate) fn end_process(&mut self, node: NodeId) -> Option<SimProcess> {
         let process = self.hosts[node].end_process();
+        self.hosts[node].listens_until = self.now() + self.options.closing_time;
         self.checker.reset_node(node);
         let (tcp, mut net) = self.tcp();
         let unread = process.as_ref().map(|it| it.processor.unread_ends());

@@ -421,6 +421,20 @@ impl Testbed {
         self.network.lock().set_link(from, to, link);
     }
 
+    /// Returns the sockets of a member's host, and the member's address.
+    #[cfg(test)]
+    pub(crate) fn sockets(
+        &self,
+        id: &str,
+    ) -> (
+        impl phalanx_node::runtime::traits::NodeRuntime + use<>,
+        std::net::SocketAddr,
+    ) {
+        let node = self.host(id);
+        let addr = self.network.lock().addr(node);
+        (SimRuntime(self.network.clone(), node), addr)
+    }
+
     /// Returns false if an active rule drops all packets from one member to another. This ignores
     /// partial loss, forgotten connections, and whether the members run.
     #[must_use]

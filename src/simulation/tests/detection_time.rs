@@ -59,6 +59,25 @@ fn crashes_are_detected_within_second() {
     }
 }
 
+#[test]
+fn crash_on_busy_host_is_detected_within_second() {
+    let options = NetworkOptions {
+        closing_time: Duration::from_millis(300),
+        ..NetworkOptions::default()
+    };
+    for count in [2, 5, 12] {
+        for seed in seeds(1..=10) {
+            let (mut network, nodes) = formed(count, options.clone(), seed);
+            network.run_for(secs(15)).unwrap();
+            let (killed, left) = nodes.split_last().unwrap();
+            network.crash(*killed);
+            network.run_for(secs(1)).unwrap();
+            let declarers = death_declarers(&network, &[*killed], *killed);
+            assert_eq!(declarers.len(), left.len(), "{count} members, seed {seed}");
+        }
+    }
+}
+
 /// Pauses a process for a second, and kills it. Returns the time that each other member needs to
 /// know it, in ascending order.
 fn detection_times_after_stall(count: u32, seed: u64) -> Vec<Duration> {

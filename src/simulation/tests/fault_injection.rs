@@ -145,7 +145,7 @@ pub(crate) fn forge_acks_for_dead(
     node: NodeId,
     output: MembershipOutput,
 ) -> Option<MembershipOutput> {
-    if let MembershipOutput::CheckPort { check, addr } = output {
+    if let MembershipOutput::CheckPort { check, addr, .. } = output {
         let host = world.hosts.node_at(addr);
         let is_dead = host.is_some_and(|host| world.membership(host).is_none());
         if is_dead {

@@ -3,11 +3,12 @@
 use std::collections::HashMap;
 use std::error::Error;
 use std::fmt::Write as _;
+use std::future::poll_fn;
 use std::panic::catch_unwind;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::secs;
 use crate::{FaultEffect, FaultRule, IpProtocol, Latency, LossModel, Testbed, for_each_seed};
@@ -16,6 +17,7 @@ use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_gossip::wire::hash::sha256;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_messages::{DeliveryStatus, MessageError};
+use phalanx_node::runtime::traits::NodeRuntime;
 use phalanx_node::{Node, Request, StopReason, StreamItem};
 use phalanx_test_support::seeds;
 
@@ -135,6 +137,32 @@ fn testbed_detection_times_match_real_processes() {
         let is_near = (real_ms * 8 / 10..=real_ms * 12 / 10).contains(&detected_after.as_millis());
         assert!(is_near, "{detected_after:?} instead of {real_ms} ms");
     }
+}
+
+/// On a busy host, the kernel may close the listener of a killed process after its connections.
+#[test]
+fn late_closing_listener_does_not_hide_crash() {
+    for_each_seed(seeds(1..=5), async |network| {
+        let nodes = cluster(&network, 3).await?;
+        sleep(secs(10)).await;
+        let killed_at = Instant::now();
+        network.crash(3);
+        let (sockets, addr) = network.sockets("3");
+        let listener = sockets.listen(addr)?;
+        let mut backlog = Vec::new();
+        let closes_at = killed_at + Duration::from_millis(300);
+        let accept = || poll_fn(|context| listener.poll_accept(context));
+        while let Ok(accepted) = timeout_at(closes_at, accept()).await {
+            backlog.push(accepted?);
+        }
+        assert!(!backlog.is_empty(), "the port is checked");
+        drop((listener, backlog));
+        for node in &nodes[..2] {
+            node.wait_until(|live| live.len() == 2).await?;
+        }
+        assert!(killed_at.elapsed() < secs(1), "{:?}", killed_at.elapsed());
+        Ok(())
+    });
 }
 
 #[test]

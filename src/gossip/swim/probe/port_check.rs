@@ -27,6 +27,11 @@
 //! X acks a ping that was sent later. A newer record of X does not make it void, because another
 //! member may have delayed that record. In this case, this node checks the port again.
 //!
+//! The kernel closes the files of a killed process one by one, so its listener can outlive its
+//! connections. After a closed connection, the port therefore counts as open only if the new
+//! connection lasts for [`CLOSING_TIME`]. Other checks do not wait, because a probe needs their
+//! result within its interval.
+//!
 //! A proxy beside this node that restarts also closes connections and refuses new ones. With UDP,
 //! the final check then reaches X. Without UDP it does not, so the proof needs a *witness*: a
 //! member that acks a ping on a connection, sent after the first one closed. Only a port check
@@ -45,6 +50,8 @@ use phalanx_time::Timestamp;
 /// The most port checks that run at the same time. At most a quarter of them are for members of one
 /// key group.
 const PORT_CHECKS_MAX: usize = 256;
+/// The longest time that a busy host needs to close the files of a killed process.
+const CLOSING_TIME: Duration = Duration::from_millis(400);
 /// The number of members that are probed to find a witness.
 const WITNESSES: usize = 3;
 
@@ -269,12 +276,21 @@ impl ProbeHandler<'_> {
         if !is_live || view.local.has_left() || !has_capacity {
             return None;
         }
+        // A member that accuses another one has seen its port closed, or has waited much longer.
+        let is_closing =
+            !is_remote_accusation && self.evidence(member).is_some_and(|it| it.is_proof);
+        let wait = if is_closing {
+            CLOSING_TIME
+        } else {
+            Duration::ZERO
+        };
         self.prober.ports.last_check += 1;
         let check = self.prober.ports.last_check;
         let to = view.members.member(member).id().clone();
         let action = SwimAction::CheckPort {
             to,
             check,
+            wait,
             is_remote_accusation,
         };
         self.sender.context.push(action);

@@ -319,12 +319,14 @@ impl SwimCluster {
     fn run_actions(&mut self, from: usize) {
         while let Some(action) = self.nodes[from].swim.poll() {
             match action {
-                SwimAction::CheckPort { to, check, .. } => {
+                SwimAction::CheckPort {
+                    to, check, wait, ..
+                } => {
                     let to = index(&to);
                     let is_cut = self.dials_cut.contains(&(from, to));
                     let (delay, state) = match &self.nodes[to] {
                         _ if is_cut => (PORT_CHECK_TIMEOUT, PortState::NoResponse),
-                        TestNode { up: true, .. } => (self.latency * 2, PortState::Open),
+                        TestNode { up: true, .. } => (self.latency * 2 + wait, PortState::Open),
                         TestNode { refuses: true, .. } => (self.latency * 2, PortState::Refused),
                         _ => (PORT_CHECK_TIMEOUT, PortState::NoResponse),
                     };

@@ -123,6 +123,34 @@ fn refused_port_alone_does_not_prove_death() {
     }
 }
 
+#[test]
+fn port_check_waits_only_after_closed_connection() {
+    type Setup = fn(&mut Swim);
+    let probe: Setup = |swim| {
+        let index = swim.view.members.find("a").unwrap();
+        swim.probes(START).check_port(index);
+    };
+    let rows: [(&str, Setup, u128); 4] = [
+        ("closed", |swim| lose_link(swim, START, Closed), 400),
+        ("lost", |swim| lose_link(swim, START, Lost), 0),
+        (
+            "accused",
+            |swim| receive_death_accusation(swim, START, 0),
+            0,
+        ),
+        ("probed", probe, 0),
+    ];
+    for (name, setup, expected) in rows {
+        let mut swim = swim_with_four_peers();
+        setup(&mut swim);
+        let wait = drain(&mut swim).iter().find_map(|action| match action {
+            SwimAction::CheckPort { wait, .. } => Some(wait.as_millis()),
+            _ => None,
+        });
+        assert_eq!(wait, Some(expected), "{name}");
+    }
+}
+
 /// Here, one member accuses another ten times a second.
 #[test]
 fn port_checks_after_death_reports_are_rate_limited() {

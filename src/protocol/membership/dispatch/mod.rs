@@ -301,6 +301,7 @@ impl Membership {
             SwimAction::CheckPort {
                 to,
                 check,
+                wait,
                 is_remote_accusation,
             } => {
                 if is_remote_accusation && parts.peers.table.is_connected(&to) {
@@ -308,7 +309,7 @@ impl Membership {
                         .swim
                         .handle_port(context.now, check, PortState::Open);
                 } else if let Some(addr) = parts.peers.table.reserve_dial(context, &to) {
-                    context.emit(MembershipOutput::CheckPort { check, addr });
+                    context.emit(MembershipOutput::CheckPort { check, addr, wait });
                 } else {
                     context
                         .swim

@@ -11,14 +11,23 @@ const SLOW: Latency = Latency::constant(Duration::from_millis(600));
 type NetworkSetupFn = fn(&mut Network, [NodeId; 2]);
 
 /// Checks the port of `to`. Returns the result, and the time that it took in milliseconds.
-fn check(network: &mut Network, [from, to]: [NodeId; 2]) -> (PortState, u128) {
+fn check(network: &mut Network, nodes: [NodeId; 2]) -> (PortState, u128) {
+    check_with_wait(network, nodes, Duration::ZERO)
+}
+
+fn check_with_wait(
+    network: &mut Network,
+    [from, to]: [NodeId; 2],
+    wait: Duration,
+) -> (PortState, u128) {
     let now = network.now();
     let addr = network.world.hosts[to].addr();
     let (_, mut net) = network.world.tcp();
-    PortCheckSyn::begin(&mut net, from, 7, addr);
+    PortCheckSyn::begin(&mut net, from, 7, addr, wait);
     while let Some((at, event)) = network.world.queue.pop(Timestamp::MAX) {
         match event {
             ScheduledEvent::PortCheck(check) => check.arrive(&mut network.world.tcp().1),
+            ScheduledEvent::PortCheckWaited(check) => check.finish_wait(&mut network.world.tcp().1),
             ScheduledEvent::Input(
                 node,
                 NodeInput::Response(_, DriverResponse::PortChecked { seq, state, .. }),
@@ -103,6 +112,27 @@ fn port_check_reports_open_refused_or_silent() {
         .filter(|result| *result == (NoResponse, 1_000))
         .count();
     assert!((260..340).contains(&silent), "{silent} of 400");
+}
+
+#[test]
+fn port_check_waits_for_closing_listener() {
+    let millis = Duration::from_millis;
+    for (closing_time, expected) in [
+        (None, (PortState::Open, 420)),
+        (Some(0), (PortState::Refused, 20)),
+        (Some(300), (PortState::Refused, 320)),
+        (Some(500), (PortState::Open, 420)),
+    ] {
+        let (mut network, nodes) = unjoined_pair_with(NetworkOptions {
+            closing_time: millis(closing_time.unwrap_or(0)),
+            ..options(IDEAL_LINK)
+        });
+        if closing_time.is_some() {
+            network.crash(nodes[1]);
+        }
+        let result = check_with_wait(&mut network, nodes, millis(400));
+        assert_eq!(result, expected, "{closing_time:?}");
+    }
 }
 
 #[test]

@@ -303,7 +303,7 @@ impl AttackCluster {
     fn perform(&mut self, n: usize, output: MembershipOutput) {
         let now = self.now;
         match output {
-            MembershipOutput::CheckPort { check, addr } => {
+            MembershipOutput::CheckPort { check, addr, .. } => {
                 let state = self
                     .find(addr)
                     .map_or(PortState::Refused, |_| PortState::Open);
