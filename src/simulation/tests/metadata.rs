@@ -351,6 +351,65 @@ fn single_change_spreads_without_delay() {
     }
 }
 
+/// With 22 members, the tree along which they fetch has as many levels as with 64.
+#[test]
+fn broadcast_change_spreads_within_300_ms() {
+    let (mut network, nodes) = cluster_with(22, |options| options.params.broadcast_updates = true);
+    let elapsed = time_to_spread(&mut network, nodes[3], "new");
+    assert!(elapsed <= Duration::from_millis(300), "{elapsed:?}");
+}
+
+/// Fifty members with TLS each change one key every 5 s. The book has the figures that this prints.
+#[test]
+#[ignore = "large cluster"]
+fn metadata_costs_with_and_without_broadcasts() {
+    for (is_broadcast, millis_max) in [(false, 1_300), (true, 300)] {
+        let mut network = Network::new(NetworkOptions::default(), 3);
+        let validity = valid_for(3_600);
+        let mut authority = CertificateAuthority::new(3, "red", validity);
+        let contact = plain_options(0).local.advertised;
+        let add = |number| {
+            let certificate = authority.issue("node", validity, &[]);
+            let trust = certificate.load(None, network.now()).unwrap();
+            let mut options = tls_options(number, &trust);
+            options.params.broadcast_updates = is_broadcast;
+            options.local.metadata.insert("key-000", "").unwrap();
+            network.add_node(options, Some(trust), vec![contact.into()])
+        };
+        let nodes: Vec<_> = (0..50).map(add).collect();
+        network.start_all();
+        network.run_for(secs(40)).unwrap();
+
+        let sent = |network: &Network| {
+            [
+                total(network, |it| it.all_sent().bytes),
+                total(network, |it| it.datagrams_sent().bytes),
+                total(network, |it| it.sent(PacketKind::Metadata).bytes),
+            ]
+        };
+        let before = sent(&network);
+        for (change, owner) in nodes.iter().cycle().take(100).enumerate() {
+            let value = format!("{change:093}");
+            set_metadata(&mut network, *owner, "key-000", Some(&value));
+            network.run_for(Duration::from_millis(100)).unwrap();
+        }
+        let after = sent(&network);
+        let [all, datagrams, fetches] = [0, 1, 2].map(|at| (after[at] - before[at]) / 50 / 10);
+        println!("broadcastUpdates: {is_broadcast}");
+        println!("a member sends {all} B/s: {datagrams} in datagrams, {fetches} in fetches");
+        assert!(all < 25_000);
+
+        let spread = |owner: &NodeId| {
+            network.run_for(secs(3)).unwrap();
+            time_to_spread(&mut network, *owner, "new")
+        };
+        let mut times: Vec<_> = nodes.iter().step_by(5).map(spread).collect();
+        times.sort();
+        println!("a single change reaches all after {times:?}");
+        assert!(times.iter().all(|it| it.as_millis() <= millis_max));
+    }
+}
+
 #[test]
 fn metadata_traffic_follows_size_of_change() {
     assert_traffic_follows_size_of_change(5);
