@@ -2,8 +2,8 @@
 //!
 //! | WHAT | |
 //! |---|---|
-//! | `cost [--tls]` | the traffic, connections and memory of one node with 10, 100 and 1,000 members |
-//! | `scale [MEMBERS] [--tls] [--uncut]` | about a thousand members join, are divided by a partition, and heal: time and memory |
+//! | `cost [MEMBERS…] [--tls]` | the traffic, connections and memory of one node, by default with 10, 64, 100 and 1,000 members |
+//! | `scale [MEMBERS] [--tls] [--uncut]` | about a thousand members join, are divided by a partition, and heal: time and memory. With `--uncut`, they lose a process and a rack instead |
 //! | `swim` | the SWIM paper's table: load, detection, dissemination, false detections |
 //! | `verdicts [ROW…] [--seeds N] [--short]` | how soon and how correctly members are declared dead, compared with limits |
 //!
@@ -28,10 +28,11 @@ static ALLOCATOR: Cap<MiMalloc> = Cap::new(MiMalloc, usize::MAX);
 fn main() -> ExitCode {
     let args: Vec<_> = std::env::args().skip(1).collect();
     let has = |flag: &str| args.iter().any(|arg| arg == flag);
-    let number = |or: u32| args.iter().find_map(|arg| arg.parse().ok()).unwrap_or(or);
+    let sizes: Vec<u32> = args.iter().filter_map(|arg| arg.parse().ok()).collect();
+    let size = sizes.first().copied().unwrap_or(1_000);
     match args.first().map(String::as_str) {
-        Some("cost") => scale::print_costs(has("--tls")),
-        Some("scale") => scale::run(number(1_000), has("--tls"), has("--uncut")),
+        Some("cost") => scale::print_costs(&sizes, has("--tls")),
+        Some("scale") => scale::run(size, has("--tls"), has("--uncut")),
         Some("swim") => swim_table::run(),
         Some("verdicts") => return run_verdicts(&args[1..]),
         _ => println!("choose one: cost, scale, swim or verdicts"),

@@ -1,5 +1,5 @@
 //! A large cluster: `cargo bench --bench papers -- scale [NODES] [--tls] [--uncut]`, and what a node
-//! costs in clusters of several sizes: `cargo bench --bench papers -- cost [--tls]`.
+//! costs in clusters of several sizes: `cargo bench --bench papers -- cost [MEMBERS…] [--tls]`.
 
 use std::time::{Duration, Instant};
 
@@ -17,6 +17,10 @@ const START_INTERVAL: Duration = Duration::from_millis(1);
 const START_INTERVAL_LARGE: Duration = Duration::from_millis(10);
 /// The length of a partition in seconds.
 const PARTITION_SECS: u32 = 20;
+/// The sizes of clusters in the table of costs. 64 is the largest in which all members are connected.
+const COST_SIZES: [u32; 4] = [10, 64, 100, 1_000];
+/// The number of hosts in a rack.
+const RACK_HOSTS: usize = 40;
 /// The seconds after the start in which all nodes open their idle connections.
 const SETTLE_SECS: u32 = 60;
 /// The seconds over which the traffic at rest and that of a join are measured. A new member opens
@@ -25,7 +29,7 @@ const WINDOW_SECS: u32 = 40;
 
 /// Lets all nodes join through one contact point, a thousand per second, or a hundred per second in
 /// larger clusters. Then a partition divides them into halves, and ends. This takes 59 more virtual
-/// seconds. `uncut` leaves out the partition.
+/// seconds. With `uncut`, the cluster rests instead, and then loses a process and a rack.
 pub(crate) fn run(count: u32, tls: bool, uncut: bool) {
     #[expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
     let start = Instant::now();
@@ -44,13 +48,29 @@ pub(crate) fn run(count: u32, tls: bool, uncut: bool) {
         );
     };
     report(&network, "started");
-    run_for(&mut network, 14);
+    let joining = time_until_only(&mut network, &nodes);
+    println!("all know each other {joining:.1?} after the last start");
+    let rest = Duration::from_secs(14).saturating_sub(joining);
+    network.run_for(rest).expect("no invariant is violated");
     report(&network, "joined");
     let pairs = nodes.len() * (nodes.len() - 1);
     println!("{} bytes a pair", (ALLOCATOR.allocated() - before) / pairs);
     if uncut {
-        run_for(&mut network, 45);
+        run_for(&mut network, 35);
+        let bytes = mean(&traffic_during(&mut network, &nodes, 10), |sent| sent.bytes) / 10.0;
         report(&network, "at rest");
+        let connections = mean_connections(&network, &nodes);
+        println!("a node sends {bytes:.0} bytes a second, and has {connections:.0} connections");
+        let (killed, left) = nodes.split_last().expect("there are nodes");
+        network.crash(*killed);
+        let took = time_until_only(&mut network, left);
+        println!("all know of a killed process after {took:.2?}");
+        run_for(&mut network, 10);
+        let (left, rack) = left.split_at(left.len() - RACK_HOSTS.min(left.len() / 3));
+        rack.iter().for_each(|node| network.vanish(*node));
+        let took = time_until_only(&mut network, left);
+        println!("all know of {} silent hosts after {took:.2?}", rack.len());
+        report(&network, "lost a rack");
     } else {
         let (left, right) = nodes.split_at(nodes.len() / 2);
         let partition = network.add_rule(FaultRule::partition(&[left, right]));
@@ -80,14 +100,35 @@ pub(crate) fn run(count: u32, tls: bool, uncut: bool) {
     println!("trace hash {:016x}", network.transcript().trace_hash());
 }
 
-/// Prints a Markdown table of what a node costs with 10, 100 and 1,000 members.
-pub(crate) fn print_costs(tls: bool) {
+/// Advances time until these members see only each other as live. Returns how long that took.
+fn time_until_only(network: &mut Network, nodes: &[NodeId]) -> Duration {
+    let is_known = |network: &Network| {
+        let sees_all = |node: &NodeId| network.live_members_seen_by(*node) == nodes.len();
+        nodes.iter().all(sees_all)
+    };
+    let limit = Duration::from_secs(300);
+    let took = network.run_until(limit, Duration::from_millis(20), is_known);
+    took.expect("no invariant is violated")
+        .expect("the views become right")
+}
+
+fn mean_connections(network: &Network, nodes: &[NodeId]) -> f64 {
+    mean(nodes, |node| {
+        let membership = network.membership(*node).expect("the node runs");
+        membership.stats().links as u64
+    })
+}
+
+/// Prints a Markdown table of what a node costs in clusters of these sizes, or of [`COST_SIZES`].
+pub(crate) fn print_costs(sizes: &[u32], tls: bool) {
+    let sizes = if sizes.is_empty() { &COST_SIZES } else { sizes };
     // The runs follow each other, because the allocator counts the memory of all threads.
-    let columns = [10, 100, 1_000].map(|count| costs(count, tls));
-    println!("| cost for one node | 10 members | 100 members | 1,000 members |");
-    println!("|---|---|---|---|");
+    let columns: Vec<_> = sizes.iter().map(|count| costs(*count, tls)).collect();
+    let titles: Vec<_> = sizes.iter().map(|it| format!("{it} members")).collect();
+    println!("| cost for one node | {} |", titles.join(" | "));
+    println!("|---|{}", "---|".repeat(sizes.len()));
     for (row, (name, _)) in columns[0].iter().enumerate() {
-        let cells = columns.each_ref().map(|column| column[row].1.as_str());
+        let cells: Vec<_> = columns.iter().map(|it| it[row].1.as_str()).collect();
         println!("| {name} | {} |", cells.join(" | "));
     }
 }
@@ -104,10 +145,7 @@ fn costs(count: u32, tls: bool) -> Vec<(&'static str, String)> {
     let rest = traffic_during(&mut network, nodes, WINDOW_SECS);
     let rest_bytes = mean(&rest, |sent| sent.bytes);
     let rest_packets = mean(&rest, |sent| sent.packets);
-    let connections = mean(nodes, |node| {
-        let membership = network.membership(*node).expect("the node runs");
-        membership.stats().links as u64
-    });
+    let connections = mean_connections(&network, nodes);
 
     network.start(*joiner);
     let join = traffic_during(&mut network, &all, WINDOW_SECS);
