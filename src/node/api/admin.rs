@@ -30,13 +30,11 @@ pub struct AdminHandle<'a>(&'a Node);
 
 impl Node {
     /// Returns whether the node is ready. See [`Node::joined`]. It is not ready while its
-    /// certificate is expired, or while the machine has lost the advertised address.
+    /// certificate is expired, while the machine has lost the advertised address, or while it is
+    /// alone and every contact point that responds refuses it.
     #[must_use]
     pub fn is_ready(&self) -> bool {
-        let is_member = {
-            let core = self.shared.core();
-            core.joining().is_ready() && core.joining().has_usable_address()
-        };
+        let is_member = self.shared.core().joining().is_ready();
         is_member && !AdminHandle::new(self).is_certificate_expired()
     }
 }

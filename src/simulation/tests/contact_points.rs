@@ -1,4 +1,4 @@
-//! Running nodes get other contact points.
+//! Contact points that change, refuse a node, or are silent.
 
 use super::*;
 use phalanx_gossip::member::ContactPoint;
@@ -76,4 +76,44 @@ fn contact_point_of_other_cluster_changes_nothing() {
         set_contact_points(&mut network, nodes[0], &[contact]);
     }
     assert_eq!(nodes.map(|it| network.live_members_seen_by(it)), [2, 2, 1]);
+}
+
+fn is_ready(network: &Network, node: NodeId) -> bool {
+    network.membership(node).unwrap().joining().is_ready()
+}
+
+#[test]
+fn refused_node_is_not_ready() {
+    let (mut network, nodes) = unjoined(Some("other"));
+    let mut expect = |change: &dyn Fn(&mut Network), expected, step| {
+        change(&mut network);
+        network.run_for(secs(15)).unwrap();
+        assert_eq!(is_ready(&network, nodes[0]), expected, "{step}");
+    };
+    expect(&|it| it.crash(nodes[1]), true, "no contact point");
+    let set = |it: &mut Network| set_contact_points(it, nodes[0], &[1, 2]);
+    expect(&set, false, "one is down, and one refuses");
+    expect(&|it| it.crash(nodes[2]), true, "none responds");
+    expect(&|it| it.start(nodes[2]), false, "one refuses again");
+    expect(&|it| it.start(nodes[1]), true, "one accepts");
+    expect(&|it| it.crash(nodes[1]), false, "the member has died");
+    let events = network.take_events(nodes[0]);
+    let reports = events.iter().filter(|(_, event)| *event == Event::Ready);
+    assert_eq!(reports.count(), 1);
+}
+
+/// An orchestrator may replace a node only while all nodes are ready.
+#[test]
+fn last_plaintext_member_stays_ready() {
+    let (mut network, nodes) = unjoined(None);
+    set_contact_points(&mut network, nodes[0], &[1]);
+    let validity = valid_for(3_600);
+    let certificate = CertificateAuthority::new(1, "red", validity).issue("node", validity, &[]);
+    let trust = certificate.load(None, network.now()).unwrap();
+    network.crash(nodes[1]);
+    network.configure(nodes[1], tls_options(1, &trust), Some(trust));
+    network.start(nodes[1]);
+    network.run_for(secs(30)).unwrap();
+    assert_eq!(network.live_members_seen_by(nodes[0]), 1);
+    assert!(is_ready(&network, nodes[0]));
 }

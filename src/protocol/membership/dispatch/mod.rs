@@ -85,7 +85,7 @@ impl Membership {
                 let (mut context, parts) = self.split();
                 // A join may have waited only for a record that has just been accepted.
                 parts.joining.finish(&mut context, &parts.identities);
-                parts.joining.report_ready(&mut context);
+                parts.joining.update_readiness(&mut context);
                 let is_quiescent = context.admission.is_quiescent() && context.swim.is_idle();
                 if is_quiescent && parts.peers.is_idle() {
                     break;

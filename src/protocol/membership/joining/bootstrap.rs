@@ -62,8 +62,11 @@ pub(super) enum BootstrapResult {
     Unreachable,
     /// All nodes that responded have the other TLS mode. This node may continue without them.
     TlsModeMismatch,
-    /// A node refused this one, but another round may succeed.
-    Refused,
+    /// A node is busy, or all nodes that responded are leaving.
+    Postponed,
+    /// All nodes that responded refused this one, one of them with this code. Another round may
+    /// succeed.
+    Refused(RefusalCode),
     /// Every address of every contact point refused this node permanently, or one of them said that
     /// its id is in use.
     RefusedPermanently {
@@ -377,8 +380,12 @@ impl ClusterBootstrap {
                     correlation,
                 }
             }
-            Some(_) => BootstrapResult::Refused,
-            None if is_busy => BootstrapResult::Refused,
+            _ if is_busy => BootstrapResult::Postponed,
+            Some(_) => {
+                let mut codes = refusals.iter().map(|(_, code, ..)| *code);
+                let code = codes.find(|code| *code != RefusalCode::Leaving);
+                code.map_or(BootstrapResult::Postponed, BootstrapResult::Refused)
+            }
             None => BootstrapResult::Unreachable,
         }
     }
@@ -502,18 +509,19 @@ mod tests {
             refused_permanently(3, 1),
             "nor under an address that it does not advertise"
         );
-        let refused = Some(BootstrapResult::Refused);
+        let refused = Some(BootstrapResult::Refused(RefusalCode::SecurityMismatch));
+        let postponed = Some(BootstrapResult::Postponed);
         assert_eq!(
             BootstrapFixture::start(&[&[2, 4]]).end(&[(2, mismatch), (4, Unreachable)]),
             refused
         );
         assert_eq!(
             BootstrapFixture::start(&[&[2]]).end(&[(2, leaving)]),
-            refused
+            postponed
         );
         assert_eq!(
             BootstrapFixture::start(&[&[2]]).end(&[(2, Busy(NOW))]),
-            refused
+            postponed
         );
         assert_eq!(
             BootstrapFixture::start(&[&[2], &[]]).end(&[(2, mismatch)]),
@@ -530,7 +538,7 @@ mod tests {
         );
         assert_eq!(
             BootstrapFixture::start(&[&[2], &[3]]).end(&[(2, OwnAddress), (3, leaving)]),
-            refused,
+            postponed,
             "to find itself is not to be let in"
         );
         assert_eq!(

@@ -4,6 +4,7 @@
 //! | module | owns |
 //! |---|---|
 //! | `bootstrap` | the rounds over the contact points, with the result of each address |
+//! | `readiness` | whether this node is ready, and what it lacks |
 //! | `tls_mode` | contact points with the other TLS mode, so that only one of the two ends has TLS |
 //! | `partition_healing` | addresses that this node dials forever, because they may be on the other side of a partition |
 //! | `origin` | the cluster to which this node belongs, and the test whether a peer belongs to it too |
@@ -33,6 +34,7 @@ mod dry_run;
 mod origin;
 mod partition_healing;
 mod progress;
+mod readiness;
 mod rejoin;
 mod tls_mode;
 
@@ -66,6 +68,7 @@ use dry_run::DryRuns;
 use origin::{ClusterOriginTracker, LostMember};
 use partition_healing::{PartitionHealer, RejoinTarget};
 use progress::{JoinProgress, JoinStage};
+use readiness::Readiness;
 use tls_mode::TlsMismatchTracker;
 
 /// The longest time in which nodes that start concurrently find each other.
@@ -83,15 +86,13 @@ pub struct JoinCoordinator {
     has_replaced_contacts: bool,
     tls_mode_split: TlsMismatchTracker,
     healer: PartitionHealer,
-    /// True if this node has joined its cluster, or has found that it is alone.
-    has_found_cluster: bool,
     /// The running joins of this node, and the reason for each.
     in_flight: BTreeMap<SocketAddr, JoinReason>,
     /// Those of them that the contact point has accepted.
     accepted: BTreeMap<LinkId, JoinProgress>,
     /// The live members at whose address a node of another cluster responds.
     reused_addresses: BTreeMap<SocketAddr, MemberId>,
-    is_ready: bool,
+    readiness: Readiness,
     /// True if the node is not ready until one of its contact points has led to a member or to
     /// itself. Members may dial a node whose own contact points are wrong, so their number does
     /// not show that it could join again.
@@ -131,11 +132,10 @@ impl JoinCoordinator {
             ),
             tls_mode_split: TlsMismatchTracker::default(),
             healer: PartitionHealer::new(now),
-            has_found_cluster: false,
             in_flight: BTreeMap::new(),
             accepted: BTreeMap::new(),
             reused_addresses: BTreeMap::new(),
-            is_ready: false,
+            readiness: Readiness::Searching,
             awaits_contact: options.ready_members > 1,
             address_status: AddressStatus::Known,
             is_address_accepted: false,
@@ -147,17 +147,18 @@ impl JoinCoordinator {
         }
     }
 
-    /// Returns whether the node has reported [`Event::Ready`].
+    /// Returns whether the node is ready. After [`Event::Ready`], it is not ready while others may
+    /// not reach its address, or while it is alone and every contact point that responds refuses it.
     #[must_use]
     pub const fn is_ready(&self) -> bool {
-        self.is_ready
+        matches!(self.readiness, Readiness::Ready)
     }
 
     /// Returns whether the node is not ready, because none of its contact points has led to a
     /// member or to itself.
     #[must_use]
     pub const fn awaits_contact(&self) -> bool {
-        self.awaits_contact && !self.is_ready
+        self.awaits_contact && !self.readiness.has_been_ready()
     }
 
     /// Returns the present contact points.
@@ -170,13 +171,6 @@ impl JoinCoordinator {
     #[must_use]
     pub const fn is_address_accepted(&self) -> bool {
         self.is_address_accepted
-    }
-
-    /// Returns whether others can presumably reach the advertised address. This can change after
-    /// [`Event::Ready`].
-    #[must_use]
-    pub fn has_usable_address(&self) -> bool {
-        self.address_status != AddressStatus::Unverified || self.is_address_accepted
     }
 
     /// Returns the cluster of this node.
@@ -212,7 +206,7 @@ impl JoinCoordinator {
             }
         }
         if contacts.is_empty() {
-            self.has_found_cluster = true;
+            self.readiness.end_search();
             self.awaits_contact = false;
         }
     }
@@ -440,7 +434,7 @@ impl JoinCoordinator {
         match end {
             BootstrapResult::Joined => {
                 self.bootstrap.stop();
-                self.has_found_cluster = true;
+                self.readiness.end_search();
                 self.awaits_contact = false;
             }
             BootstrapResult::Unreachable => {
@@ -452,10 +446,10 @@ impl JoinCoordinator {
                         context.report(Event::Alone);
                     }
                 }
-                self.has_found_cluster = true;
+                self.readiness.end_search();
                 self.tls_mode_split.handle_unreachable();
             }
-            BootstrapResult::TlsModeMismatch => self.has_found_cluster = true,
+            BootstrapResult::TlsModeMismatch => self.readiness.end_search(),
             BootstrapResult::RefusedPermanently {
                 code,
                 addr,
@@ -467,7 +461,20 @@ impl JoinCoordinator {
                 self.bootstrap.stop();
                 local.stop(context, code, Some(addr), correlation);
             }
-            BootstrapResult::Refused | BootstrapResult::RefusedPermanently { .. } => {}
+            // A rolling update to the other TLS mode ends only if the last old member stays ready.
+            BootstrapResult::Refused(RefusalCode::SecurityMismatch)
+            | BootstrapResult::RefusedPermanently {
+                code: RefusalCode::SecurityMismatch,
+                ..
+            } if self.has_known_peer => {}
+            BootstrapResult::Refused(_) | BootstrapResult::RefusedPermanently { .. }
+                if is_alone =>
+            {
+                self.readiness.refuse();
+            }
+            BootstrapResult::Postponed
+            | BootstrapResult::Refused(_)
+            | BootstrapResult::RefusedPermanently { .. } => {}
         }
         if !is_alone && !self.awaits_contact() {
             self.bootstrap.stop();
@@ -484,23 +491,26 @@ impl JoinCoordinator {
             .alone_since
             .is_some_and(|since| now < since + STARTUP_WINDOW);
         let is_outvoted = by > 1 && (is_starting || code == RefusalCode::MemberIdInUse);
-        self.has_known_peer || (self.is_ready && !is_outvoted)
+        self.has_known_peer || (self.readiness.has_been_ready() && !is_outvoted)
     }
 
     /// Records that the node knows another member.
     pub(super) const fn handle_peer_joined(&mut self) {
         self.has_known_peer = true;
-        self.has_found_cluster = true;
+        self.readiness.end_search();
     }
 
-    /// Reports that this node is ready, if it has found its cluster and knows enough members.
-    pub(super) fn report_ready(&mut self, context: &mut MembershipContext<'_>) {
+    /// Updates the readiness, and reports when this node is ready for the first time.
+    pub(super) fn update_readiness(&mut self, context: &mut MembershipContext<'_>) {
         // Only validated members count, because others may be Sybil members. If contact points have
         // the other TLS mode, the node is ready without further members.
         let has_enough = context.swim.view().validated_len() >= context.options.ready_members;
         let has_members = (has_enough && !self.awaits_contact) || self.tls_mode_split.is_detected();
-        if self.has_found_cluster && has_members && self.has_usable_address() && !self.is_ready {
-            self.is_ready = true;
+        let has_address =
+            self.address_status != AddressStatus::Unverified || self.is_address_accepted;
+        let had_been_ready = self.readiness.has_been_ready();
+        self.readiness.update(has_members, has_address);
+        if self.is_ready() && !had_been_ready {
             context.report(Event::Ready);
         }
     }
