@@ -17,8 +17,9 @@ use phalanx_gossip::wire::hello::{Hello, JoinId};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
-/// The maximum number of concurrent attempts. Further ones end as busy.
-pub const ATTEMPTS_MAX: usize = 16;
+/// The maximum number of concurrent attempts. Further ones end as busy. Most of them may be dials to
+/// silent addresses, which cost only a socket each.
+pub const ATTEMPTS_MAX: usize = 80;
 /// The maximum number of times in a row that one address can ask for a higher generation.
 pub const RETRIES_MAX: u8 = 3;
 /// The timeout for the reply to a join request. It is longer than the limit of the contact point
