@@ -117,3 +117,58 @@ fn last_plaintext_member_stays_ready() {
     assert_eq!(network.live_members_seen_by(nodes[0]), 1);
     assert!(is_ready(&network, nodes[0]));
 }
+
+/// Returns a network in which the hosts 0 to 26 are gone, and the hosts 27 to 29 have no process.
+/// The last three nodes, and node 30, have all of these as contact points.
+fn with_stale_contact_points(seed: u64) -> (Network, Vec<NodeId>) {
+    let mut network = Network::new(NetworkOptions::default(), seed);
+    let point = |number| plain_options(number).local.advertised.into();
+    let contacts: Vec<ContactPoint> = (0..30).map(point).collect();
+    for number in 0..27 {
+        let gone = network.add_node(plain_options(number), None, Vec::new());
+        network.start(gone);
+        network.vanish(gone);
+    }
+    let add = |number| network.add_node(plain_options(number), None, contacts.clone());
+    let nodes = (27..=30).map(add).collect();
+    (network, nodes)
+}
+
+fn start_and_wait(network: &mut Network, nodes: &[NodeId], members: usize, limit: Duration) {
+    nodes.iter().for_each(|node| network.start(*node));
+    let has_joined = |it: &Network, node| it.live_members_seen_by(node) == members;
+    let joined = network.run_until(limit, TEN_MS, |it| {
+        nodes
+            .iter()
+            .all(|node| has_joined(it, *node) && is_ready(it, *node))
+    });
+    assert!(joined.unwrap().is_some(), "{}", network.transcript());
+}
+
+#[test]
+fn silent_contact_points_cost_few_seconds() {
+    for seed in seeds(1..=40) {
+        println!("seed {seed}");
+        let (mut network, nodes) = with_stale_contact_points(seed);
+        start_and_wait(&mut network, &nodes[..3], 3, secs(5));
+        start_and_wait(&mut network, &nodes[3..], 4, secs(5));
+    }
+}
+
+#[test]
+fn silent_contact_points_delay_no_retry() {
+    for seed in seeds(1..=10) {
+        println!("seed {seed}");
+        let (mut network, nodes) = with_stale_contact_points(seed);
+        network.start(nodes[3]);
+        network.run_for(secs(5)).unwrap();
+        // It does not know the node that has started early.
+        start_and_wait(&mut network, &nodes[..1], 2, secs(2));
+    }
+}
+
+#[test]
+fn node_with_silent_contact_points_becomes_ready_alone() {
+    let (mut network, nodes) = with_stale_contact_points(1);
+    start_and_wait(&mut network, &nodes[..1], 1, secs(20));
+}

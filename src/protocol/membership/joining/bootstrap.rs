@@ -5,6 +5,10 @@
 //! A round resolves every contact point again, and tries each address once. It ends when each
 //! address has a result. Between rounds, the node backs off exponentially.
 //!
+//! A dial to a host that is gone lasts until the handshake timeout. It must not delay the other
+//! addresses. So each dial that is silent for a second makes room for two more, and while the round
+//! waits for silent dials, it repeats those that failed at once or were busy.
+//!
 //! DNS caches can hide the right addresses for a while. Therefore host names are also resolved at
 //! a fixed interval, and a new address starts a round at once.
 
@@ -15,6 +19,7 @@ use std::time::Duration;
 use rand::RngExt;
 use rand_pcg::Pcg64;
 
+use crate::admission::ATTEMPTS_MAX;
 use phalanx_gossip::member::ContactPoint;
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -28,8 +33,15 @@ const BACKOFF_MAX: Duration = Duration::from_secs(10);
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// The maximum number of remembered addresses. Further ones wait for the next round.
 const SEEN_MAX: usize = 1_024;
-/// The maximum number of addresses that are tried concurrently.
+/// The maximum number of addresses that are tried concurrently while none is silent.
 const DIALS_MAX: usize = 3;
+/// The maximum number of concurrent dials with the silent ones.
+const ALL_DIALS_MAX: usize = 64;
+/// The time after which a dial without a response is silent. It is longer than a handshake between
+/// continents, because needless joins slow down a cluster that starts.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(1);
+
+const _: () = assert!(ALL_DIALS_MAX < ATTEMPTS_MAX);
 
 /// The result of an attempt at one address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,8 +117,13 @@ pub(super) struct ClusterBootstrap {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ContactAttemptState {
     Waiting,
-    Dialing,
-    Ended(ContactOutcome),
+    /// The dial is silent from this time on.
+    Dialing(Timestamp),
+    Silent,
+    /// A node has authenticated, and the join runs.
+    Joining,
+    /// The attempt is repeated at this time if the round still waits for a silent dial.
+    Ended(ContactOutcome, Option<Timestamp>),
 }
 
 impl ClusterBootstrap {
@@ -216,28 +233,59 @@ impl ClusterBootstrap {
         self.points.iter().filter(is_name)
     }
 
-    /// Returns the next addresses to dial in random order, so that at most [`DIALS_MAX`] dials are
-    /// in flight.
-    pub(super) fn next_dials(&mut self, rng: &mut Pcg64) -> Vec<SocketAddr> {
-        let busy = self
-            .addrs
-            .values()
-            .filter(|state| **state == ContactAttemptState::Dialing)
-            .count();
+    /// Returns the next addresses to dial, in random order.
+    pub(super) fn next_dials(&mut self, now: Timestamp, rng: &mut Pcg64) -> Vec<SocketAddr> {
+        use ContactAttemptState::{Dialing, Ended, Joining, Silent, Waiting};
+        for state in self.addrs.values_mut() {
+            if matches!(*state, Dialing(silent_at) if silent_at <= now) {
+                *state = Silent;
+            }
+        }
+        let silent = self.silent_len();
+        let mut busy = 0;
+        for state in self.addrs.values_mut() {
+            match *state {
+                Ended(_, Some(retry_at)) if silent > 0 && retry_at <= now => *state = Waiting,
+                Dialing(_) | Silent | Joining => busy += 1,
+                Waiting | Ended(..) => {}
+            }
+        }
+        let limit = (DIALS_MAX + 2 * silent).min(ALL_DIALS_MAX);
         let mut waiting: Vec<_> = self.waiting().collect();
         let mut dial = Vec::new();
-        while busy + dial.len() < DIALS_MAX && !waiting.is_empty() {
+        while busy + dial.len() < limit && !waiting.is_empty() {
             let addr = waiting.swap_remove(rng.random_range(0..waiting.len()));
-            self.addrs.insert(addr, ContactAttemptState::Dialing);
+            self.addrs.insert(addr, Dialing(now + SILENCE_TIMEOUT));
             dial.push(addr);
         }
         dial
     }
 
+    /// Records that a node has authenticated at an address.
+    pub(super) fn record_response(&mut self, addr: SocketAddr) {
+        use ContactAttemptState::{Dialing, Joining, Silent};
+        if let Some(state @ (Dialing(_) | Silent)) = self.addrs.get_mut(&addr) {
+            *state = Joining;
+        }
+    }
+
     /// Stores the result of an address. It is ignored if it is not part of the round.
-    pub(super) fn record_outcome(&mut self, addr: SocketAddr, outcome: ContactOutcome) {
+    pub(super) fn record_outcome(
+        &mut self,
+        now: Timestamp,
+        addr: SocketAddr,
+        outcome: ContactOutcome,
+    ) {
         if let Some(state) = self.addrs.get_mut(&addr) {
-            *state = ContactAttemptState::Ended(outcome);
+            // A dial that was silent is not repeated, because the round would never end.
+            let retry_at = match (*state, outcome) {
+                (_, ContactOutcome::Busy(until)) => Some(until.max(now + BACKOFF_MIN)),
+                (ContactAttemptState::Dialing(_), ContactOutcome::Unreachable) => {
+                    Some(now + self.backoff)
+                }
+                _ => None,
+            };
+            *state = ContactAttemptState::Ended(outcome, retry_at);
         }
     }
 
@@ -290,7 +338,13 @@ impl ClusterBootstrap {
     }
 
     pub(super) fn next_timeout(&self) -> Option<Timestamp> {
-        self.next_round
+        let has_silent = self.silent_len() > 0;
+        let deadlines = self.addrs.values().filter_map(|state| match *state {
+            ContactAttemptState::Dialing(silent_at) => Some(silent_at),
+            ContactAttemptState::Ended(_, retry_at) if has_silent => retry_at,
+            _ => None,
+        });
+        deadlines.chain(self.next_round).min()
     }
 
     pub(super) const fn next_refresh(&self) -> Option<Timestamp> {
@@ -299,6 +353,11 @@ impl ClusterBootstrap {
 
     pub(super) fn points(&self) -> &[ContactPoint] {
         &self.points
+    }
+
+    fn silent_len(&self) -> usize {
+        let is_silent = |state: &&ContactAttemptState| **state == ContactAttemptState::Silent;
+        self.addrs.values().filter(is_silent).count()
     }
 
     fn waiting(&self) -> impl Iterator<Item = SocketAddr> + '_ {
@@ -310,16 +369,16 @@ impl ClusterBootstrap {
 
     fn outcomes(&self) -> impl Iterator<Item = (SocketAddr, ContactOutcome)> + '_ {
         self.addrs.iter().filter_map(|(addr, state)| match state {
-            ContactAttemptState::Ended(outcome) => Some((*addr, *outcome)),
-            ContactAttemptState::Waiting | ContactAttemptState::Dialing => None,
+            ContactAttemptState::Ended(outcome, _) => Some((*addr, *outcome)),
+            _ => None,
         })
     }
 
     fn is_finished(&self, state: ContactAttemptState, joined: bool) -> bool {
         match state {
             ContactAttemptState::Waiting => joined,
-            ContactAttemptState::Dialing => false,
-            ContactAttemptState::Ended(_) => true,
+            ContactAttemptState::Ended(..) => true,
+            _ => false,
         }
     }
 
@@ -448,7 +507,7 @@ mod tests {
         fn end(mut self, outcomes: &[(u16, ContactOutcome)]) -> Option<BootstrapResult> {
             let mut dialed = Vec::new();
             loop {
-                let dial = self.contacts.next_dials(&mut self.rng);
+                let dial = self.contacts.next_dials(NOW, &mut self.rng);
                 if dial.is_empty() {
                     break;
                 }
@@ -457,7 +516,7 @@ mod tests {
                     if let Some((_, outcome)) =
                         outcomes.iter().find(|(port, _)| *port == addr.port())
                     {
-                        self.contacts.record_outcome(addr, *outcome);
+                        self.contacts.record_outcome(NOW, addr, *outcome);
                     }
                 }
             }
@@ -627,17 +686,37 @@ mod tests {
     #[test]
     fn bootstrap_dials_at_most_three_contact_points_concurrently() {
         let mut round = BootstrapFixture::start(&[&[2, 3, 4, 5, 6]]);
-        let dialed = round.contacts.next_dials(&mut round.rng);
+        let dialed = round.contacts.next_dials(NOW, &mut round.rng);
         assert_eq!(dialed.len(), DIALS_MAX);
-        assert_eq!(round.contacts.next_dials(&mut round.rng), []);
+        assert_eq!(round.contacts.next_dials(NOW, &mut round.rng), []);
         for addr in dialed {
             assert_eq!(round.contacts.finish_round(NOW, &mut round.rng), None);
-            round.contacts.record_outcome(addr, ContactOutcome::Done);
+            round
+                .contacts
+                .record_outcome(NOW, addr, ContactOutcome::Done);
         }
         assert_eq!(
             round.contacts.finish_round(NOW, &mut round.rng),
             Some(BootstrapResult::Joined)
         );
+    }
+
+    #[test]
+    fn only_silent_dials_make_room() {
+        let ports: Vec<_> = (2..200).collect();
+        for (responds, expected) in [(false, [3, 6, 12, 24, 19, 0]), (true, [3, 0, 0, 0, 0, 0])] {
+            let mut round = BootstrapFixture::start(&[&ports]);
+            let counts = [0, 1, 2, 3, 4, 5].map(|second| {
+                let now = NOW + SILENCE_TIMEOUT * second;
+                let dialed = round.contacts.next_dials(now, &mut round.rng);
+                for addr in dialed.iter().filter(|_| responds) {
+                    round.contacts.record_response(*addr);
+                }
+                dialed.len()
+            });
+            assert_eq!(counts, expected);
+            assert_eq!(round.contacts.next_timeout(), None);
+        }
     }
 
     #[test]
@@ -655,8 +734,8 @@ mod tests {
         for millis in [500, 1_000, 2_000, 4_000, 8_000, 10_000, 10_000] {
             let points = bootstrap.start_round(now);
             bootstrap.handle_resolved(&points[0], &[addr(2)]);
-            bootstrap.next_dials(&mut rng);
-            bootstrap.record_outcome(addr(2), ContactOutcome::Unreachable);
+            bootstrap.next_dials(now, &mut rng);
+            bootstrap.record_outcome(now, addr(2), ContactOutcome::Unreachable);
             assert_eq!(
                 bootstrap.finish_round(now, &mut rng),
                 Some(BootstrapResult::Unreachable)

@@ -179,7 +179,7 @@ impl JoinCoordinator {
         self.cluster.info()
     }
 
-    /// Returns when the next round over the contact points begins, and when this node next looks
+    /// Returns when the rounds over the contact points continue, and when this node next looks
     /// for members on the other side of a partition.
     pub(super) fn next_timeouts(&self) -> (Option<Timestamp>, Timestamp) {
         let bootstrap = [self.bootstrap.next_timeout(), self.bootstrap.next_refresh()];
@@ -265,9 +265,10 @@ impl JoinCoordinator {
         for point in self.bootstrap.start_refresh(context.now) {
             context.emit(MembershipOutput::Resolve(point));
         }
-        for addr in self.bootstrap.next_dials(context.rng) {
+        for addr in self.bootstrap.next_dials(context.now, context.rng) {
             if context.is_member_address(addr) {
-                self.bootstrap.record_outcome(addr, ContactOutcome::Done);
+                self.bootstrap
+                    .record_outcome(context.now, addr, ContactOutcome::Done);
             } else {
                 self.join_contact(context, addr);
             }
@@ -396,7 +397,7 @@ impl JoinCoordinator {
             }
             JoinOutcome::Unreachable { .. } => ContactOutcome::Unreachable,
         };
-        self.bootstrap.record_outcome(addr, outcome);
+        self.bootstrap.record_outcome(context.now, addr, outcome);
     }
 
     /// Starts a generation of at least `min`, unless the node has one already.

@@ -143,6 +143,7 @@ impl JoinCoordinator {
     ) -> bool {
         let lost = match self.in_flight.get(&peer.addr) {
             Some(JoinReason::Contact) => {
+                self.bootstrap.record_response(peer.addr);
                 self.record_dry_run_peer(peer);
                 return true;
             }
