@@ -188,8 +188,9 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
             CLOCK,
         ),
         RefusalCode::ProtocolViolation => (
-            "the data does not follow the protocol, because the other end has another version or is not a node",
-            "run the same version on both nodes. If the connection came from a port scan or a health check, ignore this",
+            "the other end is not a node, or its data does not follow the protocol",
+            "check that the address is the cluster port of a node, and not a web server or a proxy that ends TLS. If the connection came \
+             from a port scan or a health check, ignore this",
             None,
         ),
         RefusalCode::NotPending => (

@@ -47,8 +47,8 @@ pub type BoxedStream = Box<dyn AsyncStream>;
 ///
 /// # Errors
 ///
-/// [`LinkError`], or `None` if the other end has closed the connection without sending anything,
-/// like port checks.
+/// [`LinkError`], or `None` if the other end only checks the port. It has closed the connection
+/// without sending anything, or is a TLS client that is not a node.
 pub async fn accept(
     stream: BoxedTcpStream,
     security: &TransportSecurity,
@@ -72,9 +72,8 @@ async fn accept_protocol(
 ) -> Result<SecuredStream, Option<LinkError>> {
     match (sniffed, security) {
         (SniffedProtocol::Tls, TransportSecurity::Tls(context)) => {
-            with_handshake_timeout(handshake_timeout, tls::accept(stream, context))
-                .await
-                .map_err(Some)
+            let secured = timeout(handshake_timeout, tls::accept(stream, context)).await;
+            secured.map_err(|_| Some(RefusalCode::HandshakeTimeout.into()))?
         }
         (SniffedProtocol::Frames, TransportSecurity::Plain) => Ok(SecuredStream::plain(stream)),
         (SniffedProtocol::Frames, TransportSecurity::Tls(_)) => {

@@ -377,35 +377,66 @@ async fn link_reports_parts_of_long_frame() {
     assert_eq!(two.frame().await, frame);
 }
 
+/// No application protocol, and that of a web client or server.
+fn other_protocols() -> [Vec<Vec<u8>>; 2] {
+    [Vec::new(), vec![b"http/1.1".to_vec()]]
+}
+
 #[tokio::test]
-async fn peer_without_alpn_is_refused() {
+async fn client_without_our_alpn_is_port_check() {
     let TransportSecurity::Tls(trust) = TransportSecurity::tls() else {
         unreachable!("it is TLS");
     };
-    let mut client = ClientConfig::clone(&trust.client_config(&[]).0);
-    client.alpn_protocols.clear();
-    let node = TestListener::new(TransportSecurity::tls()).await;
-    let stream = TcpStream::connect(node.addr()).await.unwrap();
-    let result = node.accept();
-    let name = LOOPBACK.into();
-    let dialed = TlsConnector::from(Arc::new(client)).connect(name, stream);
-    let _stream = with_timeout(dialed).await.unwrap();
-    assert_eq!(
-        code(with_timeout(result).await.0),
-        Some(RefusalCode::ProtocolMismatch)
-    );
+    for protocols in other_protocols() {
+        let gets_certificate = protocols.is_empty();
+        let mut client = ClientConfig::clone(&trust.client_config(&[]).0);
+        client.alpn_protocols = protocols;
+        let node = TestListener::new(TransportSecurity::tls()).await;
+        let stream = TcpStream::connect(node.addr()).await.unwrap();
+        let result = node.accept();
+        let dialed = TlsConnector::from(Arc::new(client)).connect(LOOPBACK.into(), stream);
+        assert_eq!(with_timeout(dialed).await.is_ok(), gets_certificate);
+        assert_eq!(code(with_timeout(result).await.0), None);
+    }
+}
 
-    let mut server = ServerConfig::clone(&trust.server_config().0);
-    server.alpn_protocols.clear();
+async fn assert_is_not_a_node(addr: SocketAddr) {
+    let error = dial(addr, &TransportSecurity::tls()).await.err().unwrap();
+    assert_eq!(error.code, RefusalCode::ProtocolViolation);
+    assert!(error.source.unwrap().to_string().contains("not a node"));
+}
+
+#[tokio::test]
+async fn server_without_our_alpn_is_not_a_node() {
+    let TransportSecurity::Tls(trust) = TransportSecurity::tls() else {
+        unreachable!("it is TLS");
+    };
+    for protocols in other_protocols() {
+        let mut server = ServerConfig::clone(&trust.server_config().0);
+        server.alpn_protocols = protocols;
+        let (listener, _udp) = bind("127.0.0.1:0").unwrap();
+        let addr = listener.local_addr().unwrap();
+        let accepted = tokio::spawn(async move {
+            let stream = listener.accept().await.unwrap().stream;
+            TlsAcceptor::from(Arc::new(server)).accept(stream).await
+        });
+        assert_is_not_a_node(addr).await;
+        accepted.abort();
+    }
+}
+
+#[tokio::test]
+async fn plain_web_server_is_not_a_node() {
     let (listener, _udp) = bind("127.0.0.1:0").unwrap();
     let addr = listener.local_addr().unwrap();
-    let accepted = tokio::spawn(async move {
-        let stream = listener.accept().await.unwrap().stream;
-        TlsAcceptor::from(Arc::new(server)).accept(stream).await
+    let server = tokio::spawn(async move {
+        let mut stream = listener.accept().await.unwrap().stream;
+        let response = b"HTTP/1.1 400 Bad Request\r\n\r\n";
+        stream.write_all(response).await.unwrap();
+        stream.read_to_end(&mut Vec::new()).await
     });
-    let error = dial(addr, &TransportSecurity::tls()).await.err().unwrap();
-    assert_eq!(error.code, RefusalCode::ProtocolMismatch);
-    accepted.abort();
+    assert_is_not_a_node(addr).await;
+    server.abort();
 }
 
 #[tokio::test]

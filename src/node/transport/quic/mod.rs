@@ -391,8 +391,8 @@ fn verify_peer(
     let negotiated: Option<Box<HandshakeData>> = downcast(connection.handshake_data());
     let protocol = negotiated.and_then(|negotiated| negotiated.protocol);
     if protocol.as_deref() != Some(ALPN_QUIC) {
-        QuicConnection::new(connection.clone()).close(RefusalCode::ProtocolMismatch);
-        return Err(RefusalCode::ProtocolMismatch.into());
+        QuicConnection::new(connection.clone()).close(RefusalCode::ProtocolViolation);
+        return Err(RefusalCode::ProtocolViolation.into());
     }
     let mut exporter = [0; 32];
     connection

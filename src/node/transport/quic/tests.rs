@@ -304,10 +304,10 @@ async fn unknown_alpn_protocol_is_refused() {
     let connecting = dialer.inner.connect_with(config, addr, "node").unwrap();
     assert_eq!(
         code(&connecting.await.unwrap_err()),
-        RefusalCode::ProtocolMismatch
+        RefusalCode::ProtocolViolation
     );
     let refused = accepted.await.unwrap().err().unwrap();
-    assert_eq!(refused.code, RefusalCode::ProtocolMismatch);
+    assert_eq!(refused.code, RefusalCode::ProtocolViolation);
 }
 
 #[tokio::test]

@@ -13,7 +13,11 @@
 //! | `decrypt_error`: the signature does not belong to the certificate's key | `BadSignature` |
 //! | `bad_certificate`: the bytes are not a certificate | `BadCertificate` |
 //! | `certificate_required`: a client presented none | `CertificateRequired` |
-//! | `no_application_protocol` | `ProtocolMismatch` |
+//!
+//! **Other programs.** Every node offers the application protocol [`ALPN`], and only the hellos
+//! negotiate a version. So a peer without it is not a node. As a server, it causes the transient
+//! `ProtocolViolation`, because a node may get its address later. As a client, it is usually a
+//! monitor that reads the certificate, and counts as a port check.
 
 pub(super) mod hello_tap;
 pub mod session;
@@ -24,9 +28,10 @@ use std::io;
 use std::net::IpAddr;
 
 use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::server::Acceptor;
 use rustls::{AlertDescription, CertificateError, CommonState, ConnectionCommon};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
-use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
+use tokio_rustls::{LazyConfigAcceptor, TlsConnector, TlsStream};
 
 use super::handshake::SecuredStream;
 use super::{LinkError, drain, quic};
@@ -48,16 +53,34 @@ pub const EXPORTER_LABEL: &[u8] = b"EXPORTER-phalanx-hello-v1";
 ///
 /// # Errors
 ///
-/// [`LinkError`], after the peer has had time to read the reason.
+/// [`LinkError`], after the peer has had time to read the reason. `None` if the client is not a
+/// node. It gets the certificate, or the alert that TLS requires.
 pub async fn accept(
     stream: BoxedTcpStream,
     trust: &TlsContext,
-) -> Result<SecuredStream, LinkError> {
+) -> Result<SecuredStream, Option<LinkError>> {
+    let mut acceptor = LazyConfigAcceptor::new(Acceptor::default(), stream);
+    let start = match (&mut acceptor).await {
+        Ok(start) => start,
+        Err(error) => {
+            if let Some(stream) = acceptor.take_io() {
+                close(stream).await;
+            }
+            return Err(Some(LinkError::new(listener_code(&error), error)));
+        }
+    };
+    let is_node = (start.client_hello().alpn()).is_some_and(|mut all| all.any(|it| it == ALPN));
     let (config, verdict) = trust.server_config();
-    let accepted = TlsAcceptor::from(config).accept(stream).into_fallible();
-    match accepted.await {
-        Ok(stream) => finish(stream.into(), trust, &verdict).await,
-        Err((error, stream)) => Err(close_with_error(stream, listener_code(&error), error).await),
+    match start.into_stream(config).into_fallible().await {
+        Ok(stream) if is_node => finish(stream.into(), trust, &verdict).await.map_err(Some),
+        Ok(stream) => {
+            close(stream).await;
+            Err(None)
+        }
+        Err((error, stream)) => {
+            let error = close_with_error(stream, listener_code(&error), error).await;
+            Err(is_node.then_some(error))
+        }
     }
 }
 
@@ -81,7 +104,13 @@ pub async fn connect<S: AsyncStream + 'static>(
         .into_fallible();
     match connected.await {
         Ok(stream) => finish(stream.into(), trust, &verdict).await,
-        Err((error, stream)) => Err(close_with_error(stream, dialer_code(&error), error).await),
+        Err((error, stream)) => Err(match dialer_code(&error) {
+            RefusalCode::ProtocolViolation => {
+                close(stream).await;
+                not_a_node(Some(error))
+            }
+            code => close_with_error(stream, code, error).await,
+        }),
     }
 }
 
@@ -155,6 +184,16 @@ struct OutdatedCertError(#[source] VerifyError);
 #[derive(Debug, thiserror::Error)]
 #[error("security.requirePostQuantum is true, but the key exchange {0} is not post-quantum")]
 struct NotPostQuantumError(&'static str);
+
+/// The server does not respond as a node does, with TLS or without.
+#[derive(Debug, thiserror::Error)]
+#[error("the program at this address is not a node")]
+struct NotANodeError(#[source] Option<io::Error>);
+
+fn not_a_node(source: Option<io::Error>) -> LinkError {
+    let error = io::Error::new(io::ErrorKind::InvalidData, NotANodeError(source));
+    LinkError::new(RefusalCode::ProtocolViolation, error)
+}
 
 /// Verifies the peer after the handshake. Without a valid certificate, there is no
 /// [`SecuredStream`].
@@ -233,7 +272,7 @@ fn negotiated<Data>(
     trust: &TlsContext,
 ) -> Result<(LinkSecurity, TlsSession), LinkError> {
     if connection.alpn_protocol() != Some(ALPN) {
-        return Err(RefusalCode::ProtocolMismatch.into());
+        return Err(not_a_node(None));
     }
     let exporter = connection
         .export_keying_material([0; 32], EXPORTER_LABEL, None)
@@ -252,27 +291,35 @@ fn leaf_hash(state: &CommonState) -> Option<[u8; 32]> {
     Some(sha256(leaf))
 }
 
-/// Waits until the peer has had time to read the last data, which is a TLS alert or a refusal. The
-/// shutdown flushes them.
 async fn close_with_error(
-    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    stream: impl AsyncRead + AsyncWrite + Unpin,
     code: RefusalCode,
     error: io::Error,
 ) -> LinkError {
-    if stream.shutdown().await.is_ok() {
-        drain(stream).await;
-    }
+    close(stream).await;
     LinkError::new(code, error)
 }
 
-/// Returns the code for an error of the dialer's handshake. If the peer has answered the
-/// ClientHello in plaintext, or with an alert for an unexpected message, it does not use TLS.
+/// Waits until the peer has had time to read the last data, which is a TLS alert or a refusal. The
+/// shutdown flushes them.
+async fn close(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
+    if stream.shutdown().await.is_ok() {
+        drain(stream).await;
+    }
+}
+
+/// Returns the code for an error of the dialer's handshake. A node without TLS answers the
+/// ClientHello with one fixed alert. A node with TLS can refuse a certificate only after the
+/// dialer's handshake has ended, so such an alert comes from another program.
 fn dialer_code(error: &io::Error) -> RefusalCode {
     match tls_error(error) {
-        Some(
-            rustls::Error::InvalidMessage(_)
-            | rustls::Error::AlertReceived(AlertDescription::UnexpectedMessage),
-        ) => RefusalCode::SecurityMismatch,
+        Some(rustls::Error::AlertReceived(AlertDescription::UnexpectedMessage)) => {
+            RefusalCode::SecurityMismatch
+        }
+        Some(rustls::Error::AlertReceived(alert)) if alert_code(*alert).is_permanent() => {
+            RefusalCode::ProtocolViolation
+        }
+        Some(rustls::Error::InvalidMessage(_)) => RefusalCode::ProtocolViolation,
         _ => listener_code(error),
     }
 }
@@ -288,7 +335,7 @@ fn listener_code(error: &io::Error) -> RefusalCode {
         }
         Some(rustls::Error::InvalidCertificate(_)) => RefusalCode::CertificateRejected,
         Some(rustls::Error::NoCertificatesPresented) => RefusalCode::CertificateRequired,
-        Some(rustls::Error::NoApplicationProtocol) => RefusalCode::ProtocolMismatch,
+        Some(rustls::Error::NoApplicationProtocol) => RefusalCode::ProtocolViolation,
         Some(_) => RefusalCode::HandshakeFailed,
         // The connection was lost before the end of the handshake.
         None => RefusalCode::Unreachable,
@@ -301,7 +348,7 @@ pub(crate) fn alert_code(alert: AlertDescription) -> RefusalCode {
         AlertDescription::BadCertificate => RefusalCode::BadCertificate,
         AlertDescription::CertificateExpired => RefusalCode::CertificateExpired,
         AlertDescription::DecryptError => RefusalCode::BadSignature,
-        AlertDescription::NoApplicationProtocol => RefusalCode::ProtocolMismatch,
+        AlertDescription::NoApplicationProtocol => RefusalCode::ProtocolViolation,
         AlertDescription::UnknownCA => RefusalCode::UnknownIssuer,
         AlertDescription::UnsupportedCertificate => RefusalCode::WrongUsage,
         AlertDescription::CertificateRequired => RefusalCode::CertificateRequired,
@@ -341,17 +388,17 @@ mod tests {
             ),
             (
                 InvalidMessage::InvalidContentType.into(),
-                RefusalCode::SecurityMismatch,
+                RefusalCode::ProtocolViolation,
                 RefusalCode::HandshakeFailed,
             ),
             (
                 AlertReceived(AlertDescription::UnknownCA),
-                RefusalCode::UnknownIssuer,
+                RefusalCode::ProtocolViolation,
                 RefusalCode::UnknownIssuer,
             ),
             (
                 AlertReceived(AlertDescription::CertificateExpired),
-                RefusalCode::CertificateExpired,
+                RefusalCode::ProtocolViolation,
                 RefusalCode::CertificateExpired,
             ),
             (
@@ -361,7 +408,7 @@ mod tests {
             ),
             (
                 AlertReceived(AlertDescription::CertificateRequired),
-                RefusalCode::CertificateRequired,
+                RefusalCode::ProtocolViolation,
                 RefusalCode::CertificateRequired,
             ),
             (
@@ -371,18 +418,18 @@ mod tests {
             ),
             (
                 AlertReceived(AlertDescription::DecryptError),
-                RefusalCode::BadSignature,
+                RefusalCode::ProtocolViolation,
                 RefusalCode::BadSignature,
             ),
             (
                 AlertReceived(AlertDescription::BadCertificate),
-                RefusalCode::BadCertificate,
+                RefusalCode::ProtocolViolation,
                 RefusalCode::BadCertificate,
             ),
             (
                 AlertReceived(AlertDescription::NoApplicationProtocol),
-                RefusalCode::ProtocolMismatch,
-                RefusalCode::ProtocolMismatch,
+                RefusalCode::ProtocolViolation,
+                RefusalCode::ProtocolViolation,
             ),
             (
                 rustls::Error::DecryptError,

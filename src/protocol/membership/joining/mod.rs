@@ -66,7 +66,7 @@ pub use partition_healing::ADDRESS_BOOK_LEN_MAX;
 use bootstrap::{BootstrapResult, ClusterBootstrap, ContactOutcome, canonical};
 use dry_run::DryRuns;
 use origin::{ClusterOriginTracker, LostMember};
-use partition_healing::{PartitionHealer, RejoinTarget};
+use partition_healing::{BACKOFF_MAX, PartitionHealer, RejoinTarget};
 use progress::{JoinProgress, JoinStage};
 use readiness::Readiness;
 use tls_mode::TlsMismatchTracker;
@@ -367,6 +367,10 @@ impl JoinCoordinator {
                 dialed_back,
                 is_permanent,
             } => {
+                // Another program will hardly give up its address soon.
+                if code == RefusalCode::ProtocolViolation {
+                    self.healer.back_off(context.now, addr, BACKOFF_MAX);
+                }
                 // A node that has a cluster does not need a contact point that is leaving.
                 let is_known = code == RefusalCode::Leaving || self.healer.refuses_again(addr);
                 let is_tls_mismatch =
