@@ -41,6 +41,8 @@ pub enum LinkPurpose {
     Member,
     /// Two members exchange messages and streams of applications. No frame follows the handshake.
     Messages,
+    /// The dialer asks whether it could join. Its id may be that of the listener.
+    DryRun,
 }
 
 impl LinkPurpose {
@@ -52,6 +54,7 @@ impl LinkPurpose {
             Self::DialBack(_) => "dial-back",
             Self::Member => "member",
             Self::Messages => "messages",
+            Self::DryRun => "dry-run",
         }
     }
 }

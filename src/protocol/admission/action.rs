@@ -121,8 +121,7 @@ pub enum AdmissionAction {
         link: LinkId,
         /// The peer.
         peer: PeerInfo,
-        /// The purpose, which is [`LinkPurpose::Join`], [`LinkPurpose::Member`] or
-        /// [`LinkPurpose::Messages`].
+        /// The purpose, which is never [`LinkPurpose::DialBack`].
         purpose: LinkPurpose,
     },
     /// Asks the parent whether to accept a peer that says it is a member. The view must have the

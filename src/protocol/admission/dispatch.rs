@@ -79,7 +79,7 @@ impl Admission {
                     let echo = joiner.check_dial_back(local, links, join, &peer, &theirs)?;
                     links.send_hello(context, link, echo);
                 }
-                LinkPurpose::Join => links.send_hello(context, link, None),
+                LinkPurpose::Join | LinkPurpose::DryRun => links.send_hello(context, link, None),
                 LinkPurpose::Member | LinkPurpose::Messages => {
                     context.actions.push_back(AdmissionAction::AuthorizeMember {
                         link,
@@ -107,7 +107,7 @@ impl Admission {
                 let echo = theirs.echo;
                 acceptor.handle_dial_back(context, links, link, join, &peer, echo)?;
             }
-            LinkOwner::JoinAttempt(_)
+            LinkOwner::JoinAttempt(..)
             | LinkOwner::Member(_)
             | LinkOwner::Messages(_)
             | LinkOwner::OldAddress(..) => {
@@ -149,7 +149,9 @@ impl Admission {
                     let cause = closed.end.code();
                     acceptor.handle_dial_back_closed(context, links, link, join, cause);
                 }
-                LinkOwner::JoinAttempt(join) => self.joiner.handle_closed(context, join, &closed),
+                LinkOwner::JoinAttempt(join, _) => {
+                    self.joiner.handle_closed(context, join, &closed)
+                }
                 LinkOwner::JoinRequest(join) => acceptor.handle_closed(context, links, join),
                 LinkOwner::Member(id) | LinkOwner::Messages(id) => {
                     context.actions.push_back(AdmissionAction::DialFailed {

@@ -13,7 +13,7 @@ use super::link_table::LinkTable;
 use super::local_identity::LocalIdentity;
 use phalanx_gossip::member::Generation;
 use phalanx_gossip::wire::frame::{Frame, Reply, WireKeyring};
-use phalanx_gossip::wire::hello::{Hello, JoinId};
+use phalanx_gossip::wire::hello::{Hello, JoinId, LinkPurpose};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
@@ -84,7 +84,12 @@ impl Joiner {
             });
         }
         let join = context.secrets.join_id();
-        let link = links.dial(context, addr, LinkOwner::JoinAttempt(join));
+        let purpose = if is_dry_run {
+            LinkPurpose::DryRun
+        } else {
+            LinkPurpose::Join
+        };
+        let link = links.dial(context, addr, LinkOwner::JoinAttempt(join, purpose));
         let attempt = JoinAttempt {
             addr,
             link,

@@ -125,8 +125,8 @@ pub(super) enum LinkOwner {
     DialBack(JoinId),
     /// No task, because the parent uses the connection for messages.
     HandedOver,
-    /// This node joins through the peer.
-    JoinAttempt(JoinId),
+    /// This node joins through the peer, or does a dry run of that.
+    JoinAttempt(JoinId, LinkPurpose),
     /// The peer joins through this node.
     JoinRequest(JoinId),
     /// This node dials a member.
@@ -149,9 +149,8 @@ impl LinkOwner {
     /// Returns the purpose if this node dialed the connection.
     pub(super) const fn purpose(&self) -> Option<LinkPurpose> {
         match self {
-            Self::Check { .. } | Self::JoinAttempt(_) | Self::OldAddress(..) => {
-                Some(LinkPurpose::Join)
-            }
+            Self::Check { .. } | Self::OldAddress(..) => Some(LinkPurpose::Join),
+            Self::JoinAttempt(_, purpose) => Some(*purpose),
             Self::DialBack(join) => Some(LinkPurpose::DialBack(*join)),
             Self::Member(_) => Some(LinkPurpose::Member),
             Self::Messages(_) => Some(LinkPurpose::Messages),

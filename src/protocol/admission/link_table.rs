@@ -204,9 +204,16 @@ impl LinkTable {
         }
         let by_us = matches!(end, LinkClosure::Refuse { .. });
         let is_refusal = by_us || matches!(end, LinkClosure::Refused { .. });
-        // It is not a fault if a node dials itself, because its own address can be among its
-        // contact points.
-        if is_refusal && end.code() != RefusalCode::OwnAddress {
+        let is_expected = match (end.code(), handshake.and_then(LinkHandshake::purpose)) {
+            // The address of a node can be among its contact points.
+            (RefusalCode::OwnAddress, _) => true,
+            // A dry run with the settings of a running node dials that node, and so does its
+            // dial-back. If a real join fails in this way, the contact point reports that.
+            (RefusalCode::MemberIdInUse, Some(LinkPurpose::DryRun)) => by_us,
+            (RefusalCode::NotPending, Some(LinkPurpose::DialBack(_))) => true,
+            _ => false,
+        };
+        if is_refusal && !is_expected {
             let refusal = entry.refusal(link, end.code(), None, by_us);
             context.actions.push_back(AdmissionAction::Refused(refusal));
         }
@@ -318,11 +325,15 @@ impl LinkTable {
                 handshake.count_received(&frame)?;
                 return Ok(LinkInputOutcome::Nothing);
             }
-            (frame, LinkOwner::JoinAttempt(join)) => {
+            (frame, LinkOwner::JoinAttempt(join, _)) => {
                 return Ok(LinkInputOutcome::FromContact(*join, frame));
             }
             (frame, task)
-                if task.is_from_non_member() && handshake.purpose() == Some(LinkPurpose::Join) =>
+                if task.is_from_non_member()
+                    && matches!(
+                        handshake.purpose(),
+                        Some(LinkPurpose::Join | LinkPurpose::DryRun)
+                    ) =>
             {
                 return Ok(LinkInputOutcome::FromJoiner(frame));
             }
@@ -365,7 +376,8 @@ impl LinkTable {
                 match self.handshake(link).and_then(LinkHandshake::purpose) {
                     Some(LinkPurpose::Member) => self.hand_to_parent(context, link),
                     Some(LinkPurpose::Messages) => self.hand_over(context, link, None),
-                    Some(LinkPurpose::DialBack(_) | LinkPurpose::Join) | None => {}
+                    Some(LinkPurpose::DialBack(_) | LinkPurpose::Join | LinkPurpose::DryRun)
+                    | None => {}
                 }
             }
             HandshakeStep::Verify(signed_identity) => {

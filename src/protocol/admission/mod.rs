@@ -414,7 +414,7 @@ impl Admission {
                 acceptor.handle_old_address(context, &mut self.links, link, join, &peer);
                 self.handle_closed(now);
             }
-            (LinkOwner::JoinAttempt(join), Ok(())) => {
+            (LinkOwner::JoinAttempt(join, _), Ok(())) => {
                 self.joiner.request(context, &mut self.links, link, join);
             }
             (LinkOwner::Member(_) | LinkOwner::Messages(_), Ok(())) => {
@@ -427,7 +427,7 @@ impl Admission {
     /// Refuses a peer that this node has dialed. If this was an attempt to join through the peer,
     /// the attempt ends as busy, because the peer may be acceptable later.
     pub fn refuse_listener(&mut self, now: Timestamp, link: LinkId, code: RefusalCode) {
-        if let Some(LinkOwner::JoinAttempt(join)) = self.links.task(link) {
+        if let Some(LinkOwner::JoinAttempt(join, _)) = self.links.task(link) {
             let context = &mut self.state.context(now);
             self.joiner.postpone(context, &self.links, *join);
         }

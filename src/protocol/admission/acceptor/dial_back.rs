@@ -169,10 +169,16 @@ impl JoinAcceptor {
         cause: RefusalCode,
     ) {
         if self.stage(join) == Some(PendingJoinStage::DialingBack(link)) {
+            let pending = &self.pending[&join];
+            if pending.has_reached_running_node(Some(cause)) {
+                // Otherwise, a few dry runs would keep the node from joining after a restart.
+                self.dial_limit
+                    .reset(&dial_back_target(&pending.peer, pending.dialed));
+            }
             let refusal = match cause {
                 // The joiner is leaving already.
                 RefusalCode::Leaving => JoinRefusal::new(cause),
-                _ => self.pending[&join].dial_back_refusal(cause),
+                _ => pending.dial_back_refusal(cause),
             };
             self.refuse(context, links, join, refusal);
         }
@@ -204,6 +210,12 @@ impl JoinAcceptor {
 }
 
 impl PendingJoin {
+    /// Returns whether this is a dry run, and a node that knows nothing of it has answered the
+    /// dial-back. That is normal if `phalanx doctor` runs beside the node.
+    pub(super) fn has_reached_running_node(&self, cause: Option<RefusalCode>) -> bool {
+        self.is_dry_run && cause == Some(RefusalCode::NotPending)
+    }
+
     /// Returns the refusal for a joiner that did not answer at the dialed address.
     pub(super) fn dial_back_refusal(&self, cause: RefusalCode) -> JoinRefusal {
         let addr = self.record.addr;

@@ -499,10 +499,12 @@ impl JoinAcceptor {
         };
         context.send_secret(pending.link, reply);
         let link = pending.link.id();
-        let refusal = links.refusal(link, code, cause, true);
-        context
-            .actions
-            .extend(refusal.map(AdmissionAction::Refused));
+        if !pending.has_reached_running_node(cause) {
+            let refusal = links.refusal(link, code, cause, true);
+            context
+                .actions
+                .extend(refusal.map(AdmissionAction::Refused));
+        }
         links.close(context, link, LinkClosure::Bye(code));
     }
 

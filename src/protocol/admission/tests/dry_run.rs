@@ -98,6 +98,32 @@ fn dry_run_join_with_duplicate_id_is_refused() {
     }
 }
 
+#[test]
+fn dry_run_beside_running_node_reports_no_refusal() {
+    for tls in [false, true] {
+        // Dials to the address of the twin reach node 1.
+        let mut world = AdmissionNetwork::new([0, 1, 1].map(|n| options(n, tls)).into());
+        let at = Some(world.nodes[1].addr);
+        let refused = Some((RefusalCode::DialBackFailed, Some(RefusalCode::NotPending)));
+        // These are more than the limit for dials to an address without the joiner.
+        for _ in 0..7 {
+            world.dry_run(2, 0);
+        }
+        assert_eq!(world.outcomes(2), [dry_run_outcome(&world, refused, at); 7]);
+        world.dry_run(2, 1);
+        for (n, by_us) in [(0, true), (0, false), (1, true), (1, false)] {
+            assert_eq!(world.refusals(n, by_us), [], "node {n}");
+        }
+        world.join(2, 0);
+        world.join(2, 1);
+        assert_eq!(world.refusals(0, true), Vec::from_iter(refused));
+        assert_eq!(
+            world.refusals(1, true),
+            [(RefusalCode::MemberIdInUse, None)]
+        );
+    }
+}
+
 /// If a contact point treated a dry run as a join, a node could become a member without wanting to.
 #[test]
 fn dry_run_client_rejects_being_really_admitted() {

@@ -533,7 +533,8 @@ impl MembershipComponents {
         let identities = &self.identities;
         let table = &mut self.peers.table;
         let joining = &mut self.joining;
-        if purpose == LinkPurpose::Join && !joining.should_join(context, table, identities, &peer) {
+        let is_join = matches!(purpose, LinkPurpose::Join | LinkPurpose::DryRun);
+        if is_join && !joining.should_join(context, table, identities, &peer) {
             return context.admission.close(now, link, None);
         }
         let verdict = authorize_listener(context, identities, &peer, purpose);

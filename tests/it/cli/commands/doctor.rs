@@ -264,6 +264,13 @@ fn doctor_works_while_node_is_running() {
         let cluster = pair(&fixture, &security);
         let (found, is_good) = findings(&fixture.variables(1, &security[1], &[0, 1]));
         assert!(is_good, "it is a member: {found:#?}");
+        for code in ["DialBackFailed", "MemberIdInUse", "NotPending"] {
+            assert_eq!(
+                cluster.each_ref().map(|it| it.refusals(code)),
+                [0; 2],
+                "{code}"
+            );
+        }
 
         // No process listens at the address that this node advertises.
         let mut variables = fixture.variables(2, &security[2], &[0, 2]);
