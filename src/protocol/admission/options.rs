@@ -41,7 +41,8 @@ pub enum DialBackPolicy {
     /// node can impersonate another one.
     Off,
     /// The advertised address, but only if its host is the one from which the joiner's connection
-    /// comes.
+    /// comes. An address of the other IP version is dialed after the joiner has answered at that
+    /// host.
     SameHost,
 }
 

@@ -24,6 +24,10 @@ impl JoinAcceptor {
     /// dialed. If the joiner advertises another host, this node dials the allowed one to find the
     /// fault. If the joiner answers there, it advertises a wrong address. If not, its connection
     /// comes through a proxy.
+    ///
+    /// A connection cannot come from an address of the other IP version. So this node dials such an
+    /// address too, after the joiner has answered at its source. That gives an attacker nothing,
+    /// because it could become a member at the source, and name any address then.
     pub(super) fn check_address(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -53,14 +57,18 @@ impl JoinAcceptor {
                 JoinRefusal::dial_back_failed(Some(RefusalCode::Unreachable), addr)
             }
             DialBackPolicy::Any | DialBackPolicy::SameHost => {
-                let pending = self.pending.get_mut(&join);
-                pending.expect("the join is pending").dialed = dialed;
-                self.set_stage(join, PendingJoinStage::Queued);
-                self.queue.push_back(join);
+                self.queue_dial_back(join, dialed);
                 return self.dial_back(context, links);
             }
         };
         self.refuse(context, links, join, refusal);
+    }
+
+    fn queue_dial_back(&mut self, join: JoinId, addr: SocketAddr) {
+        let pending = self.pending.get_mut(&join);
+        pending.expect("the join is pending").dialed = addr;
+        self.set_stage(join, PendingJoinStage::Queued);
+        self.queue.push_back(join);
     }
 
     /// Charges one dial to the amplification limit of a joiner and address. Returns false if the
@@ -150,6 +158,10 @@ impl JoinAcceptor {
         if pending.dialed == advertised {
             links.send_ready(context, link);
             self.admit(context, links, join);
+        } else if pending.dialed.is_ipv4() != advertised.ip().to_canonical().is_ipv4()
+            && self.try_reserve_dial(context.now, join, advertised)
+        {
+            self.queue_dial_back(join, advertised);
         } else {
             let refusal = JoinRefusal::dial_back_failed(None, advertised);
             self.refuse(context, links, join, refusal);

@@ -220,6 +220,36 @@ fn same_host_policy_refuses_other_advertised_host() {
     }
 }
 
+#[test]
+fn same_host_policy_allows_other_ip_version() {
+    let advertised = "[fd00::1]:26502".parse().unwrap();
+    for (is_at_source, is_at_advertised, refusal) in [
+        (true, true, None),
+        (true, false, Some(RefusalCode::DialBackFailed)),
+        (false, true, Some(RefusalCode::AddressMismatch)),
+    ] {
+        let (mut contact, mut joiner) = (options(0, false), options(1, false));
+        contact.dial_back = DialBackPolicy::SameHost;
+        let source = std::mem::replace(&mut joiner.advertised, advertised);
+        let mut world = AdmissionNetwork::new(vec![contact, joiner]);
+        world.nodes[1].addr = source;
+        if !is_at_source {
+            world.diverted.insert(source, 0);
+        }
+        if is_at_advertised {
+            world.diverted.insert(advertised, 1);
+        }
+        world.join(1, 0);
+        match (&world.outcomes(1)[..], refusal) {
+            ([JoinOutcome::Joined], None) => {}
+            ([JoinOutcome::Refused { code, .. }], Some(expected)) => assert_eq!(*code, expected),
+            unexpected => panic!("{unexpected:?}"),
+        }
+        let dials = world.nodes[0].admission.links.dialed();
+        assert_eq!(dials, 1 + u64::from(is_at_source));
+    }
+}
+
 /// The connection comes from a proxy, or from a sidecar on the host of the contact point. The
 /// joiner is on another host.
 #[test]
