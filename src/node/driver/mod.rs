@@ -217,7 +217,7 @@ impl Driver {
             listener,
             dial_config.security.subscribe(),
             dial_config.handshake_timeout,
-            address.empty_connections(),
+            address.self_dial(),
             result_sender.clone(),
         ));
         if let Some(quic) = &dial_config.quic {

@@ -10,8 +10,9 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use super::address::SelfDial;
 use crate::error::ReloadError;
-use crate::runtime::traits::NodeRuntime;
+use crate::runtime::traits::{BoxedTcpStream, NodeRuntime};
 use crate::state::command::ReloadReplySender;
 use crate::transport::handshake::{self, DialTarget, SecuredStream};
 use crate::transport::messages::ChannelClosed;
@@ -113,7 +114,7 @@ pub(crate) async fn accept(
     listener: ClusterListener,
     security: watch::Receiver<TransportSecurity>,
     handshake_timeout: Duration,
-    empty_connections: watch::Sender<()>,
+    self_dial: SelfDial,
     results: mpsc::Sender<TaskResult>,
 ) {
     let mut handshakes = JoinSet::new();
@@ -132,9 +133,14 @@ pub(crate) async fn accept(
                 };
                 let AcceptedTcp { stream, peer, permit } = accepted;
                 let (security, results) = (security.borrow().clone(), results.clone());
-                let empty_connections = empty_connections.clone();
+                let self_dial = self_dial.clone();
                 handshakes.spawn(async move {
-                    let secure = |stream| handshake::accept(stream, &security, handshake_timeout);
+                    let secure = |stream: BoxedTcpStream| async {
+                        if self_dial.receive(&*stream).await {
+                            return Err(None);
+                        }
+                        handshake::accept(stream, &security, handshake_timeout).await
+                    };
                     let first_byte_timeout = handshake_timeout.min(FIRST_BYTE_TIMEOUT);
                     let error = match permit.run_handshake(stream, first_byte_timeout, secure).await {
                         Ok(Ok(secured)) => {
@@ -142,7 +148,7 @@ pub(crate) async fn accept(
                             let _ = results.send(accepted).await;
                             return;
                         }
-                        Ok(Err(None)) => return empty_connections.send_replace(()),
+                        Ok(Err(None)) => return,
                         Ok(Err(Some(error))) => error,
                         Err(code) => code.into(),
                     };

@@ -156,6 +156,20 @@ fn pods_outlast_stale_and_missing_answers() {
     }
 }
 
+/// Each node tests the address of the other, at the same time.
+#[test]
+fn pods_outlast_swapped_answers() {
+    for_each_site(async |site| {
+        site.set_dns("n1", PRIVATE[1]);
+        site.set_dns("n2", PRIVATE[0]);
+        let start = |id| site.start(id, Some(id), &NAMES);
+        let nodes = tokio::try_join!(start("n1"), start("n2"))?.into();
+        wait_until_whole(&nodes, PRIVATE).await?;
+        assert_stays_whole(&nodes, PRIVATE, LONG_FAULT).await;
+        Ok(())
+    });
+}
+
 #[test]
 fn node_returns_to_regained_private_address() {
     for (member, gap) in [(0, 7), (1, 7), (1, 40)] {

@@ -8,19 +8,20 @@
 //! |---|---|
 //! | `rule` | the facts, and the pure function that chooses the address |
 //! | `routes` | the addresses that the routes and interfaces of the host offer |
+//! | `self_dial` | the test whether an address of another host leads to this node |
 
 mod routes;
 mod rule;
+mod self_dial;
 
-use std::future::pending;
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::sync::{mpsc, watch};
-use tokio::time::{sleep, timeout};
+use tokio::sync::mpsc;
+use tokio::time::sleep;
 
 use super::tasks::TaskResult;
 use crate::config::NodeConfig;
@@ -33,15 +34,12 @@ use phalanx_protocol::membership::{AddressStatus, ContactPoint};
 use phalanx_time::Timestamp;
 pub(crate) use rule::Rule;
 use rule::{Choice, Facts, Peers, choose};
+pub(crate) use self_dial::SelfDial;
 
 /// The interval between checks while the address is unverified.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between checks otherwise.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// The timeout of all connections to the node's own advertised address.
-const SELF_DIAL_TIMEOUT: Duration = Duration::from_secs(1);
-/// The number of these connections that must arrive. A TCP probe can look like one of them.
-const SELF_DIALS: usize = 3;
 /// The maximum number of members whose routes a check looks up.
 const MEMBERS_MAX: usize = 8;
 
@@ -110,8 +108,7 @@ pub(crate) struct AddressWatcher {
     datagrams: u64,
     lookups: Lookups,
     log: ProblemLog,
-    /// Changes whenever the listener gets a connection without data, such as a self-dial.
-    empty_connections: watch::Sender<()>,
+    self_dial: SelfDial,
 }
 
 impl AddressWatcher {
@@ -126,6 +123,7 @@ impl AddressWatcher {
         let host = config.advertised_host.as_ref().unwrap_or(&config.bind_host);
         let mut watcher = Self {
             started_at: clock.now(),
+            self_dial: SelfDial::new(&config.member_id, clock.now()),
             clock,
             bound: bound.ip(),
             bind_name: Some(config.bind_host.clone()).filter(is_name),
@@ -137,7 +135,6 @@ impl AddressWatcher {
             datagrams: 0,
             lookups: Lookups::default(),
             log: ProblemLog::default(),
-            empty_connections: watch::Sender::new(()),
         };
         watcher.resolve_name().await;
         let first = watcher
@@ -239,7 +236,12 @@ impl AddressWatcher {
                 .next()
                 .filter(|ip| Some(*ip) != forward);
             for ip in [forward, answer].into_iter().flatten() {
-                if self.reaches_itself(ip, idle_listener).await {
+                let addr = SocketAddr::new(ip, self.port);
+                let self_dial = &self.self_dial;
+                if self_dial
+                    .arrives(&*runtime, addr, self.bound, idle_listener)
+                    .await
+                {
                     self.lookups.forwarded.push(ip);
                 }
             }
@@ -289,9 +291,9 @@ impl AddressWatcher {
         SocketAddr::new(self.choice().ip, self.port)
     }
 
-    /// Returns the sender with which the listener reports each connection without data.
-    pub(crate) fn empty_connections(&self) -> watch::Sender<()> {
-        self.empty_connections.clone()
+    /// Returns the end of the self-dials that the listener needs.
+    pub(crate) fn self_dial(&self) -> SelfDial {
+        self.self_dial.clone()
     }
 
     /// Combines the lookups so far with the present interfaces and routes.
@@ -338,34 +340,6 @@ impl AddressWatcher {
             is_accepted: cluster.is_accepted,
             refused: cluster.dials.refused,
             is_starting: self.clock.now() < self.started_at + DNS_GRACE_PERIOD,
-        }
-    }
-
-    /// Returns whether connections to an address arrive at this node. A port forward usually works
-    /// from the inside too. A previous address is dead, or belongs to another pod.
-    async fn reaches_itself(&self, ip: IpAddr, idle_listener: Option<&ClusterListener>) -> bool {
-        let addr = SocketAddr::new(ip, self.port);
-        let self_dials = async {
-            for _ in 0..SELF_DIALS {
-                let mut arrivals = self.empty_connections.subscribe();
-                drop(self.clock.runtime.connect(addr, self.bound).await.ok()?);
-                arrivals.changed().await.ok()?;
-            }
-            Some(())
-        };
-        // At the start, no task accepts connections. A peer that dials in this moment tries again.
-        let accept = async {
-            while let Some(listener) = idle_listener
-                && listener.accept().await.is_ok()
-            {
-                self.empty_connections.send_replace(());
-            }
-            pending().await
-        };
-        tokio::select! {
-            biased;
-            arrived = timeout(SELF_DIAL_TIMEOUT, self_dials) => arrived == Ok(Some(())),
-            never = accept => never,
         }
     }
 
