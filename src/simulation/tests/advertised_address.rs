@@ -282,6 +282,20 @@ fn virtual_ip_is_never_advertised() {
 }
 
 #[test]
+fn virtual_ip_of_other_network_gives_way() {
+    let shared = "10.200.0.100";
+    for_each_site(async |site| {
+        site.network.add_address("n1", ip(shared));
+        let nodes = site.start_pair(false, &[shared]).await?;
+        wait_until_whole(&nodes, PRIVATE).await?;
+        site.network.remove_address("n1", ip(shared));
+        site.network.add_address("n2", ip(shared));
+        assert_stays_whole(&nodes, PRIVATE, secs(20)).await;
+        Ok(())
+    });
+}
+
+#[test]
 fn forwarded_address_follows_only_true_answers() {
     // The contact point of a plaintext node refuses a forwarded address by default.
     for has_hairpin in [true, false] {

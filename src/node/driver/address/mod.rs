@@ -119,11 +119,12 @@ impl AddressWatcher {
         bound: SocketAddr,
         clock: NodeClock,
     ) -> Result<Self, StartError> {
+        let id = config.id.as_ref().expect("the start has chosen an id");
         let is_name = |host: &String| host.parse::<IpAddr>().is_err();
         let host = config.advertised_host.as_ref().unwrap_or(&config.bind_host);
         let mut watcher = Self {
             started_at: clock.now(),
-            self_dial: SelfDial::new(&config.member_id, clock.now()),
+            self_dial: SelfDial::new(id, clock.now()),
             clock,
             bound: bound.ip(),
             bind_name: Some(config.bind_host.clone()).filter(is_name),
@@ -307,8 +308,10 @@ impl AddressWatcher {
         local.extend(self.choice.map(|it| it.ip));
         local.extend(Some(self.bound).filter(|ip| !ip.is_unspecified()));
         local.retain(|ip| runtime.is_local_ip(*ip).unwrap_or(*ip == self.bound));
-        let responder = cluster.dials.responder;
-        let responder = responder.filter(|ip| lookups.contacts.contains(ip));
+        // Only the routes to members can tell a virtual IP from the end of a tunnel.
+        let mut contacts = lookups.contacts.clone();
+        contacts.retain(|ip| cluster.members.is_empty() || !routes::is_isolated(runtime, *ip));
+        let responder = cluster.dials.responder.filter(|ip| contacts.contains(ip));
         let peers: Vec<_> = cluster.members.iter().copied().chain(responder).collect();
         let towards = |targets: &[IpAddr]| routes::towards(runtime, self.bound, targets);
         Facts {
@@ -316,7 +319,7 @@ impl AddressWatcher {
             literal: self.literal,
             forwarded: lookups.forwarded.clone(),
             peer_routes: towards(&peers),
-            contact_routes: towards(&lookups.contacts),
+            contact_routes: towards(&contacts),
             answer_route: towards(answers.get(..1).unwrap_or_default()).pop(),
             default: Some(self.bound)
                 .filter(|ip| local.contains(ip))

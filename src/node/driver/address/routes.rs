@@ -25,12 +25,24 @@ pub(super) fn towards(runtime: &dyn NodeRuntime, bound: IpAddr, targets: &[IpAdd
     usable_addrs(bound, sources)
 }
 
+/// Returns whether this host has the address, but no route into its network. It is a virtual IP
+/// that a router announces, or the end of a tunnel with a route for each peer.
+pub(super) fn is_isolated(runtime: &dyn NodeRuntime, ip: IpAddr) -> bool {
+    is_local(runtime, ip) && neighbour_source(runtime, ip).is_none()
+}
+
 /// Returns the address from which packets to `target` leave. If this host has the target, it may be
 /// a virtual IP that moves to another host later. So the route to a neighbour decides then.
 fn source(runtime: &dyn NodeRuntime, target: IpAddr) -> Option<IpAddr> {
-    if !is_local(runtime, target) {
-        return runtime.source_ip(target);
+    if is_local(runtime, target) {
+        neighbour_source(runtime, target).or(Some(target))
+    } else {
+        runtime.source_ip(target)
     }
+}
+
+/// Returns the address in the network of `target` from which packets to its neighbours leave.
+fn neighbour_source(runtime: &dyn NodeRuntime, target: IpAddr) -> Option<IpAddr> {
     // One neighbour can be a broadcast address, or belong to this host too.
     let neighbours = [1_u8, 2, 3].map(|bits| match target {
         IpAddr::V4(ip) => Ipv4Addr::from_bits(ip.to_bits() ^ u32::from(bits)).into(),
@@ -38,9 +50,7 @@ fn source(runtime: &dyn NodeRuntime, target: IpAddr) -> Option<IpAddr> {
     });
     let mut others = neighbours.into_iter().filter(|ip| !is_local(runtime, *ip));
     let source = others.find_map(|ip| runtime.source_ip(ip));
-    source
-        .filter(|ip| shares_prefix(*ip, target, NETWORK))
-        .or(Some(target))
+    source.filter(|ip| shares_prefix(*ip, target, NETWORK))
 }
 
 /// Returns the address of the machine's name, or else that of the default route, or else that of
