@@ -246,6 +246,26 @@ fn new_contact_points_decide_address() {
 }
 
 #[test]
+fn refusal_by_new_answer_ends_readiness() {
+    for_each_site(async |site| {
+        let mut other = site.network.node("n2").config()?;
+        other.security.take_if(|_| !site.has_tls);
+        other.cluster = "other".to_owned();
+        let _other = Node::start(other).await?;
+        site.set_dns("peers", PRIVATE[0]);
+        let node = site.start("n1", None, &["peers"]).await?;
+        node.joined().await?;
+        for (answer, is_ready) in [(&PRIVATE[..], false), (&PRIVATE[..1], true)] {
+            let answer: Vec<_> = answer.iter().copied().map(ip).collect();
+            site.network.set_dns("peers", Some(&answer));
+            sleep(secs(20)).await;
+            assert_eq!(node.is_ready(), is_ready, "{answer:?}");
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn first_node_follows_network_of_joiner() {
     for_each_site(async |site| {
         site.network.add_address("n1", ip(PUBLIC[0]));

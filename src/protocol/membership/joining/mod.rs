@@ -385,6 +385,10 @@ impl JoinCoordinator {
                         correlation,
                     });
                 }
+                // The rounds have ended if a name had only the address of this node at first.
+                if is_contact && self.is_ready() {
+                    self.resume_if_alone(context, local);
+                }
                 let may_change_address =
                     dialed_back.is_some() && self.address_status != AddressStatus::Known;
                 ContactOutcome::Refused {
