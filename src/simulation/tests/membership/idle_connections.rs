@@ -16,8 +16,10 @@ const MEMBERS: u32 = 150;
 const ABOVE_MONITORED: u32 = MONITORED as u32 + 6;
 /// The number of connections that a node keeps to detect crashes.
 const MONITORED: usize = 64;
-/// The time in which all nodes open these connections.
-const SETTLE_TIME: Duration = secs(40);
+/// The most connections that a node keeps at rest.
+const IDLE_MAX: usize = 70;
+/// The time in which all nodes open these connections, and a contact point closes its surplus.
+const SETTLE_TIME: Duration = secs(60);
 
 fn membership(network: &Network, node: NodeId) -> &Membership {
     network.membership(node).unwrap()
@@ -50,7 +52,7 @@ fn assert_keeps_connections(network: &mut Network, nodes: &[NodeId]) {
         let (segments, syncs) = counters(network, *node);
         assert_eq!(segments, segments_before, "{node:?} has had handshakes");
         assert!(syncs - syncs_before >= u64::from(SYNCS - 1), "{node:?}");
-        assert!(dialed(network, *node) <= MONITORED, "{node:?}");
+        assert!(dialed(network, *node) <= IDLE_MAX, "{node:?}");
         assert!(links(node) >= MONITORED.min(nodes.len() - 1), "{node:?}");
     }
 }
@@ -106,7 +108,7 @@ fn link_counts_after_concurrent_start(count: u32, udp: bool) -> Vec<usize> {
     };
     let nodes: Vec<_> = (0..count).map(add).collect();
     network.start_all();
-    network.run_for(SETTLE_TIME * 3).unwrap();
+    network.run_for(SETTLE_TIME * 2).unwrap();
     let counts = link_counts(&network, &nodes);
     println!("{counts:?}");
     counts
@@ -172,7 +174,7 @@ fn member_at_connection_limit_is_not_redialed() {
     let (mut network, nodes) = cluster(140, 1, trust, |_| {});
     network.run_for(secs(90)).unwrap();
     let popular = nodes[1];
-    assert!(membership(&network, popular).stats().links > 120);
+    assert!(membership(&network, popular).stats().links >= MONITORED);
     let segments = |network: &Network| network.traffic(popular).sent(PacketKind::Control).packets;
     network.run_for(secs(240)).unwrap();
     let before = segments(&network);
