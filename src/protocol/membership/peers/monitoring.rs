@@ -1,9 +1,9 @@
 //! The idle connections that a node keeps, to detect when the processes of members end.
 //!
 //! A node dials until it has [`MONITORED_MAX`] connections, and counts those that others have
-//! dialed too. Requests may dial more. The node closes these when they are idle, but only until it
-//! has as many dialed connections as it may need itself. So closing a connection never makes this
-//! node dial again, and a cluster at rest ends up with a fixed set of connections.
+//! dialed too. Joins, requests and the dials of others add more. The node closes these when they
+//! are idle, until it has [`IDLE_MAX`]. The other end may then dial another member, which probably
+//! has room between the two limits. So a cluster at rest ends up with a fixed set of connections.
 //!
 //! Two members share one connection, unless the cluster has at most [`SPARE_MEMBERS_MAX`] members.
 
@@ -19,6 +19,9 @@ use phalanx_gossip::swim::{Member, Swim};
 
 /// The number of members with which this node keeps an idle connection.
 const MONITORED_MAX: usize = 64;
+/// The most connections that stay open while they are idle. It is above [`MONITORED_MAX`], because
+/// otherwise each dial would make a member close a connection, and its peer dial again.
+const IDLE_MAX: usize = 70;
 /// The most members of a cluster in which two members keep a second, spare connection. If a process
 /// stalls and is then killed, its kernel resets the connections with unread data, which proves
 /// nothing. That concerns most members of a small cluster, but only a few of a larger one.
@@ -110,21 +113,21 @@ impl PeerTable {
         pairs.map(|pair| pair[0].2).collect()
     }
 
-    /// Returns the least needed connection if this node has dialed too many. Connections that
-    /// replace datagrams do not count, because the next probe would dial again.
+    /// Returns the least needed connection if this node has too many. Connections that replace
+    /// datagrams do not count, because the next probe would dial again.
     fn over_limit(&self, context: &MembershipContext<'_>) -> Option<LinkId> {
         let swim = &*context.swim;
-        let dialed = || self.members().filter(|(link, _)| link.is_dialed());
-        if swim.view().validated_len() <= MONITORED_MAX || dialed().count() <= MONITORED_MAX {
+        if swim.view().validated_len() <= IDLE_MAX || self.members().count() <= IDLE_MAX {
             return None;
         }
         let gets_datagrams =
             |member: &Member| uses_udp(context, member) && !member.is_udp_unreachable();
-        let links: Vec<_> = dialed()
+        let links: Vec<_> = self
+            .members()
             .filter(|(_, peer)| swim.member(peer.as_str()).is_some_and(gets_datagrams))
             .map(|(link, _)| link)
             .collect();
-        if links.len() <= MONITORED_MAX {
+        if links.len() <= IDLE_MAX {
             return None;
         }
         self.least_needed(swim, links)

@@ -186,7 +186,7 @@ impl PeerTable {
                     return None;
                 };
                 let group_size = groups.get(&swim.key_group(open.peer.as_str()));
-                Some((Reverse(group_size), last_used, link))
+                Some((Reverse(group_size), last_used.max(open.received_at), link))
             })
             .min()
             .map(|(.., link)| link)

@@ -52,7 +52,7 @@ fn assert_keeps_connections(network: &mut Network, nodes: &[NodeId]) {
         let (segments, syncs) = counters(network, *node);
         assert_eq!(segments, segments_before, "{node:?} has had handshakes");
         assert!(syncs - syncs_before >= u64::from(SYNCS - 1), "{node:?}");
-        assert!(dialed(network, *node) <= IDLE_MAX, "{node:?}");
+        assert!(links(node) <= IDLE_MAX, "{node:?} has {}", links(node));
         assert!(links(node) >= MONITORED.min(nodes.len() - 1), "{node:?}");
     }
 }
@@ -126,7 +126,7 @@ fn members_of_large_cluster_keep_few_connections() {
         assert_eq!(link_counts_after_concurrent_start(50, udp), [49; 50]);
     }
     let counts = link_counts_after_concurrent_start(MEMBERS, true);
-    assert!(counts.iter().sum::<usize>() <= 70 * counts.len());
+    assert!(counts.iter().all(|it| (MONITORED..=IDLE_MAX).contains(it)));
 }
 
 #[test]
@@ -191,7 +191,7 @@ fn surplus_connections_close_when_idle() {
         network.command(busy, |core, now| ByzantineNode::new(core, now).sync(&with));
     }
     network.run_for(secs(1)).unwrap();
-    assert!(dialed(&network, busy) > MONITORED);
+    assert!(dialed(&network, busy) > IDLE_MAX);
     // A node closes at most two connections with each probe.
     network.run_for(secs(60)).unwrap();
     assert_keeps_connections(&mut network, &nodes);
