@@ -1,6 +1,8 @@
 //! The messages of the handshake, [`Hello`] and [`SignedIdentity`], and the statements that the two
 //! ends sign.
 
+use std::net::SocketAddr;
+
 use bincode::{BorrowDecode, Encode};
 
 use super::codec::{self, DecodeError};
@@ -41,8 +43,9 @@ pub enum LinkPurpose {
     Member,
     /// Two members exchange messages and streams of applications. No frame follows the handshake.
     Messages,
-    /// The dialer asks whether it could join. Its id may be that of the listener.
-    DryRun,
+    /// The dialer asks whether it could join with this advertised address. If that and its id are
+    /// the listener's, it tests the settings of the listener itself.
+    DryRun(SocketAddr),
 }
 
 impl LinkPurpose {
@@ -54,7 +57,7 @@ impl LinkPurpose {
             Self::DialBack(_) => "dial-back",
             Self::Member => "member",
             Self::Messages => "messages",
-            Self::DryRun => "dry-run",
+            Self::DryRun(_) => "dry-run",
         }
     }
 }

@@ -79,7 +79,7 @@ impl Admission {
                     let echo = joiner.check_dial_back(local, links, join, &peer, &theirs)?;
                     links.send_hello(context, link, echo);
                 }
-                LinkPurpose::Join | LinkPurpose::DryRun => links.send_hello(context, link, None),
+                LinkPurpose::Join | LinkPurpose::DryRun(_) => links.send_hello(context, link, None),
                 LinkPurpose::Member | LinkPurpose::Messages => {
                     context.actions.push_back(AdmissionAction::AuthorizeMember {
                         link,

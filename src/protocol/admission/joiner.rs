@@ -85,7 +85,7 @@ impl Joiner {
         }
         let join = context.secrets.join_id();
         let purpose = if is_dry_run {
-            LinkPurpose::DryRun
+            LinkPurpose::DryRun(context.local.options().advertised)
         } else {
             LinkPurpose::Join
         };

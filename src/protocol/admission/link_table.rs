@@ -209,7 +209,9 @@ impl LinkTable {
             (RefusalCode::OwnAddress, _) => true,
             // A dry run with the settings of a running node dials that node, and so does its
             // dial-back. If a real join fails in this way, the contact point reports that.
-            (RefusalCode::MemberIdInUse, Some(LinkPurpose::DryRun)) => by_us,
+            (RefusalCode::MemberIdInUse, Some(LinkPurpose::DryRun(addr))) => {
+                by_us && addr == context.local.options().advertised
+            }
             (RefusalCode::NotPending, Some(LinkPurpose::DialBack(_))) => true,
             _ => false,
         };
@@ -332,7 +334,7 @@ impl LinkTable {
                 if task.is_from_non_member()
                     && matches!(
                         handshake.purpose(),
-                        Some(LinkPurpose::Join | LinkPurpose::DryRun)
+                        Some(LinkPurpose::Join | LinkPurpose::DryRun(_))
                     ) =>
             {
                 return Ok(LinkInputOutcome::FromJoiner(frame));
@@ -376,7 +378,7 @@ impl LinkTable {
                 match self.handshake(link).and_then(LinkHandshake::purpose) {
                     Some(LinkPurpose::Member) => self.hand_to_parent(context, link),
                     Some(LinkPurpose::Messages) => self.hand_over(context, link, None),
-                    Some(LinkPurpose::DialBack(_) | LinkPurpose::Join | LinkPurpose::DryRun)
+                    Some(LinkPurpose::DialBack(_) | LinkPurpose::Join | LinkPurpose::DryRun(_))
                     | None => {}
                 }
             }

@@ -533,7 +533,7 @@ impl MembershipComponents {
         let identities = &self.identities;
         let table = &mut self.peers.table;
         let joining = &mut self.joining;
-        let is_join = matches!(purpose, LinkPurpose::Join | LinkPurpose::DryRun);
+        let is_join = matches!(purpose, LinkPurpose::Join | LinkPurpose::DryRun(_));
         if is_join && !joining.should_join(context, table, identities, &peer) {
             return context.admission.close(now, link, None);
         }
