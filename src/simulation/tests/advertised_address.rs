@@ -251,6 +251,7 @@ fn refusal_by_new_answer_ends_readiness() {
         let mut other = site.network.node("n2").config()?;
         other.security.take_if(|_| !site.has_tls);
         other.cluster = "other".to_owned();
+        other.contact_points.clear();
         let _other = Node::start(other).await?;
         site.set_dns("peers", PRIVATE[0]);
         let node = site.start("n1", None, &["peers"]).await?;

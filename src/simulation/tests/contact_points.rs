@@ -85,6 +85,7 @@ fn is_ready(network: &Network, node: NodeId) -> bool {
 #[test]
 fn refused_node_is_not_ready() {
     let (mut network, nodes) = unjoined(Some("other"));
+    network.take_events(nodes[0]);
     let mut expect = |change: &dyn Fn(&mut Network), expected, step| {
         change(&mut network);
         network.run_for(secs(15)).unwrap();
@@ -98,8 +99,8 @@ fn refused_node_is_not_ready() {
     expect(&|it| it.start(nodes[1]), true, "one accepts");
     expect(&|it| it.crash(nodes[1]), false, "the member has died");
     let events = network.take_events(nodes[0]);
-    let reports = events.iter().filter(|(_, event)| *event == Event::Ready);
-    assert_eq!(reports.count(), 1);
+    let is_reported_again = events.iter().any(|(_, event)| *event == Event::Ready);
+    assert!(!events.is_empty() && !is_reported_again, "{events:?}");
 }
 
 /// An orchestrator may replace a node only while all nodes are ready.
