@@ -275,8 +275,9 @@ async fn tls_dialer_detects_plaintext_listener_by_alert() {
     );
 }
 
+/// A plaintext node reads the first byte before it sends anything, and answers with its alert.
 #[tokio::test]
-async fn tls_dialer_detects_plaintext_listener_by_frame() {
+async fn frame_after_client_hello_is_protocol_violation() {
     let (listener, _udp) = bind("127.0.0.1:0").unwrap();
     let addr = listener.local_addr().unwrap();
     let security = TransportSecurity::tls();
@@ -292,7 +293,7 @@ async fn tls_dialer_detects_plaintext_listener_by_frame() {
         .await
         .unwrap();
     let error = with_timeout(dialed).await.unwrap().err().unwrap();
-    assert_eq!(error.code, RefusalCode::SecurityMismatch);
+    assert_eq!(error.code, RefusalCode::ProtocolViolation);
 }
 
 #[tokio::test]
