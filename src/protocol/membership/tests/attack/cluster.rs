@@ -14,6 +14,7 @@ use crate::membership::tests::NOW;
 use crate::membership::*;
 use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, FrameHeader, PAGE_LEN_MAX, Request};
 use phalanx_gossip::wire::hello::ConnectionSide;
+use phalanx_gossip::wire::update::RECORD_LEN_MAX;
 use phalanx_test_support::TestCertificate;
 use phalanx_trust::{IdentitySignature, PeerClaims, TlsContext, TlsPem};
 
@@ -26,8 +27,8 @@ pub(super) const JOINER: usize = 2;
 /// The maximum number of bytes in a frame of an honest node: a page, and the fields around its
 /// entries.
 const SENT_LEN_MAX: usize = PAGE_LEN_MAX + 64;
-/// An upper limit for the length of one member in a page.
-const ENTRY_LEN_MAX: usize = 256;
+/// An upper limit for the length of one member in a page: the record, its length and an accusation.
+const ENTRY_LEN_MAX: usize = RECORD_LEN_MAX + 5;
 
 /// Returns the frames to send instead of a frame of the attacker, or `None` to let it pass.
 pub(super) type FrameReplacer = Box<dyn FnMut(&Frame) -> Option<Vec<Frame>>>;
