@@ -252,7 +252,8 @@ impl UpdateHandler<'_> {
             return ControlFlow::Break(Some(page_entry(self.members.member(index))));
         }
         if !current.state.is_live() && remote.state == MemberState::Dead {
-            if remote.supersedes(&current) {
+            // Nothing could supersede the last generation, and the caller has not verified it.
+            if remote.supersedes(&current) && !record.generation.is_max() {
                 self.members.replace_dead_record(self.now, index, record);
             }
             return ControlFlow::Break(None);

@@ -278,3 +278,13 @@ fn periodic_sync_dials_only_while_view_changes() {
         assert_eq!(uses_connection, is_stable);
     }
 }
+
+#[test]
+fn tombstone_ignores_entry_of_last_generation() {
+    let mut swim = named("me", &[record("a", 1, 0), record("b", 1, 0)]);
+    declare_dead(&mut swim, "a");
+    let last = record("a", Generation::MAX.get(), 0);
+    let dead = entry(&last, Some(WireAccusationKind::Dead));
+    swim.merge(START, &id("b"), &dead).unwrap();
+    assert_eq!(*swim.member("a").unwrap().record(), record("a", 1, 0));
+}

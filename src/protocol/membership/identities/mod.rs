@@ -44,7 +44,7 @@ use crate::admission::{LinkId, VerifiedIdentity};
 use crate::crypto;
 use phalanx_gossip::member::{Generation, IdentityDigest, MemberId};
 use phalanx_gossip::swim::GossipBodyError;
-use phalanx_gossip::wire::frame::{Reply, SyncPageEntry};
+use phalanx_gossip::wire::frame::{Reply, SyncPageEntry, WireAccusationKind};
 use phalanx_gossip::wire::hello::SignedIdentity;
 use phalanx_gossip::wire::message::GossipBody;
 use phalanx_gossip::wire::update::{RecordRef, UpdateRef, decode_record, record_statement};
@@ -313,7 +313,9 @@ impl IdentityVerifier {
             return context.swim.merge(now, &from, &entry).ok();
         }
         let record = decode_record(&entry.record).ok()?;
-        let is_gone = entry.accusation.is_some() && context.swim.member(record.id).is_none();
+        // An unknown member that is dead is not stored. One that is only suspect becomes a member.
+        let is_gone = entry.accusation == Some(WireAccusationKind::Dead)
+            && context.swim.member(record.id).is_none();
         let is_own = record.id == context.options.local.id.as_str();
         let is_newer = context.swim.view().is_newer(record.id, &record.version());
         if !is_newer || is_gone && !is_own {

@@ -28,7 +28,9 @@ use frames::{
     HASHES_MAX, attack_with_datagrams, attack_with_frame, digest_frames, examples, forge, request,
 };
 use phalanx_gossip::swim::MEMBERS_MAX;
-use phalanx_gossip::wire::frame::{DigestEntry, Frame, Reply, Request, SyncPageEntry};
+use phalanx_gossip::wire::frame::{
+    DigestEntry, Frame, Reply, Request, SyncPageEntry, WireAccusationKind,
+};
 use phalanx_gossip::wire::hash::id_hash;
 use phalanx_gossip::wire::message::MessageKind;
 use phalanx_test_support::seeds;
@@ -208,6 +210,20 @@ fn duplicate_sync_digest_entries_get_one_reply() {
         };
         vec![outdated; MEMBERS_MAX]
     }));
+}
+
+#[test]
+fn unsigned_record_in_page_adds_no_member() {
+    use WireAccusationKind::{Dead, Suspect};
+    let mut cluster = AttackCluster::new(true);
+    let mut values = BoundaryValues::new(&cluster, 0, 0);
+    let before = cluster.nodes[VICTIM].members().count();
+    for accusation in [None, Some(Suspect), Some(Dead)] {
+        let record = values.sybil_record();
+        cluster.send(pages(vec![SyncPageEntry { record, accusation }]));
+        let members = cluster.nodes[VICTIM].members().count();
+        assert_eq!(members, before, "{accusation:?}");
+    }
 }
 
 #[test]
