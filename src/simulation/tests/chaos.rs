@@ -236,7 +236,12 @@ fn requests_avoid_stalled_quic_connection() {
             while round_trip(&node, "n2").await.is_none() {}
             // The first attempt was at 4 s. A dial over TCP starts beside the slow one over QUIC.
             assert!(network.elapsed() < secs(7), "{:?}", network.elapsed());
-            assert_eq!(node.quic_fallbacks(), 1);
+            sleep(secs(3)).await;
+            assert_eq!(
+                node.quic_fallbacks(),
+                1,
+                "the QUIC handshake has failed by now"
+            );
         };
         tokio::join!(biased; chaos.run(program), observe).0?;
         Ok(())

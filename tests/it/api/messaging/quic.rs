@@ -25,7 +25,7 @@ use tokio::sync::mpsc;
 use super::echo;
 use super::failures::{NullHandler, self_signed_context};
 use super::fixture::{
-    NodeFixture, TIMEOUT, assert_carries, send_request, wait_converged, with_timeout,
+    NodeFixture, TIMEOUT, assert_carries, send_request, until, wait_converged, with_timeout,
 };
 use crate::support::node_tests;
 use phalanx_node::AdminHandle;
@@ -133,14 +133,15 @@ async fn blocked_udp_falls_back_to_tcp(fixture: NodeFixture) {
     wait_converged(&[&one, &two]).await;
     assert!(two.quic_port().is_some());
     let _echo = [&one, &two].map(|node| node.messenger().handle("echo", echo));
+    // A hedged dial over TCP serves the first request. The first dial gives up QUIC later.
+    assert_eq!(send_request(&one, "2", "echo", "x").await.unwrap(), "x");
+    let has_both = || message_transports(&one) == [Transport::Tcp; 2];
+    until(has_both).await;
     for n in 1..=3 {
         assert_eq!(send_request(&one, "2", "echo", "x").await.unwrap(), "x");
-        assert_eq!(message_transports(&one), [Transport::Tcp], "message {n}");
-        assert_eq!(
-            AdminHandle::new(&one).stats().quic_fallbacks,
-            1,
-            "one connection, one warning"
-        );
+        assert!(has_both(), "message {n}");
+        let fallbacks = AdminHandle::new(&one).stats().quic_fallbacks;
+        assert_eq!(fallbacks, 1, "one attempt with QUIC, one warning");
     }
 }
 
