@@ -242,7 +242,7 @@ pub mod tls {
     #[doc(inline)]
     pub use phalanx_node::ReloadOutcome;
     #[doc(inline)]
-    pub use phalanx_node::transport::tls::session::TlsSession;
+    pub use phalanx_node::transport::tls::parameters::TlsParameters;
     #[doc(inline)]
     pub use phalanx_trust::{
         CertSource, ClientAuth, Fingerprint, HostnameVerification, IdentityRuleKind, InlinePem,

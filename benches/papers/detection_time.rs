@@ -14,7 +14,7 @@ use std::time::Duration;
 use phalanx_gossip::member::MemberState;
 use phalanx_simulation::{
     FaultEffect, FaultRule, InvariantViolation, LinkSet, LossModel, Network, NetworkOptions,
-    NodeId, StateChange, TrafficCount, plain_options,
+    NodeId, ObservedChange, TrafficCount, plain_options,
 };
 
 use phalanx_protocol::membership::Event;
@@ -551,7 +551,7 @@ fn deaths<'a>(
     start_index: usize,
     observers: &'a [NodeId],
     subjects: &'a [NodeId],
-) -> impl Iterator<Item = &'a StateChange> {
+) -> impl Iterator<Item = &'a ObservedChange> {
     let changes = network.transcript().changes_since(start_index);
     changes.filter(move |change| {
         change.to.state == MemberState::Dead

@@ -8,7 +8,7 @@ use std::time::Duration;
 use phalanx_gossip::member::MemberState;
 use phalanx_gossip::swim::SwimConfig;
 use phalanx_simulation::{
-    FaultEffect, FaultRule, IpProtocol, LossModel, Network, NetworkOptions, NodeId, StateChange,
+    FaultEffect, FaultRule, IpProtocol, LossModel, Network, NetworkOptions, NodeId, ObservedChange,
     plain_options,
 };
 
@@ -133,7 +133,12 @@ impl SwimGroup {
 
     /// Returns the changes since `start_index` in which members set the state of `subject` to
     /// `state`.
-    fn changes(&self, start_index: usize, subject: NodeId, state: MemberState) -> Vec<StateChange> {
+    fn changes(
+        &self,
+        start_index: usize,
+        subject: NodeId,
+        state: MemberState,
+    ) -> Vec<ObservedChange> {
         self.network
             .transcript()
             .changes_since(start_index)
@@ -197,7 +202,7 @@ fn crash(group: &mut SwimGroup, setup: SwimExperimentSetup) -> Option<CrashDetec
     let own = deaths
         .iter()
         .find(|change| change.observer == first.observer)?;
-    let delay = |change: &StateChange| change.at.saturating_since(first.at);
+    let delay = |change: &ObservedChange| change.at.saturating_since(first.at);
     Some(CrashDetectionResult {
         period: periods_begun(first.at.saturating_since(at)),
         suspicion: own.at.saturating_since(first.at),

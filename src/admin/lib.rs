@@ -53,7 +53,7 @@ pub use responses::{
     GossipKeysView, LaggedView, MemberCertificateView, MemberView, MetadataView,
     NextCertificateView, PeerCheckView, PeerConnectivityView, PreviousAnchorView, ProbeStatsView,
     QuorumView, RecentEventsView, RefusalView, ReloadView, SettingSourceView, SettingView,
-    SnapshotView, SuspicionView, TlsSessionView, TopologyView, UntrustedMemberView,
+    SnapshotView, SuspicionView, TlsParametersView, TopologyView, UntrustedMemberView,
 };
 
 pub use metrics::LOG_LINES_LOST;

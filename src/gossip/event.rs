@@ -366,7 +366,7 @@ impl Event {
             Self::MemberUpdated(record) => texts(
                 Info,
                 "member updated",
-                format!("member {} changed its record", record.id),
+                format!("member {} announced a change, such as a drain", record.id),
             )
             .with_record(record),
             Self::MetadataChanged { id, version, keys } => EventDetails {

@@ -121,6 +121,6 @@ pub use model::traffic::{NodeTraffic, PacketKind, TrafficCount};
 pub use model::violation::{Invariant, InvariantViolation};
 pub use testbed::{Chaos, Testbed, for_each_seed};
 pub use transcript::{
-    ChangeCause, FaultPhase, PacketOutcome, ProcessState, RefusalEntry, RefusalKind, SentPacket,
-    StateChange, Transcript, TranscriptDetail, TranscriptEntry,
+    ChangeCause, FaultPhase, ObservedChange, PacketOutcome, ProcessState, RefusalEntry,
+    RefusalKind, SentPacket, Transcript, TranscriptDetail, TranscriptEntry,
 };

@@ -10,7 +10,7 @@ use x509_parser::nom::Parser;
 use super::Passphrase;
 use crate::load::error::{CertLoadError, CertSource};
 use crate::load::format::is_pkcs12;
-use crate::load::input::CertInput;
+use crate::load::input::LoadedPem;
 use crate::store::credentials::{presented_chain, read_pair};
 use crate::verify::anchor_origin::AnchorOrigin;
 use crate::verify::error::VerifyError;
@@ -86,14 +86,14 @@ impl CertFileInspection {
         now: Timestamp,
     ) -> Result<Self, CertLoadError> {
         let secret = password.map(Passphrase::secret).transpose()?;
-        let mut input = CertInput::read(CertSource::Certificates, file)?;
+        let mut input = LoadedPem::read(CertSource::Certificates, file)?;
         if is_pkcs12(input.bytes()) {
             let password = secret.as_ref().map_or("", |text| text.expose());
-            input = CertInput::read(CertSource::KeyStore, file)?.open_store(password)?;
+            input = LoadedPem::read(CertSource::KeyStore, file)?.open_store(password)?;
         }
         let certificates = match key {
             Some(key) => {
-                let key = CertInput::read(CertSource::PrivateKey, key)?;
+                let key = LoadedPem::read(CertSource::PrivateKey, key)?;
                 read_pair(&input, &key, secret.as_ref())?.0
             }
             None => input.certificates()?,

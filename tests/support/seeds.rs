@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn variable_chooses_the_seeds() {
+    fn env_var_selects_test_seeds() {
         assert_eq!(choose(None, 4..=6), Some(vec![4]));
         assert_eq!(choose(Some("all"), 4..=6), Some(vec![4, 5, 6]));
         assert_eq!(choose(Some("2"), 4..=6), Some(vec![1, 2]));

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use phalanx_gossip::member::{ClusterInfo, MemberId, MemberState, Role};
 use phalanx_gossip::swim::Member;
 use phalanx_node::ConnectionInfo;
-use phalanx_node::transport::tls::session::TlsSession;
+use phalanx_node::transport::tls::parameters::TlsParameters;
 use phalanx_protocol::membership::{PeerProbeStats, QuorumCount, QuorumStatus};
 use phalanx_time::{Timestamp, UtcDateTime};
 
@@ -155,7 +155,7 @@ pub struct ConnectionView {
     /// True if the responding node opened it.
     pub dialed: bool,
     /// Its encryption, or null without TLS.
-    pub tls: Option<TlsSessionView>,
+    pub tls: Option<TlsParametersView>,
     /// `quic` or `tcp`.
     pub transport: String,
     /// True if it carries messages and byte streams.
@@ -165,7 +165,7 @@ pub struct ConnectionView {
 /// The encryption of a connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct TlsSessionView {
+pub struct TlsParametersView {
     /// Always `TLS 1.3`.
     pub version: String,
     /// The cipher suite, such as `TLS13_AES_256_GCM_SHA384`.
@@ -303,15 +303,15 @@ impl From<ConnectionInfo> for ConnectionView {
             member: connection.member.to_string(),
             peer: connection.peer,
             dialed: connection.is_dialed,
-            tls: connection.session.as_ref().map(TlsSessionView::from),
+            tls: connection.session.as_ref().map(TlsParametersView::from),
             transport: connection.transport.to_string(),
             has_messages: connection.has_messages,
         }
     }
 }
 
-impl From<&TlsSession> for TlsSessionView {
-    fn from(session: &TlsSession) -> Self {
+impl From<&TlsParameters> for TlsParametersView {
+    fn from(session: &TlsParameters) -> Self {
         Self {
             version: session.version().to_owned(),
             cipher_suite: session.cipher_suite().to_owned(),

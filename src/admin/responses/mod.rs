@@ -24,7 +24,7 @@ pub use certificates::{
 pub use events::{EventView, LaggedView, RecentEventsView, SnapshotView};
 pub use members::{
     ClusterView, ConnectionView, MemberView, PeerConnectivityView, ProbeStatsView, QuorumView,
-    SuspicionView, TlsSessionView, TopologyView,
+    SuspicionView, TlsParametersView, TopologyView,
 };
 pub use metadata::MetadataView;
 pub use refusals::{RefusalView, UntrustedMemberView};

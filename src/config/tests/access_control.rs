@@ -215,7 +215,7 @@ fn empty_placeholder_cannot_reset_security_duration() {
 }
 
 #[test]
-fn every_guard_of_other_role_warns() {
+fn security_setting_of_other_role_warns() {
     for (section, key, _) in names().into_iter().filter(|it| it.1.section.is_some()) {
         let other = match section {
             Role::Broker => Role::Gateway,
@@ -231,7 +231,7 @@ fn every_guard_of_other_role_warns() {
 }
 
 #[test]
-fn every_tls_guard_warns_without_tls() {
+fn tls_setting_warns_while_tls_is_off() {
     let work_without_tls = ["dialBack", "handshakeTimeout", "reloadInterval"];
     for (section, key, name) in names() {
         if !key.path.contains(".security.") {

@@ -32,7 +32,7 @@
 //! |---|---|---|
 //! | `UpdateHandler` | `state/apply` | applies an update about another member |
 //! | `ProbeHandler` | `probe/prober` | starts, relays and concludes probes |
-//! | `GossipSender` | `spread/dissemination` | composes the body of every message that this node sends |
+//! | `PacketBuilder` | `spread/dissemination` | composes the body of every message that this node sends |
 //!
 //! The file `commands` has the commands of [`Swim`]. The file `transitions` has the steps that
 //! involve several parts.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::probe::pings::{Ping, PingPurpose};
 use super::probe::prober::{ProbeHandler, ProbeResult};
-use super::spread::dissemination::GossipSender;
+use super::spread::dissemination::PacketBuilder;
 use super::spread::leave::LeaveStep;
 use super::state::apply::{MemberChange, UpdateHandler, UpdateQueueEffect};
 use super::state::index::MemberIndex;
@@ -18,8 +18,8 @@ use phalanx_time::Timestamp;
 
 // The handlers.
 impl Swim {
-    pub(crate) const fn messages(&mut self) -> GossipSender<'_> {
-        GossipSender {
+    pub(crate) const fn messages(&mut self) -> PacketBuilder<'_> {
+        PacketBuilder {
             view: &self.view,
             dissemination: &mut self.dissemination,
             context: &mut self.context,
@@ -31,7 +31,7 @@ impl Swim {
             now,
             prober: &mut self.prober,
             order: &mut self.order,
-            sender: GossipSender {
+            sender: PacketBuilder {
                 view: &self.view,
                 dissemination: &mut self.dissemination,
                 context: &mut self.context,

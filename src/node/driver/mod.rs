@@ -9,7 +9,7 @@
 //!       timer ─┘
 //! ```
 //!
-//! Separate tasks do all slow work, and report an [`TaskResult`]. The loop itself never waits for
+//! Separate tasks do all slow work, and report a [`TaskResult`]. The loop itself never waits for
 //! another node.
 //!
 //! **Late wakeups.** After a process pause, the timers are due first, but the acks that would have

@@ -293,7 +293,7 @@ mod tests {
             ("echo", true),
             ("phalanx", true),
             ("phalanxes/notice", true),
-            ("phalanx/notice", false),
+            ("phalanx/barrier", false),
             ("phalanx/", false),
             ("", false),
             (&"x".repeat(SUBJECT_LEN_MAX), true),

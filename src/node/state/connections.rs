@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::transport::Transport;
-use crate::transport::tls::session::TlsSession;
+use crate::transport::tls::parameters::TlsParameters;
 use phalanx_gossip::member::MemberId;
 use phalanx_protocol::admission::LinkId;
 
@@ -22,7 +22,7 @@ pub struct ConnectionInfo {
     /// True if this node opened it.
     pub is_dialed: bool,
     /// The encryption, or `None` without TLS.
-    pub session: Option<TlsSession>,
+    pub session: Option<TlsParameters>,
     /// The transport.
     pub transport: Transport,
     /// True if it carries messages and byte streams.
@@ -34,14 +34,14 @@ pub struct ConnectionInfo {
 #[derive(Debug, Default)]
 pub(crate) struct ConnectionTable(Mutex<BTreeMap<LinkId, ConnectionEntry>>);
 
-pub(crate) type ConnectionEntry = (SocketAddr, Option<TlsSession>, Transport);
+pub(crate) type ConnectionEntry = (SocketAddr, Option<TlsParameters>, Transport);
 
 impl ConnectionTable {
     pub(crate) fn insert(
         &self,
         link: LinkId,
         peer: SocketAddr,
-        session: Option<TlsSession>,
+        session: Option<TlsParameters>,
         transport: Transport,
     ) {
         self.lock().insert(link, (peer, session, transport));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::transport::tls::session::TlsSession;
+use crate::transport::tls::parameters::TlsParameters;
 use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_gossip::wire::refusal::RefusalCode;
 
@@ -31,11 +31,11 @@ pub(crate) struct HandshakeStats(Mutex<BTreeMap<HandshakeStatsKey, u64>>);
 
 impl HandshakeStats {
     /// Counts a successful handshake.
-    pub(crate) fn record_success(&self, side: ConnectionSide, session: Option<&TlsSession>) {
+    pub(crate) fn record_success(&self, side: ConnectionSide, session: Option<&TlsParameters>) {
         self.count((
             side == ConnectionSide::Dialer,
             None,
-            session.map(TlsSession::key_exchange),
+            session.map(TlsParameters::key_exchange),
         ));
     }
 

@@ -55,7 +55,7 @@ async fn incomplete_requests_keep_resident_memory_bounded() {
 
 /// The attacker also uses all slots for calls and streams, with the longest subject.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn waiting_heads_keep_resident_memory_bounded() {
+async fn pending_request_headers_keep_resident_memory_bounded() {
     run_attack(|limits| {
         let mut frames = AttackFrames::default();
         let largest = frames.announce_request(limits.message_len_max);

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::tls::hello_tap::{ClientHelloTap, SharedCorrelationId};
-use super::tls::session::TlsSession;
+use super::tls::parameters::TlsParameters;
 use super::tls::sniff::{self, SniffedProtocol};
 use super::{LinkError, TransportSecurity, quic, tls};
 use crate::runtime::traits::{AsyncStream, BoxedTcpStream, NodeRuntime};
@@ -30,7 +30,7 @@ pub struct SecuredStream {
     /// only if they are asked and have it.
     pub peer: Option<VerifiedPeer>,
     /// The encryption, or `None` without TLS.
-    pub session: Option<TlsSession>,
+    pub session: Option<TlsParameters>,
     /// The QUIC connection whose first stream this is, or `None` over TCP.
     pub quic: Option<quic::QuicConnection>,
     /// The id of the connection in the logs of both nodes, if its first bytes have it. Otherwise,

@@ -33,9 +33,9 @@ pub const JOIN_REPLY_TIMEOUT: Duration = Duration::from_secs(12);
 const GENERATION_AHEAD_MAX: Duration = Duration::from_secs(100 * 366 * 86_400);
 /// The delay before another attempt with a contact point whose id belongs to another key in this
 /// node's view. After this time, the id may be free.
-const ID_IN_USE_RETRY_DELAY: Duration = Duration::from_secs(5);
+const CONTACT_ID_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The delay before another attempt if there are too many already.
-const BUSY_RETRY_DELAY: Duration = Duration::from_millis(100);
+const ATTEMPT_LIMIT_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
 pub(super) struct Joiner {
@@ -79,7 +79,7 @@ impl Joiner {
         if self.attempts.len() >= ATTEMPTS_MAX || context.local.identity().is_none() {
             return context.actions.push_back(AdmissionAction::JoinEnded {
                 addr,
-                outcome: JoinOutcome::from_code(RefusalCode::Busy, BUSY_RETRY_DELAY),
+                outcome: JoinOutcome::from_code(RefusalCode::Busy, ATTEMPT_LIMIT_DELAY),
                 correlation: None,
             });
         }
@@ -170,7 +170,7 @@ impl Joiner {
         links: &LinkTable,
         join: JoinId,
     ) {
-        let outcome = JoinOutcome::from_code(RefusalCode::Busy, ID_IN_USE_RETRY_DELAY);
+        let outcome = JoinOutcome::from_code(RefusalCode::Busy, CONTACT_ID_RETRY_DELAY);
         self.end(context, links, join, outcome);
     }
 

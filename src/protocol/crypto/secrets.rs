@@ -100,7 +100,7 @@ impl SecretGenerator {
 
 impl fmt::Debug for SecretGenerator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Secrets")
+        f.debug_struct("SecretGenerator")
             .field("drawn", &self.drawn)
             .finish_non_exhaustive()
     }
@@ -136,6 +136,6 @@ mod tests {
     fn seed_debug_output_hides_secrets() {
         assert_eq!(format!("{:?}", RngSeed::new([0x5a; 32])), "RngSeed(..)");
         let secrets = SecretGenerator::new(RngSeed::new([0x5a; 32]));
-        assert_eq!(format!("{secrets:?}"), "Secrets { drawn: 0, .. }");
+        assert_eq!(format!("{secrets:?}"), "SecretGenerator { drawn: 0, .. }");
     }
 }

@@ -12,7 +12,7 @@
 
 use std::net::SocketAddr;
 
-use super::JoinDeps;
+use super::PeerContext;
 use super::context::MembershipContext;
 use super::identities::IdentityVerifier;
 use super::local_member::LocalNode;
@@ -163,7 +163,7 @@ impl DatagramCodec {
         &mut self,
         context: &mut MembershipContext<'_>,
         local: &LocalNode,
-        deps: JoinDeps<'_>,
+        deps: PeerContext<'_>,
         from: SocketAddr,
         payload: &[u8],
     ) -> Result<(), DatagramError> {
@@ -182,7 +182,7 @@ impl DatagramCodec {
         &mut self,
         context: &mut MembershipContext<'_>,
         local: &LocalNode,
-        mut deps: JoinDeps<'_>,
+        mut deps: PeerContext<'_>,
         from: SocketAddr,
         payload: &[u8],
     ) -> Result<(), DatagramError> {
@@ -221,7 +221,7 @@ impl DatagramCodec {
         &self,
         context: &mut MembershipContext<'_>,
         local: &LocalNode,
-        deps: &mut JoinDeps<'_>,
+        deps: &mut PeerContext<'_>,
         from: SocketAddr,
         datagram: &Datagram<'_>,
     ) -> Result<(), DatagramError> {

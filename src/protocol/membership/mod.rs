@@ -161,7 +161,7 @@ struct MembershipComponents {
 
 /// The parts that datagrams and joins use.
 #[derive(Debug)]
-struct JoinDeps<'a> {
+struct PeerContext<'a> {
     peers: &'a mut peers::Peers,
     identities: &'a mut identities::IdentityVerifier,
     keys: &'a mut GossipKeyManager,
@@ -169,8 +169,8 @@ struct JoinDeps<'a> {
 
 impl MembershipComponents {
     /// Borrows the joins, and the parts that they use.
-    const fn for_joining(&mut self) -> (&mut JoinCoordinator, JoinDeps<'_>) {
-        let deps = JoinDeps {
+    const fn for_joining(&mut self) -> (&mut JoinCoordinator, PeerContext<'_>) {
+        let deps = PeerContext {
             peers: &mut self.peers,
             identities: &mut self.identities,
             keys: &mut self.keys,
@@ -327,7 +327,7 @@ impl Membership {
     ) -> Result<(), DatagramError> {
         self.now = now;
         let (mut context, parts) = self.split();
-        let deps = JoinDeps {
+        let deps = PeerContext {
             peers: &mut parts.peers,
             identities: &mut parts.identities,
             keys: &mut parts.keys,

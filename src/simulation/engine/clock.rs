@@ -49,7 +49,7 @@ pub(crate) struct NodeClocks {
 
 /// The values that the clocks showed when a process started.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ClockAnchor {
+pub(crate) struct StartClocks {
     wall: Timestamp,
     monotonic: Timestamp,
 }
@@ -89,27 +89,31 @@ impl NodeClocks {
         self.wall.read(now)
     }
 
-    /// Returns the anchor of a process that starts now.
-    pub(crate) fn anchor(&self, now: Timestamp) -> ClockAnchor {
-        ClockAnchor {
+    /// Returns the clocks of a process that starts now.
+    pub(crate) fn at_start(&self, now: Timestamp) -> StartClocks {
+        StartClocks {
             wall: self.wall.read(now),
             monotonic: self.monotonic.read(now),
         }
     }
 
-    /// Returns the time as a process with this anchor sees it.
-    pub(crate) fn process_time(&self, anchor: ClockAnchor, now: Timestamp) -> Timestamp {
-        anchor.wall + self.monotonic.read(now).saturating_since(anchor.monotonic)
+    /// Returns the time as a process with this start sees it.
+    pub(crate) fn process_time(&self, at_start: StartClocks, now: Timestamp) -> Timestamp {
+        at_start.wall
+            + self
+                .monotonic
+                .read(now)
+                .saturating_since(at_start.monotonic)
     }
 
-    /// Returns when a process with this anchor sees this time, or `None` if it never does at the
+    /// Returns when a process with this start sees this time, or `None` if it never does at the
     /// current speed.
     pub(crate) fn network_time_at(
         &self,
-        anchor: ClockAnchor,
+        at_start: StartClocks,
         time: Timestamp,
     ) -> Option<Timestamp> {
-        let reading = anchor.monotonic + time.saturating_since(anchor.wall);
+        let reading = at_start.monotonic + time.saturating_since(at_start.wall);
         self.monotonic.network_time_at(reading)
     }
 }
@@ -235,7 +239,7 @@ mod tests {
     #[test]
     fn process_sees_wall_clock_jump_after_restart() {
         let mut node = NodeClocks::new(START);
-        let first = node.anchor(START);
+        let first = node.at_start(START);
         node.change(
             START + secs(10),
             ClockSelection::Wall,
@@ -243,7 +247,7 @@ mod tests {
         );
         let now = START + secs(20);
         assert_eq!(node.process_time(first, now), now);
-        let second = node.anchor(now);
+        let second = node.at_start(now);
         assert_eq!(node.process_time(second, now), now + secs(3_600));
     }
 
@@ -251,7 +255,7 @@ mod tests {
     fn deadline_is_exact_under_clock_drift() {
         for ppm in [0, 1, -1, 200, -200, 333_333, -999_999] {
             let mut node = NodeClocks::new(START);
-            let anchor = node.anchor(START);
+            let at_start = node.at_start(START);
             node.change(
                 START + secs(1),
                 ClockSelection::Both,
@@ -259,15 +263,15 @@ mod tests {
             );
             for micros in [0, 1, 7, 999_999, 1_000_000, 1_000_001, 12_345_678] {
                 let deadline = START + Duration::from_micros(micros);
-                let when = node.network_time_at(anchor, deadline).unwrap();
+                let when = node.network_time_at(at_start, deadline).unwrap();
                 assert!(
-                    node.process_time(anchor, when) >= deadline,
+                    node.process_time(at_start, when) >= deadline,
                     "{ppm} ppm, {micros} µs"
                 );
                 let before = when - Duration::from_micros(1);
                 let is_past = deadline <= START + secs(1);
                 assert!(
-                    is_past || node.process_time(anchor, before) < deadline,
+                    is_past || node.process_time(at_start, before) < deadline,
                     "{ppm} ppm, {micros} µs"
                 );
             }
@@ -277,13 +281,13 @@ mod tests {
     #[test]
     fn frozen_clock_never_reaches_future_deadline() {
         let mut node = NodeClocks::new(START);
-        let anchor = node.anchor(START);
+        let at_start = node.at_start(START);
         node.change(START, ClockSelection::Both, ClockChange::Freeze);
-        assert_eq!(node.network_time_at(anchor, START + secs(1)), None);
-        assert!(node.network_time_at(anchor, START).is_some());
+        assert_eq!(node.network_time_at(at_start, START + secs(1)), None);
+        assert!(node.network_time_at(at_start, START).is_some());
         node.change(START + secs(9), ClockSelection::Both, ClockChange::Drift(0));
         assert_eq!(
-            node.network_time_at(anchor, START + secs(1)),
+            node.network_time_at(at_start, START + secs(1)),
             Some(START + secs(10))
         );
     }

@@ -91,10 +91,10 @@ impl HostTable {
         let mut membership = Membership::new(wall, host.options.clone(), seed);
         membership.share(self.interned.clone());
         membership.join(wall, &host.contacts);
-        let anchor = host.clocks.anchor(now);
+        let at_start = host.clocks.at_start(now);
         host.process = Some(SimProcess::new(
             membership,
-            anchor,
+            at_start,
             host.credentials.clone(),
         ));
         host.starts
@@ -278,7 +278,7 @@ impl SimHost {
         let process = self.process.as_mut()?;
         let at = self
             .clocks
-            .network_time_at(process.anchor, process.wakeup?)?
+            .network_time_at(process.at_start, process.wakeup?)?
             .max(now);
         process.set_timer(at).then_some(at)
     }
@@ -286,10 +286,7 @@ impl SimHost {
     /// Makes the process begin with the next waiting message, if it can. Returns when it is done.
     pub(crate) fn begin_next(&mut self, now: Timestamp) -> Option<Timestamp> {
         let service_time = self.service_time;
-        self.process
-            .as_mut()?
-            .processor
-            .begin_next(now, service_time)
+        self.process.as_mut()?.inputs.begin_next(now, service_time)
     }
 }
 
@@ -341,7 +338,7 @@ impl SimHost {
     /// Returns the time of the process, or the wall clock if none is running.
     pub(crate) fn time(&self, now: Timestamp) -> Timestamp {
         match &self.process {
-            Some(process) => self.clocks.process_time(process.anchor, now),
+            Some(process) => self.clocks.process_time(process.at_start, now),
             None => self.clocks.wall(now),
         }
     }

@@ -309,7 +309,7 @@ impl Network {
     /// the newest datagrams are lost. No timer fires.
     pub fn pause(&mut self, node: NodeId) {
         if let Some(process) = self.world.hosts.process_mut(node) {
-            process.processor.pause();
+            process.inputs.pause();
             self.world
                 .record_node_event(node, Some(ProcessState::Paused), "pauses");
         }
@@ -319,7 +319,7 @@ impl Network {
     /// fire.
     pub fn resume(&mut self, node: NodeId) {
         let process = self.world.hosts.process_mut(node);
-        let resumed = process.and_then(|process| process.processor.resume());
+        let resumed = process.and_then(|process| process.inputs.resume());
         let Some(is_behind) = resumed else {
             return;
         };

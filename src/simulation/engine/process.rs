@@ -2,7 +2,7 @@
 //! does in production.
 //!
 //! The world gives the process its inputs, and executes its requests. The process owns its state
-//! machine and its [`InputProcessor`]. The processor decides how fast messages are processed, and
+//! machine and its [`InputQueue`]. The queue decides how fast messages are processed, and
 //! how the process behaves in these states:
 //!
 //! | | messages | timers | sends |
@@ -16,7 +16,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::clock::ClockAnchor;
+use super::clock::StartClocks;
 use super::input::{DriverResponse, NodeInput, TcpEvent, TcpSegment};
 use super::tls::HostCredentials;
 use crate::model::tcp::TcpEndpointId;
@@ -36,9 +36,9 @@ const DATAGRAM_OVERHEAD: usize = 404;
 #[derive(Debug)]
 pub(crate) struct SimProcess {
     pub(crate) membership: Membership,
-    pub(crate) processor: InputProcessor,
+    pub(crate) inputs: InputQueue,
     /// The values of its clocks at its start, from which it computes the time.
-    pub(crate) anchor: ClockAnchor,
+    pub(crate) at_start: StartClocks,
     pub(crate) credentials: Option<HostCredentials>,
     /// The time at which the state machine wants to be woken, by the clock of the process.
     pub(crate) wakeup: Option<Timestamp>,
@@ -53,13 +53,13 @@ pub(crate) struct SimProcess {
 impl SimProcess {
     pub(crate) fn new(
         membership: Membership,
-        anchor: ClockAnchor,
+        at_start: StartClocks,
         credentials: Option<HostCredentials>,
     ) -> Self {
         Self {
             membership,
-            processor: InputProcessor::default(),
-            anchor,
+            inputs: InputQueue::default(),
+            at_start,
             credentials,
             wakeup: None,
             timer: None,
@@ -156,7 +156,7 @@ impl SimProcess {
     /// Handles a timer that fires. Returns whether the process must be woken. It must not if
     /// another timer has replaced this one, or if no timers fire in its present state.
     pub(crate) fn handle_timer(&mut self, now: Timestamp) -> bool {
-        self.timer.take_if(|timer| *timer == now).is_some() && self.processor.timers_enabled()
+        self.timer.take_if(|timer| *timer == now).is_some() && self.inputs.timers_enabled()
     }
 }
 
@@ -189,7 +189,7 @@ impl ServiceTime {
 
 /// The input that a process works on, and the inputs that wait.
 #[derive(Debug, Default)]
-pub(crate) struct InputProcessor {
+pub(crate) struct InputQueue {
     inbox: VecDeque<NodeInput>,
     datagram_bytes: usize,
     /// The time at which the process is done with the first input in `inbox`, if it has begun with
@@ -200,7 +200,7 @@ pub(crate) struct InputProcessor {
     backlog: usize,
 }
 
-impl InputProcessor {
+impl InputQueue {
     /// Pauses the process.
     pub(crate) const fn pause(&mut self) {
         self.paused = true;
@@ -312,16 +312,16 @@ mod tests {
 
     #[test]
     fn full_receive_buffer_drops_newest_datagrams() {
-        let mut processor = InputProcessor::default();
+        let mut inputs = InputQueue::default();
         for number in 1..=4 {
-            processor.push(datagram(number), 1_000);
+            inputs.push(datagram(number), 1_000);
         }
-        let mut firsts = || match processor.pop() {
+        let mut firsts = || match inputs.pop() {
             Some(NodeInput::Datagram { payload, .. }) => payload[0],
             _ => 0,
         };
         assert_eq!([firsts(), firsts(), firsts()], [1, 2, 0]);
-        processor.push(datagram(5), 1_000);
-        assert_eq!(processor.datagram_bytes, 500);
+        inputs.push(datagram(5), 1_000);
+        assert_eq!(inputs.datagram_bytes, 500);
     }
 }

@@ -169,10 +169,10 @@ impl SimWorld {
         let Some(process) = self.hosts.process_mut(node) else {
             return;
         };
-        if process.processor.is_idle() && service_time.is_zero() {
+        if process.inputs.is_idle() && service_time.is_zero() {
             return self.handle_input(node, input);
         }
-        process.processor.push(input, self.options.receive_buffer);
+        process.inputs.push(input, self.options.receive_buffer);
         self.serve(node);
     }
 
@@ -180,7 +180,7 @@ impl SimWorld {
     fn handle_service_done(&mut self, node: NodeId) {
         let now = self.now();
         let process = self.hosts.process(node);
-        if process.is_some_and(|process| process.processor.is_done(now)) {
+        if process.is_some_and(|process| process.inputs.is_done(now)) {
             self.process_next(node);
             self.serve(node);
         }
@@ -200,12 +200,12 @@ impl SimWorld {
 
     fn process_next(&mut self, node: NodeId) {
         let process = self.hosts.process_mut(node);
-        let Some(input) = process.and_then(|process| process.processor.pop()) else {
+        let Some(input) = process.and_then(|process| process.inputs.pop()) else {
             return;
         };
         self.handle_input(node, input);
         let process = self.hosts.process_mut(node);
-        if process.is_some_and(|process| process.processor.catch_up()) {
+        if process.is_some_and(|process| process.inputs.catch_up()) {
             self.wake(node);
         }
     }
@@ -548,7 +548,7 @@ impl SimWorld {
         self.hosts[node].listens_until = self.now() + self.options.closing_time;
         self.checker.reset_node(node);
         let (tcp, mut net) = self.tcp();
-        let unread = process.as_ref().map(|it| it.processor.unread_ends());
+        let unread = process.as_ref().map(|it| it.inputs.unread_ends());
         tcp.close_all(&mut net, node, &unread.unwrap_or_default());
         process
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::processes::current_process;
 use crate::model::nodes::NodeId;
-use crate::transcript::{ChangeCause, ProcessState, StateChange, Transcript, TranscriptEntry};
+use crate::transcript::{ChangeCause, ObservedChange, ProcessState, Transcript, TranscriptEntry};
 use phalanx_gossip::event::{Event, Severity};
 use phalanx_gossip::member::{MemberState, MemberVersion};
 use phalanx_node::runtime::traits::NodeChange;
@@ -134,7 +134,7 @@ impl RunningNode {
         };
         let from = self.view.insert(subject, state);
         if from != Some(state) {
-            transcript.record_change(StateChange {
+            transcript.record_change(ObservedChange {
                 at,
                 observer,
                 subject,

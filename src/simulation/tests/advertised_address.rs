@@ -142,7 +142,7 @@ fn cluster_forms_after_wildcard_dns_ends() {
 }
 
 #[test]
-fn pods_outlast_stale_and_missing_answers() {
+fn cluster_survives_stale_and_missing_dns_answers() {
     for answer in [&[ip("10.0.3.9")][..], &[]] {
         for_each_site(async |site| {
             for name in NAMES {
@@ -317,7 +317,7 @@ fn virtual_ip_of_other_network_gives_way() {
 }
 
 #[test]
-fn forwarded_address_follows_only_true_answers() {
+fn forwarded_address_ignores_wrong_dns_answers() {
     // The contact point of a plaintext node refuses a forwarded address by default.
     for has_hairpin in [true, false] {
         for_each_seed(seeds(1..=10), async |network| {

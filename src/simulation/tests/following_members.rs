@@ -53,7 +53,7 @@ fn view_changes_name_each_member_once() {
 }
 
 #[test]
-fn round_trip_follows_the_link() {
+fn measured_round_trip_matches_link_latency() {
     for setup in [Setup::Tcp, Setup::WithoutUdp] {
         for_each_seed(seeds(1..=3), async |network| {
             let [one, _two] = cluster(&network, setup).await?;

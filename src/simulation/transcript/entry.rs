@@ -22,7 +22,7 @@ use phalanx_time::Timestamp;
 pub enum TranscriptEntry {
     /// A node changed the state of a member in its view. This is recorded with
     /// [`TranscriptDetail::Views`] and more.
-    Change(StateChange),
+    Change(ObservedChange),
     /// A node reported an event that changes no view.
     Event {
         /// The time.
@@ -100,7 +100,7 @@ pub enum TranscriptDetail {
 
 /// A change of one member's state in the view of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StateChange {
+pub struct ObservedChange {
     /// The time.
     pub at: Timestamp,
     /// The node whose view has changed.
@@ -257,4 +257,4 @@ impl TranscriptEntry {
 }
 
 // These limits matter because a run of a thousand nodes writes a million entries.
-const _: () = assert!(size_of::<StateChange>() <= 64 && size_of::<TranscriptEntry>() <= 80);
+const _: () = assert!(size_of::<ObservedChange>() <= 64 && size_of::<TranscriptEntry>() <= 80);

@@ -13,8 +13,8 @@ mod hash;
 mod text;
 
 pub use entry::{
-    ChangeCause, FaultPhase, PacketOutcome, ProcessState, RefusalEntry, RefusalKind, SentPacket,
-    StateChange, TranscriptDetail, TranscriptEntry,
+    ChangeCause, FaultPhase, ObservedChange, PacketOutcome, ProcessState, RefusalEntry,
+    RefusalKind, SentPacket, TranscriptDetail, TranscriptEntry,
 };
 
 use std::time::Duration;
@@ -103,7 +103,7 @@ impl Transcript {
         });
     }
 
-    pub(super) fn record_change(&mut self, change: StateChange) {
+    pub(super) fn record_change(&mut self, change: ObservedChange) {
         self.changes_len += 1;
         let version = change.to;
         let numbers = [
@@ -177,12 +177,12 @@ impl Transcript {
     }
 
     /// Returns the changes of views, in order. There are none below [`TranscriptDetail::Views`].
-    pub fn changes(&self) -> impl Iterator<Item = &StateChange> {
+    pub fn changes(&self) -> impl Iterator<Item = &ObservedChange> {
         self.changes_since(0)
     }
 
     /// Returns the same changes, but skips the first `skip` values of [`Transcript::entries`].
-    pub fn changes_since(&self, skip: usize) -> impl Iterator<Item = &StateChange> {
+    pub fn changes_since(&self, skip: usize) -> impl Iterator<Item = &ObservedChange> {
         let entries = self.entries.get(skip..).unwrap_or_default();
         entries.iter().filter_map(|entry| match entry {
             TranscriptEntry::Change(change) => Some(change),

@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::Transcript;
 use super::entry::{
-    ChangeCause, FaultPhase, PacketOutcome, RefusalEntry, RefusalKind, SentPacket, StateChange,
+    ChangeCause, FaultPhase, ObservedChange, PacketOutcome, RefusalEntry, RefusalKind, SentPacket,
     TranscriptEntry,
 };
 use phalanx_gossip::event::Event;
@@ -52,7 +52,7 @@ impl Transcript {
         format!("{secs:>5}.{micros:06} {text}")
     }
 
-    fn format_change(&self, change: &StateChange) -> String {
+    fn format_change(&self, change: &ObservedChange) -> String {
         let name = |node: Option<_>| node.map_or("an unknown member", |node| self.name_of(node));
         let cause = match change.cause {
             ChangeCause::Accused(by) => format!("accused by {}", name(by)),
@@ -169,7 +169,7 @@ mod tests {
         transcript.push(fault(begins));
         transcript.push(fault(FaultPhase::Ends));
         transcript.record_node_event(at, b, None, "starts process 2");
-        transcript.record_change(StateChange {
+        transcript.record_change(ObservedChange {
             at,
             observer: a,
             subject: b,

@@ -12,7 +12,7 @@ use rustls::time_provider::{DefaultTimeProvider, TimeProvider};
 use rustls::{ClientConfig, ServerConfig};
 
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
-use crate::load::input::CertInput;
+use crate::load::input::LoadedPem;
 use crate::store::candidate_chain::CandidateChain;
 use crate::store::credentials::NodeCredentials;
 use crate::store::lint;
@@ -75,13 +75,13 @@ impl TlsContext {
         let trusted = options
             .trusted_certificates
             .as_ref()
-            .map(|file| CertInput::read(CertSource::TrustedCertificates, file));
+            .map(|file| LoadedPem::read(CertSource::TrustedCertificates, file));
         let (chain, key) = options.credentials()?;
         let revoked = options
             .revoked_certificates
             .as_ref()
-            .map(|file| CertInput::read(CertSource::RevokedCertificates, file));
-        let inputs = CertInputs {
+            .map(|file| LoadedPem::read(CertSource::RevokedCertificates, file));
+        let inputs = LoadedPems {
             chain,
             key,
             trusted: trusted.transpose()?,
@@ -105,11 +105,11 @@ impl TlsContext {
         now: Timestamp,
     ) -> Result<(Self, Vec<TlsWarning>), CertLoadError> {
         let trusted = pem.trusted_certificates;
-        let inputs = CertInputs {
-            chain: CertInput::from_bytes(CertSource::CertificateChain, pem.certificate_chain),
-            key: CertInput::from_bytes(CertSource::PrivateKey, pem.private_key),
+        let inputs = LoadedPems {
+            chain: LoadedPem::from_bytes(CertSource::CertificateChain, pem.certificate_chain),
+            key: LoadedPem::from_bytes(CertSource::PrivateKey, pem.private_key),
             trusted: trusted
-                .map(|bytes| CertInput::from_bytes(CertSource::TrustedCertificates, bytes)),
+                .map(|bytes| LoadedPem::from_bytes(CertSource::TrustedCertificates, bytes)),
             revoked: None,
         };
         let options = TlsConfig {
@@ -124,7 +124,7 @@ impl TlsContext {
     }
 
     fn new(
-        inputs: &CertInputs,
+        inputs: &LoadedPems,
         options: &TlsConfig,
         now: Timestamp,
     ) -> Result<(Self, Vec<TlsWarning>), CertLoadError> {
@@ -142,7 +142,7 @@ impl TlsContext {
         let trusted = inputs
             .trusted
             .as_ref()
-            .map(CertInput::certificates)
+            .map(LoadedPem::certificates)
             .transpose()?;
         let mut warnings = Vec::new();
         warnings.extend(options.check_key_permissions(&inputs.key)?);
@@ -554,9 +554,9 @@ impl fmt::Debug for TlsContext {
 }
 
 /// The inputs that are loaded together.
-struct CertInputs {
-    chain: CertInput,
-    key: CertInput,
-    trusted: Option<CertInput>,
-    revoked: Option<CertInput>,
+struct LoadedPems {
+    chain: LoadedPem,
+    key: LoadedPem,
+    trusted: Option<LoadedPem>,
+    revoked: Option<LoadedPem>,
 }

@@ -12,9 +12,9 @@ use rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
 use super::node_request::set_subject;
-use super::{IssueError, KeyKind, NodeCertRequest, NodeKey, key};
+use super::{IssueError, KeyAlgorithm, NodeCertRequest, NodeKey, key};
 use crate::load::error::CertSource;
-use crate::load::input::CertInput;
+use crate::load::input::LoadedPem;
 use crate::load::secret::Secret;
 use crate::store::credentials::read_pair;
 use crate::store::options::Passphrase;
@@ -44,7 +44,7 @@ pub struct CaRequest {
     /// The time for which it is valid from now on.
     pub lifetime: Duration,
     /// The kind of its key.
-    pub key: KeyKind,
+    pub key: KeyAlgorithm,
 }
 
 /// A certificate that was issued.
@@ -97,8 +97,8 @@ impl Ca {
         key: &Path,
         passphrase: Option<&Passphrase>,
     ) -> Result<Self, IssueError> {
-        let input = CertInput::read(CertSource::TrustedCertificates, certificate)?;
-        let key_input = CertInput::read(CertSource::PrivateKey, key)?;
+        let input = LoadedPem::read(CertSource::TrustedCertificates, certificate)?;
+        let key_input = LoadedPem::read(CertSource::PrivateKey, key)?;
         let secret = passphrase.map(Passphrase::secret).transpose()?;
         let (certificates, _) = read_pair(&input, &key_input, secret.as_ref())?;
         let pair = key::read_key_pair(&key_input, secret.as_ref())?;
@@ -223,7 +223,7 @@ impl Ca {
 /// As [`Ca::issue`].
 pub(crate) fn self_signed(
     request: &NodeCertRequest,
-    kind: KeyKind,
+    kind: KeyAlgorithm,
     now: Timestamp,
 ) -> Result<IssuedCertificate, IssueError> {
     let not_after = now + request.lifetime;

@@ -1,4 +1,4 @@
-//! [`KeyKind`]: the kinds of keys that can be created. [`NodeKey`]: a new key, or an existing one.
+//! [`KeyAlgorithm`]: the algorithms for new keys. [`NodeKey`]: a new key, or an existing one.
 
 use std::fmt;
 use std::path::Path;
@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 
 use super::{IssueError, SigningRequest};
 use crate::load::error::{CertLoadError, CertSource};
-use crate::load::input::CertInput;
+use crate::load::input::LoadedPem;
 use crate::load::key;
 use crate::load::secret::Secret;
 use crate::store::options::Passphrase;
@@ -22,7 +22,7 @@ use crate::x509::pem;
 
 /// A kind of key that can be created. All kinds can sign TLS 1.3 handshakes and certificates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub enum KeyKind {
+pub enum KeyAlgorithm {
     /// NIST P-256, which is short, fast, and supported everywhere.
     #[default]
     EcdsaP256,
@@ -39,12 +39,12 @@ pub enum NodeKey {
     /// An existing key, which stays unchanged.
     Existing(KeyPair),
     /// A new key.
-    New(KeyKind),
+    New(KeyAlgorithm),
     /// The public key of a certificate signing request. Its private key is elsewhere.
     Requested(Box<SigningRequest>),
 }
 
-impl KeyKind {
+impl KeyAlgorithm {
     /// All kinds.
     pub const ALL: [Self; 4] = [
         Self::EcdsaP256,
@@ -74,13 +74,13 @@ impl KeyKind {
     }
 }
 
-impl fmt::Display for KeyKind {
+impl fmt::Display for KeyAlgorithm {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.as_str())
     }
 }
 
-impl FromStr for KeyKind {
+impl FromStr for KeyAlgorithm {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -96,7 +96,7 @@ impl NodeKey {
     ///
     /// [`CertLoadError`] if there is no usable key.
     pub fn load(file: &Path, passphrase: Option<&Passphrase>) -> Result<Self, CertLoadError> {
-        let input = CertInput::read(CertSource::PrivateKey, file)?;
+        let input = LoadedPem::read(CertSource::PrivateKey, file)?;
         let secret = passphrase.map(Passphrase::secret).transpose()?;
         Ok(Self::Existing(read_key_pair(&input, secret.as_ref())?))
     }
@@ -112,7 +112,7 @@ impl NodeKey {
 
 /// Reads the key pair of a file, to sign certificates or to get one.
 pub(super) fn read_key_pair(
-    input: &CertInput,
+    input: &LoadedPem,
     passphrase: Option<&Secret>,
 ) -> Result<KeyPair, CertLoadError> {
     let found = key::read(input, passphrase)?;

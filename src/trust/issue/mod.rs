@@ -21,7 +21,7 @@ use thiserror::Error;
 pub(super) use ca::self_signed;
 pub use ca::{Ca, CaRequest, IssuedCertificate};
 pub use files::FileBatch;
-pub use key::{KeyKind, NodeKey};
+pub use key::{KeyAlgorithm, NodeKey};
 pub use node_request::NodeCertRequest;
 pub use signing_request::{NewSigningRequest, SigningRequest};
 

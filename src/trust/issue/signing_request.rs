@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 
 use super::{IssueError, NodeCertRequest, NodeKey, key};
 use crate::load::error::CertSource;
-use crate::load::input::CertInput;
+use crate::load::input::LoadedPem;
 use crate::x509::certificate::SignedData;
 use crate::x509::der::{DerFields, SEQUENCE};
 use crate::x509::names::CertNames;
@@ -61,7 +61,7 @@ impl SigningRequest {
     /// [`IssueError`] if the file cannot be read or has no request, if nodes could not use the key,
     /// or if the signature does not belong to it.
     pub fn load(file: &Path) -> Result<Self, IssueError> {
-        let input = CertInput::read(CertSource::SigningRequest, file)?;
+        let input = LoadedPem::read(CertSource::SigningRequest, file)?;
         let bad = |detail: String| IssueError::BadRequest {
             file: file.to_owned(),
             detail,

@@ -55,7 +55,7 @@ impl CaDirectory {
     }
 }
 
-fn new_ca(key: KeyKind) -> Ca {
+fn new_ca(key: KeyAlgorithm) -> Ca {
     let request = CaRequest {
         common_name: "an authority".to_owned(),
         organization: None,
@@ -74,7 +74,7 @@ fn request(name: &str) -> NodeCertRequest {
 }
 
 fn issue(ca: &Ca, request: &NodeCertRequest) -> Result<IssuedCertificate, IssueError> {
-    ca.issue(request, NodeKey::New(KeyKind::default()), NOW)
+    ca.issue(request, NodeKey::New(KeyAlgorithm::default()), NOW)
 }
 
 fn tls_context(issued: &IssuedCertificate) -> TlsContext {
@@ -90,7 +90,7 @@ fn tls_context(issued: &IssuedCertificate) -> TlsContext {
 
 #[test]
 fn ca_issues_trusted_certificates_for_every_key_kind() {
-    for kind in KeyKind::ALL {
+    for kind in KeyAlgorithm::ALL {
         assert_eq!(kind.to_string().parse(), Ok(kind));
         let directory = CaDirectory::new();
         directory.save(&new_ca(kind), None);
@@ -110,7 +110,7 @@ fn ca_issues_trusted_certificates_for_every_key_kind() {
 #[test]
 fn encrypted_ca_key_needs_right_passphrase() {
     let directory = CaDirectory::new();
-    directory.save(&new_ca(KeyKind::default()), Some("open sesame"));
+    directory.save(&new_ca(KeyAlgorithm::default()), Some("open sesame"));
     let stored = fs::read_to_string(directory.path("ca.key")).unwrap();
     assert!(stored.starts_with("-----BEGIN ENCRYPTED PRIVATE KEY-----\n"));
     let loaded = directory.load(Some("open sesame")).unwrap();
@@ -129,10 +129,10 @@ fn encrypted_ca_key_needs_right_passphrase() {
 
 #[test]
 fn certificate_expires_no_later_than_ca() {
-    let ca = new_ca(KeyKind::default());
+    let ca = new_ca(KeyAlgorithm::default());
     let at = NOW + 3_600 * DAY;
     let issued = ca
-        .issue(&request("one"), NodeKey::New(KeyKind::default()), at)
+        .issue(&request("one"), NodeKey::New(KeyAlgorithm::default()), at)
         .unwrap();
     assert!(issued.is_capped_by_ca);
     assert_eq!(issued.not_after, ca.not_after());
@@ -143,7 +143,7 @@ fn certificate_expires_no_later_than_ca() {
     );
     let late = ca.issue(
         &request("one"),
-        NodeKey::New(KeyKind::default()),
+        NodeKey::New(KeyAlgorithm::default()),
         NOW + 3_651 * DAY,
     );
     let error = late.err().unwrap().to_string();
@@ -156,7 +156,7 @@ fn certificate_expires_no_later_than_ca() {
 #[test]
 fn ca_load_rejects_leaf_or_mismatched_key() {
     let directory = CaDirectory::new();
-    let issued = issue(&new_ca(KeyKind::default()), &request("one")).unwrap();
+    let issued = issue(&new_ca(KeyAlgorithm::default()), &request("one")).unwrap();
     fs::write(directory.path("ca.pem"), &issued.chain_pem).unwrap();
     fs::write(directory.path("ca.key"), issued.key_pem.unwrap().as_bytes()).unwrap();
     let error = directory.load(None).err().unwrap().to_string();
@@ -164,7 +164,7 @@ fn ca_load_rejects_leaf_or_mismatched_key() {
         error.contains("ca.pem") && error.contains("CN=one") && error.contains("CA:TRUE"),
         "{error}"
     );
-    let other = new_ca(KeyKind::default());
+    let other = new_ca(KeyAlgorithm::default());
     fs::write(directory.path("ca.pem"), other.certificates_pem()).unwrap();
     let error = directory.load(None).err().unwrap().to_string();
     assert!(
@@ -175,7 +175,7 @@ fn ca_load_rejects_leaf_or_mismatched_key() {
 
 #[test]
 fn issuing_rejects_invalid_names() {
-    let ca = new_ca(KeyKind::default());
+    let ca = new_ca(KeyAlgorithm::default());
     for (hosts, uri, is_valid) in [
         (
             &["a.example", "*.b.example", "10.0.0.1"][..],
@@ -208,7 +208,7 @@ fn issuing_rejects_invalid_names() {
 #[test]
 fn certificate_is_reissued_for_existing_key() {
     let directory = CaDirectory::new();
-    let ca = new_ca(KeyKind::default());
+    let ca = new_ca(KeyAlgorithm::default());
     let old = issue(&ca, &request("one")).unwrap();
     let key = directory.path("one.key");
     fs::write(&key, old.key_pem.as_ref().unwrap().as_bytes()).unwrap();
@@ -297,8 +297,8 @@ fn new_files_are_written_all_or_nothing() {
 #[test]
 fn tampered_csr_is_rejected() {
     let directory = CaDirectory::new();
-    let csr =
-        NewSigningRequest::create(&request("node-1"), NodeKey::New(KeyKind::default())).unwrap();
+    let csr = NewSigningRequest::create(&request("node-1"), NodeKey::New(KeyAlgorithm::default()))
+        .unwrap();
     let file = directory.path("node.csr");
     fs::write(&file, &csr.request_pem).unwrap();
     let mut asked = request("node-1");
@@ -327,7 +327,7 @@ fn tampered_csr_is_rejected() {
 #[test]
 fn csr_is_signed_for_every_usable_key() {
     let directory = CaDirectory::new();
-    let ca = new_ca(KeyKind::default());
+    let ca = new_ca(KeyAlgorithm::default());
     let openssl = |arguments: &str| {
         let mut command = Command::new("openssl");
         command.args(arguments.split(' '));

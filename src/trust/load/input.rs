@@ -1,4 +1,4 @@
-//! [`CertInput`]: the text of a file or variable with certificates and keys.
+//! [`LoadedPem`]: the text of a file or variable with certificates and keys.
 
 use std::fs::{File, Metadata};
 use std::io::{self, Read};
@@ -15,7 +15,7 @@ use crate::x509::pem::{self, PemBlock};
 
 /// One input with its purpose, its source and its text.
 #[derive(Clone)]
-pub(crate) struct CertInput {
+pub(crate) struct LoadedPem {
     pub(crate) cert_source: CertSource,
     file: Option<PathBuf>,
     /// The permissions of the file, if the system has such permissions.
@@ -24,7 +24,7 @@ pub(crate) struct CertInput {
     bytes: Zeroizing<Vec<u8>>,
 }
 
-impl CertInput {
+impl LoadedPem {
     /// Creates an input from bytes that are not from a file.
     pub(crate) fn from_bytes(cert_source: CertSource, bytes: &[u8]) -> Self {
         Self {
@@ -174,7 +174,7 @@ impl CertInput {
 ///
 /// [`CertLoadError`] with the name of the file.
 pub fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, CertLoadError> {
-    let input = CertInput::read(CertSource::Certificates, file)?;
+    let input = LoadedPem::read(CertSource::Certificates, file)?;
     ders_of(&input)
 }
 
@@ -184,10 +184,10 @@ pub fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, Ce
 ///
 /// [`CertLoadError`] if there is no certificate, or if one cannot be read.
 pub fn certificates_from_pem(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, CertLoadError> {
-    ders_of(&CertInput::from_bytes(CertSource::Certificates, pem))
+    ders_of(&LoadedPem::from_bytes(CertSource::Certificates, pem))
 }
 
-fn ders_of(input: &CertInput) -> Result<Vec<CertificateDer<'static>>, CertLoadError> {
+fn ders_of(input: &LoadedPem) -> Result<Vec<CertificateDer<'static>>, CertLoadError> {
     let certificates = input.certificates()?;
     Ok(certificates
         .iter()

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 use super::decrypt;
 use super::error::{CertLoadError, CertLoadErrorKind};
 use super::format;
-use super::input::CertInput;
+use super::input::LoadedPem;
 use super::secret::Secret;
 use crate::x509::der::DerFields;
 use crate::x509::pem::PemBlock;
@@ -31,7 +31,7 @@ type DecryptedKey = Zeroizing<PrivateKeyDer<'static>>;
 /// [`CertLoadError`] if there is not exactly one key, if the passphrase is wrong, or if the key
 /// cannot sign a TLS 1.3 handshake.
 pub(crate) fn load(
-    input: &CertInput,
+    input: &LoadedPem,
     passphrase: Option<&Secret>,
 ) -> Result<Arc<dyn SigningKey>, CertLoadError> {
     let key = read(input, passphrase)?;
@@ -44,7 +44,7 @@ pub(crate) fn load(
 ///
 /// [`CertLoadError`] if there is not exactly one key, or if the passphrase is wrong.
 pub(crate) fn read(
-    input: &CertInput,
+    input: &LoadedPem,
     passphrase: Option<&Secret>,
 ) -> Result<DecryptedKey, CertLoadError> {
     let blocks = input.blocks()?;
@@ -85,14 +85,14 @@ pub(crate) fn read(
 
 /// Returns the key in a form that can sign handshakes.
 pub(crate) fn parse(
-    input: &CertInput,
+    input: &LoadedPem,
     key: &PrivateKeyDer<'_>,
 ) -> Result<Arc<dyn SigningKey>, CertLoadError> {
     any_supported_type(key).map_err(|_| unsupported(input, kind_of(key)))
 }
 
 /// Returns the error for a key that no node can use.
-pub(crate) fn unsupported(input: &CertInput, kind: String) -> CertLoadError {
+pub(crate) fn unsupported(input: &LoadedPem, kind: String) -> CertLoadError {
     input.error(CertLoadErrorKind::UnsupportedKey { kind })
 }
 

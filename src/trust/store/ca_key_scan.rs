@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use super::options::TlsConfig;
 use crate::load::error::CertSource;
-use crate::load::input::CertInput;
+use crate::load::input::LoadedPem;
 use crate::load::key;
 use crate::verify::truststore::check_anchor_ca;
 use crate::x509::fingerprint::Fingerprint;
@@ -32,7 +32,7 @@ pub struct ExposedCaKey {
 pub fn find_exposed_ca_keys(options: &TlsConfig) -> Vec<ExposedCaKey> {
     let files = candidates(options);
     let certificates = files.iter().filter_map(|file| {
-        let input = CertInput::read(CertSource::TrustedCertificates, file);
+        let input = LoadedPem::read(CertSource::TrustedCertificates, file);
         input.and_then(|input| input.certificates()).ok()
     });
     let cas: BTreeMap<_, _> = certificates
@@ -53,7 +53,7 @@ pub fn find_exposed_ca_keys(options: &TlsConfig) -> Vec<ExposedCaKey> {
 
 /// Returns the SHA-256 of the public key that belongs to the private key in a file.
 fn public_key_fingerprint(file: &Path) -> Option<Fingerprint> {
-    let input = CertInput::read(CertSource::PrivateKey, file).ok()?;
+    let input = LoadedPem::read(CertSource::PrivateKey, file).ok()?;
     let key = key::load(&input, None).ok()?;
     key.public_key().map(|public| Fingerprint::of(&public))
 }

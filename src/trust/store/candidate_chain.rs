@@ -6,7 +6,7 @@ use rustls::pki_types::CertificateDer;
 
 use super::credentials::presented_chain;
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
-use crate::load::input::CertInput;
+use crate::load::input::LoadedPem;
 use crate::verify::error::VerifyError;
 use crate::verify::identity::PeerClaims;
 use crate::verify::path::{check_end_entity, verify};
@@ -29,7 +29,7 @@ impl CandidateChain {
         pem: &[u8],
         now: Timestamp,
     ) -> Result<Self, CertLoadError> {
-        let input = CertInput::from_bytes(CertSource::CertificateChain, pem);
+        let input = LoadedPem::from_bytes(CertSource::CertificateChain, pem);
         let chain: Vec<ParsedCertificate> = input.certificates()?;
         let leaf = chain
             .first()

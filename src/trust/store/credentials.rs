@@ -10,7 +10,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::sign::{CertifiedKey, SigningKey};
 
 use crate::load::error::{CertLoadError, CertLoadErrorKind};
-use crate::load::input::CertInput;
+use crate::load::input::LoadedPem;
 use crate::load::key;
 use crate::load::secret::Secret;
 use crate::verify::path::check_end_entity;
@@ -39,8 +39,8 @@ impl NodeCredentials {
     /// [`CertLoadError`] like [`read_pair`], or if every other node would refuse the certificate
     /// `now`.
     pub(crate) fn read(
-        chain: &CertInput,
-        key: &CertInput,
+        chain: &LoadedPem,
+        key: &LoadedPem,
         passphrase: Option<&Secret>,
         now: Timestamp,
     ) -> Result<(Self, Vec<ParsedCertificate>), CertLoadError> {
@@ -108,8 +108,8 @@ impl fmt::Debug for NodeCredentials {
 ///
 /// [`CertLoadError`] if a file cannot be used, or if the key belongs to another certificate.
 pub(crate) fn read_pair(
-    chain: &CertInput,
-    key: &CertInput,
+    chain: &LoadedPem,
+    key: &LoadedPem,
     passphrase: Option<&Secret>,
 ) -> Result<(Vec<ParsedCertificate>, Arc<dyn SigningKey>), CertLoadError> {
     let certificates = chain.certificates()?;

@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer};
 use super::system_roots::SystemRoots;
 use super::warning::TlsWarning;
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
-use crate::load::input::CertInput;
+use crate::load::input::LoadedPem;
 use crate::load::secret::Secret;
 use crate::verify::identity::PeerIdentityConfig;
 use crate::x509::certificate;
@@ -178,7 +178,7 @@ impl Passphrase {
             Self::Literal(secret) => return Ok(secret.clone()),
             Self::File(file) => file,
         };
-        let input = CertInput::read(CertSource::Passphrase, file)?;
+        let input = LoadedPem::read(CertSource::Passphrase, file)?;
         let line = input
             .bytes()
             .split(|byte| *byte == b'\n')
@@ -195,7 +195,7 @@ impl TlsConfig {
     #[must_use]
     pub fn contents_sha256(&self) -> [u8; 32] {
         let digests = self.files().map(|(source, file)| {
-            let read = CertInput::read(source, file);
+            let read = LoadedPem::read(source, file);
             read.map_or([0; 32], |input| certificate::sha256(input.bytes()))
         });
         certificate::sha256(&digests.collect::<Vec<_>>().concat())
@@ -253,19 +253,19 @@ impl TlsConfig {
     }
 
     /// Returns the certificate chain and the private key, from any source.
-    pub(crate) fn credentials(&self) -> Result<(CertInput, CertInput), CertLoadError> {
+    pub(crate) fn credentials(&self) -> Result<(LoadedPem, LoadedPem), CertLoadError> {
         if let Some(KeyStore { file, password }) = &self.key_store {
             let store =
-                CertInput::read(CertSource::KeyStore, file)?.open_store(password.expose())?;
+                LoadedPem::read(CertSource::KeyStore, file)?.open_store(password.expose())?;
             return Ok((store.clone(), store));
         }
         let chain = match &self.inline.certificate_chain {
-            Some(text) => CertInput::from_text(CertSource::CertificateChain, text)?,
-            None => CertInput::read(CertSource::CertificateChain, &self.certificate_chain)?,
+            Some(text) => LoadedPem::from_text(CertSource::CertificateChain, text)?,
+            None => LoadedPem::read(CertSource::CertificateChain, &self.certificate_chain)?,
         };
         let key = match &self.inline.private_key {
-            Some(text) => CertInput::from_text(CertSource::PrivateKey, text.expose())?,
-            None => CertInput::read(CertSource::PrivateKey, &self.private_key)?,
+            Some(text) => LoadedPem::from_text(CertSource::PrivateKey, text.expose())?,
+            None => LoadedPem::read(CertSource::PrivateKey, &self.private_key)?,
         };
         Ok((chain, key))
     }
@@ -276,7 +276,7 @@ impl TlsConfig {
 
     pub(crate) fn check_key_permissions(
         &self,
-        key: &CertInput,
+        key: &LoadedPem,
     ) -> Result<Option<TlsWarning>, CertLoadError> {
         let Some(mode) = key.exposed_mode() else {
             return Ok(None);

@@ -10,7 +10,7 @@ use serde::Deserialize;
 
 use super::warning::TlsWarning;
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
-use crate::load::input::CertInput;
+use crate::load::input::LoadedPem;
 use crate::verify::anchor_origin::AnchorOrigin;
 use crate::verify::truststore::{TrustedCertificate, Truststore, is_self_signed};
 use crate::x509::certificate::ParsedCertificate;
@@ -115,7 +115,7 @@ impl SystemRoots {
     /// Reads the roots, even if they are not used.
     fn read(&self) -> Result<Vec<ParsedCertificate>, CertLoadError> {
         match self {
-            Self::Bundle(file) => CertInput::read(CertSource::SystemRoots, file)?.certificates(),
+            Self::Bundle(file) => LoadedPem::read(CertSource::SystemRoots, file)?.certificates(),
             _ => load_native_roots()
                 .map_err(|kind| CertLoadError::new(CertSource::SystemRoots, kind)),
         }

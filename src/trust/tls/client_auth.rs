@@ -19,7 +19,7 @@ use rustls::{
 };
 
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
-use crate::load::input::CertInput;
+use crate::load::input::LoadedPem;
 use crate::verify::truststore::Truststore;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::signature::provider;
@@ -33,7 +33,7 @@ pub fn client_verifier(
     file: &Path,
     is_required: bool,
 ) -> Result<Arc<dyn ClientCertVerifier>, CertLoadError> {
-    let input = CertInput::read(CertSource::TrustedCertificates, file)?;
+    let input = LoadedPem::read(CertSource::TrustedCertificates, file)?;
     let unusable = |detail: String| {
         input.error(CertLoadErrorKind::NoCertificate {
             found: format!("it has no usable CA ({detail})"),
@@ -231,7 +231,7 @@ mod tests {
         let revoked = issue(leaf());
         let mut truststore = Truststore::new(IdentityRules::default(), Vec::new());
         let entries = chain_file(&[&revoked]);
-        let entries = CertInput::from_bytes(CertSource::RevokedCertificates, entries.as_bytes());
+        let entries = LoadedPem::from_bytes(CertSource::RevokedCertificates, entries.as_bytes());
         truststore.set_revocations(RevokedKeys::read(&entries).unwrap().0);
         let verifier = RevocationVerifier {
             inner: client_verifier(&file, false).unwrap(),

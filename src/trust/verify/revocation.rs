@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 
 use super::error::VerifyError;
 use crate::load::error::{CertLoadError, CertLoadErrorKind};
-use crate::load::input::CertInput;
+use crate::load::input::LoadedPem;
 use crate::store::warning::TlsWarning;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::fingerprint::Fingerprint;
@@ -37,7 +37,7 @@ impl RevokedKeys {
     /// # Errors
     ///
     /// [`CertLoadError`] for the first entry that cannot be used.
-    pub(crate) fn read(input: &CertInput) -> Result<(Self, Vec<TlsWarning>), CertLoadError> {
+    pub(crate) fn read(input: &LoadedPem) -> Result<(Self, Vec<TlsWarning>), CertLoadError> {
         let mut certificates = Vec::new();
         let mut keys = BTreeSet::new();
         let blocks = input.blocks()?;

@@ -17,7 +17,7 @@ use phalanx_node::transport::link::{
     self, DetachedStream, HANDSHAKE_LEN_MAX, LinkEvent, LinkHandle,
 };
 use phalanx_node::transport::tcp::{self, BindError, ClusterListener, SocketOptions};
-use phalanx_node::transport::tls::session::TlsSession;
+use phalanx_node::transport::tls::parameters::TlsParameters;
 use phalanx_node::transport::tls::sniff::UNEXPECTED_MESSAGE;
 use phalanx_node::transport::udp::{DATAGRAM_LEN_MAX, GossipSocket};
 use phalanx_node::transport::{LinkError, TransportSecurity};
@@ -669,7 +669,7 @@ struct TestLink {
     events: mpsc::Receiver<((), LinkEvent)>,
     task: tokio::task::JoinHandle<()>,
     channel: LinkSecurity,
-    session: Option<TlsSession>,
+    session: Option<TlsParameters>,
 }
 
 impl TestLink {

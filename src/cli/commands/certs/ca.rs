@@ -8,7 +8,7 @@ use crate::term::output::print;
 use phalanx_node::wall_clock;
 use phalanx_time::{Timestamp, UtcDateTime};
 use phalanx_trust::Passphrase;
-use phalanx_trust::issue::{Ca, CaRequest, FileBatch, KeyKind};
+use phalanx_trust::issue::{Ca, CaRequest, FileBatch, KeyAlgorithm};
 
 /// Arguments of `phalanx certs ca`.
 #[derive(Debug, clap::Args)]
@@ -22,7 +22,7 @@ pub(super) struct CaArgs {
     name: Option<String>,
     /// The kind of its private key: ecdsa-p256, ecdsa-p384, ed25519 or rsa-3072.
     #[arg(long, value_name = "KIND", default_value_t)]
-    key_algorithm: KeyKind,
+    key_algorithm: KeyAlgorithm,
     /// The number of days for which it is valid.
     #[arg(long, default_value_t = 3_650, value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,

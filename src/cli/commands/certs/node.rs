@@ -13,7 +13,7 @@ use phalanx_config::{ContactPoint, schema};
 use phalanx_gossip::member::MemberId;
 use phalanx_node::wall_clock;
 use phalanx_time::{Timestamp, UtcDateTime};
-use phalanx_trust::issue::{Ca, FileBatch, KeyKind, NodeCertRequest, NodeKey, SigningRequest};
+use phalanx_trust::issue::{Ca, FileBatch, KeyAlgorithm, NodeCertRequest, NodeKey, SigningRequest};
 use phalanx_trust::{CertLoadError, Passphrase};
 
 /// Arguments of `phalanx certs node`.
@@ -70,7 +70,7 @@ pub(super) struct SubjectArgs {
     spiffe: Option<String>,
     /// The kind of the new private key: ecdsa-p256, ecdsa-p384, ed25519 or rsa-3072.
     #[arg(long, value_name = "KIND", default_value_t)]
-    key_algorithm: KeyKind,
+    key_algorithm: KeyAlgorithm,
     /// Use the private key in this file instead of a new one. For one node.
     #[arg(long, value_name = "FILE", conflicts_with = "key_algorithm")]
     pub(super) key: Option<PathBuf>,

@@ -15,7 +15,7 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::startup::dry_run::{
     ClockSkew, DryRunAttempt, DryRunFailure, DryRunReport, dry_run_joins,
 };
-use phalanx_node::transport::tls::session::TlsSession;
+use phalanx_node::transport::tls::parameters::TlsParameters;
 use phalanx_time::UtcDateTime;
 use phalanx_trust::find_exposed_ca_keys;
 
@@ -103,7 +103,7 @@ fn entries(report: &DryRunReport) -> Vec<Value> {
     entries
 }
 
-fn tls(session: TlsSession) -> String {
+fn tls(session: TlsParameters) -> String {
     format!(
         "{} {} {}",
         session.version(),

@@ -297,7 +297,7 @@ impl ProbeOrder {
 }
 
 fn encode_slot(slot: usize) -> u32 {
-    u32::try_from(slot).expect("no more places than rows")
+    u32::try_from(slot).expect("there are no more slots than members")
 }
 
 #[cfg(test)]

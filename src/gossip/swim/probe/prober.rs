@@ -35,7 +35,7 @@ use super::rtt::{PeerProbeStats, ProbeStats};
 use super::unvalidated::UnvalidatedMembers;
 use crate::member::{Generation, MemberId, MemberState};
 use crate::swim::context::SwimContext;
-use crate::swim::spread::dissemination::GossipSender;
+use crate::swim::spread::dissemination::PacketBuilder;
 use crate::swim::state::index::MemberIndex;
 use crate::swim::{SwimAction, SwimConfig};
 use crate::wire::message::{AckMac, GossipMessage, ProbeOrigin};
@@ -240,7 +240,7 @@ pub(crate) struct ProbeHandler<'a> {
     pub(crate) now: Timestamp,
     pub(crate) prober: &'a mut Prober,
     pub(crate) order: &'a mut ProbeOrder,
-    pub(crate) sender: GossipSender<'a>,
+    pub(crate) sender: PacketBuilder<'a>,
 }
 
 impl ProbeHandler<'_> {

@@ -1,5 +1,5 @@
 //! [`Dissemination`] keeps the updates that this node forwards, and the members that it notifies of
-//! accusations first. [`GossipSender`] composes the body of every message.
+//! accusations first. [`PacketBuilder`] composes the body of every message.
 //!
 //! A body to a member that is suspect, dead or has left begins with the accusation. So the member
 //! learns of it from the next member that sends it anything (Lifeguard's buddy system,
@@ -130,13 +130,13 @@ impl Dissemination {
 /// Sends messages and the updates that follow them. It reads the view, and changes only the
 /// [`Dissemination`] and the [`SwimContext`].
 #[derive(Debug)]
-pub(crate) struct GossipSender<'a> {
+pub(crate) struct PacketBuilder<'a> {
     pub(crate) view: &'a MembershipView,
     pub(crate) dissemination: &'a mut Dissemination,
     pub(crate) context: &'a mut SwimContext,
 }
 
-impl GossipSender<'_> {
+impl PacketBuilder<'_> {
     /// Sends a message. Updates are piggybacked on it if the recipient is validated.
     pub(crate) fn send(&mut self, to: MemberIndex, message: &GossipMessage<'_>) {
         let mut bodies = vec![self.start_body(to, message)];

@@ -257,6 +257,6 @@ impl RecordSigner {
 
 impl fmt::Debug for RecordSigner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Signer({})", self.is_signing())
+        write!(f, "RecordSigner({})", self.is_signing())
     }
 }

@@ -641,7 +641,7 @@ mod tests {
     }
 
     #[test]
-    fn batch_ends_at_its_ceiling() {
+    fn death_batching_respects_maximum_suspicion_timeout() {
         // The floor is 7.4 s, and the ceiling 10 s.
         let suspicions = confirmed(300, [(0, 0), (1, 0), (2, 2_000), (3, 2_900)]);
         assert_eq!(deaths(suspicions), [9_431, 9_431, 9_431, 10_331]);
@@ -652,7 +652,7 @@ mod tests {
     }
 
     #[test]
-    fn small_cluster_has_no_batches() {
+    fn small_cluster_does_not_batch_deaths() {
         let suspicions = confirmed(7, [(1, 0), (2, 1_000), (3, 2_000)]);
         assert_eq!(deaths(suspicions), [3_000, 4_000, 5_000]);
     }
@@ -664,7 +664,7 @@ mod tests {
     }
 
     #[test]
-    fn batch_stops_waiting_for_refuted_suspicion() {
+    fn death_batch_does_not_wait_for_refuted_suspicion() {
         let mut suspicions = confirmed(10, [(0, 0), (1, 0), (2, 1_000), (3, 2_500)]);
         assert_eq!(step(&mut suspicions, Timestamp::from_millis(2_700)), None);
         suspicions.cancel(MemberIndex(3));
@@ -781,7 +781,7 @@ mod tests {
     }
 
     #[test]
-    fn custom_natural_logarithm_matches_standard_library() {
+    fn portable_logarithm_matches_standard_library() {
         for x in [1u64, 2, 3, 4, 10, 19, 20, 53, 54, 1_000, 65_537, 1 << 40] {
             let expected = (x as f64).ln();
             assert!(

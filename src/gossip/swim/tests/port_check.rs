@@ -253,7 +253,7 @@ fn relayed_ack_does_not_disprove_process_exit() {
 }
 
 #[test]
-fn proof_without_udp_needs_later_witness() {
+fn crash_proof_without_udp_needs_fresh_ack() {
     let without_udp = |name| MemberRecord {
         udp: false,
         ..record(name, 1, 0)

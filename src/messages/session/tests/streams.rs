@@ -270,7 +270,7 @@ fn slow_transfer_outlasts_heartbeat_timeout() {
 }
 
 #[test]
-fn flushed_native_bytes_are_no_heartbeat() {
+fn local_flush_does_not_reset_heartbeat_timeout() {
     let mut pair = native_pair();
     let id = opened(&mut pair);
     write(&mut pair.dialer, id, b"x");

@@ -399,7 +399,7 @@ mod tests {
 
     #[test]
     #[rustfmt::skip]
-    fn dns_takes_no_working_address() {
+    fn dns_answer_never_replaces_working_address() {
         const ROUTED: Given = Current(OWN, Unverified, Route);
         const FORWARD: Given = Current(FAR, Forwarded, Kept);
         assert_rows(&[
@@ -420,7 +420,7 @@ mod tests {
 
     #[test]
     #[rustfmt::skip]
-    fn name_counts_if_it_leads_here() {
+    fn hostname_is_advertised_if_it_reaches_node() {
         const ROUTED: Given = Current(OWN, Known, Kept);
         assert_rows(&[
             (&[Answers(&[FAR, PUBLIC])], PUBLIC, Known, Name),
@@ -437,7 +437,7 @@ mod tests {
 
     #[test]
     #[rustfmt::skip]
-    fn loopback_counts_only_among_loopback_peers() {
+    fn loopback_is_advertised_only_to_loopback_peers() {
         assert_rows(&[
             (&[Answers(&[DEBIAN]), Others(Peers::Loopback)], DEBIAN, Known, Name),
             (&[Answers(&[DEBIAN])], OWN, Forwarded, Route),
@@ -453,7 +453,7 @@ mod tests {
 
     #[test]
     #[rustfmt::skip]
-    fn foreign_answer_is_only_a_guess() {
+    fn nonlocal_dns_answer_is_only_a_guess() {
         const FORWARD: Given = Current(FAR, Forwarded, Kept);
         assert_rows(&[
             (&[Answers(&[FAR])], FAR, Unverified, Guess),
@@ -472,7 +472,7 @@ mod tests {
 
     #[test]
     #[rustfmt::skip]
-    fn routes_decide_without_a_name() {
+    fn routes_choose_address_without_hostname() {
         const AT_OWN: Given = Current(OWN, Known, Kept);
         const AT_PUBLIC: Given = Current(PUBLIC, Known, Kept);
         assert_rows(&[

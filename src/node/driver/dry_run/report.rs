@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use super::clock_skew::ClockSkew;
 use super::own_certificate::OwnCertificate;
-use crate::transport::tls::session::TlsSession;
+use crate::transport::tls::parameters::TlsParameters;
 use phalanx_gossip::member::{ClusterOrigin, ContactPoint, MemberId};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_trust::VerifiedPeer;
@@ -41,7 +41,7 @@ pub struct DryRunAttempt {
     /// The address, or `None` if the name of the contact point does not resolve.
     pub addr: Option<SocketAddr>,
     /// The encryption of the connection, if there is any.
-    pub session: Option<TlsSession>,
+    pub session: Option<TlsParameters>,
     /// The certificate of the node that answered, if it is trusted.
     pub certificate: Option<VerifiedPeer>,
     /// The member id of the node that answered, after it was authenticated.

@@ -56,7 +56,7 @@ pub(super) struct ChannelState {
 }
 
 /// The reaction to an event of the session, which runs without the lock.
-pub(super) enum DeferredAction {
+pub(super) enum Notification {
     Reply(
         oneshot::Sender<Result<EncodedPayload, MessageError>>,
         Result<EncodedPayload, MessageError>,
@@ -203,31 +203,27 @@ impl SharedSession {
     }
 
     /// Handles the action for an event. The lock is not held.
-    pub(super) fn perform(
-        &self,
-        action: DeferredAction,
-        inbox: Option<&dyn super::IncomingHandler>,
-    ) {
+    pub(super) fn perform(&self, action: Notification, inbox: Option<&dyn super::IncomingHandler>) {
         match (action, inbox) {
-            (DeferredAction::Reply(caller, result), _) => drop(caller.send(result)),
-            (DeferredAction::Open(opener, result), _) => drop(opener.send(result)),
-            (DeferredAction::Call(call), Some(inbox)) => inbox.call(call),
-            (DeferredAction::Stream(stream), Some(inbox)) => inbox.stream(stream),
-            (DeferredAction::SetStalled(is_stalled), Some(inbox)) => inbox.set_stalled(is_stalled),
-            (DeferredAction::PeerSettings(supported), _) => {
+            (Notification::Reply(caller, result), _) => drop(caller.send(result)),
+            (Notification::Open(opener, result), _) => drop(opener.send(result)),
+            (Notification::Call(call), Some(inbox)) => inbox.call(call),
+            (Notification::Stream(stream), Some(inbox)) => inbox.stream(stream),
+            (Notification::SetStalled(is_stalled), Some(inbox)) => inbox.set_stalled(is_stalled),
+            (Notification::PeerSettings(supported), _) => {
                 let _ = self.peer_compressions.set(supported);
                 self.settings_received.notify_waiters();
             }
-            (DeferredAction::Wake(waker), _) => waker.wake(),
+            (Notification::Wake(waker), _) => waker.wake(),
             (
-                DeferredAction::Call(_) | DeferredAction::Stream(_) | DeferredAction::SetStalled(_),
+                Notification::Call(_) | Notification::Stream(_) | Notification::SetStalled(_),
                 None,
             ) => {}
         }
     }
 }
 
-impl DeferredAction {
+impl Notification {
     /// Returns whether this action is for the application, which may reply at once.
     pub(super) const fn is_for_inbox(&self) -> bool {
         matches!(self, Self::Call(_) | Self::Stream(_))
@@ -262,7 +258,7 @@ impl ChannelState {
     pub(super) fn collect(
         &mut self,
         shared: &Arc<SharedSession>,
-        actions: &mut Vec<DeferredAction>,
+        actions: &mut Vec<Notification>,
         mut include_calls: bool,
     ) {
         loop {
@@ -275,42 +271,42 @@ impl ChannelState {
             let action = match event {
                 SessionEvent::CallCompleted { id, result } => {
                     let caller = self.calls.remove(&id);
-                    caller.map(|caller| DeferredAction::Reply(caller, result))
+                    caller.map(|caller| Notification::Reply(caller, result))
                 }
                 SessionEvent::CallReceived(received_call) => {
                     include_calls = self.budget.is_none();
                     let call = IncomingCall::new(Arc::clone(shared), received_call);
-                    Some(DeferredAction::Call(call))
+                    Some(Notification::Call(call))
                 }
                 SessionEvent::CallCancelled(id) => {
                     if self.parked.remove(&id).is_some() {
                         let gone = Err(RemoteFailure::Cancelled);
                         self.session.respond(shared.now(), id, gone);
                     }
-                    self.responders.remove(&id).map(DeferredAction::Wake)
+                    self.responders.remove(&id).map(Notification::Wake)
                 }
-                SessionEvent::Readable(id) => self.readers.remove(&id).map(DeferredAction::Wake),
-                SessionEvent::Resumed => Some(DeferredAction::SetStalled(false)),
-                SessionEvent::Stalled => Some(DeferredAction::SetStalled(true)),
+                SessionEvent::Readable(id) => self.readers.remove(&id).map(Notification::Wake),
+                SessionEvent::Resumed => Some(Notification::SetStalled(false)),
+                SessionEvent::Stalled => Some(Notification::SetStalled(true)),
                 SessionEvent::SettingsReceived => {
                     let peer = self.session.peer();
-                    peer.map(|peer| DeferredAction::PeerSettings(peer.compressions))
+                    peer.map(|peer| Notification::PeerSettings(peer.compressions))
                 }
                 SessionEvent::StreamOpenCompleted { id, result } => {
                     let opener = self.openings.remove(&id);
-                    opener.map(|opener| DeferredAction::Open(opener, result))
+                    opener.map(|opener| Notification::Open(opener, result))
                 }
                 SessionEvent::IncomingStream { id, subject } => {
                     let stream = OfferedStream::new(Arc::clone(shared), id, subject);
-                    Some(DeferredAction::Stream(stream))
+                    Some(Notification::Stream(stream))
                 }
-                SessionEvent::Writable(id) => self.writers.remove(&id).map(DeferredAction::Wake),
+                SessionEvent::Writable(id) => self.writers.remove(&id).map(Notification::Wake),
             };
             actions.extend(action);
         }
         if self.session.close_reason().is_some() {
             // There will be no settings. The request itself reports the end of the connection.
-            actions.push(DeferredAction::PeerSettings(0));
+            actions.push(Notification::PeerSettings(0));
         }
     }
 

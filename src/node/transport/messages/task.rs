@@ -22,7 +22,7 @@ use bytes::BytesMut;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Sleep, sleep_until, timeout};
 
-use super::shared::{DeferredAction, SharedSession};
+use super::shared::{Notification, SharedSession};
 use super::{ChannelClosed, FULL_WINDOWS_MAX, IncomingHandler, MessageIo};
 use crate::transport::handshake::BoxedStream;
 use crate::transport::{LINGER, drain, quic};
@@ -70,7 +70,7 @@ pub(super) struct SessionTask {
     /// True if the session has more output.
     has_more: bool,
     sleep: Pin<Box<Sleep>>,
-    actions: Vec<DeferredAction>,
+    actions: Vec<Notification>,
 }
 
 /// The error that ended the loop, if it did not come from the session.
@@ -205,7 +205,7 @@ impl SessionTask {
             }
             state.collect(&self.shared, &mut self.actions, true);
             let has_ended = state.session.close_reason().is_some();
-            let is_done = has_ended || !self.actions.iter().any(DeferredAction::is_for_inbox);
+            let is_done = has_ended || !self.actions.iter().any(Notification::is_for_inbox);
             if is_done {
                 if (was_paused || self.is_paused) && !state.session.is_paused() {
                     // The socket was not polled, so it would not wake the task.

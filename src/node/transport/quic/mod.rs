@@ -46,7 +46,7 @@ use tokio::time::timeout;
 use super::handshake::{SecuredStream, attach_correlation, with_handshake_timeout};
 use super::pending_handshakes::{HandshakePermit, PendingHandshakes};
 use super::tcp::{BindError, PENDING_HANDSHAKES_MAX};
-use super::tls::session::TlsSession;
+use super::tls::parameters::TlsParameters;
 use super::tls::{EXPORTER_LABEL, alert_code, certificate_code};
 use super::{LINGER, LinkError, canonical};
 use crate::runtime::traits::NodeRuntime;
@@ -367,7 +367,7 @@ async fn secure(
         stream: Box::new(tokio::io::join(recv, send)),
         security,
         peer,
-        session: Some(TlsSession::quic()),
+        session: Some(TlsParameters::quic()),
         quic: Some(connection),
         correlation: None,
     })

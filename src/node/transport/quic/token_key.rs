@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn token_opens_only_with_its_key() {
+    fn quic_retry_token_decrypts_only_with_its_key() {
         let key = |secret, random| TokenKey::new(&[secret; 32]).aead_from_hkdf(&[random; 16]);
         let mut token = b"address".to_vec();
         key(1, 1).seal(&mut token, &[]).unwrap();

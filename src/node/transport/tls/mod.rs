@@ -20,7 +20,7 @@
 //! monitor that reads the certificate, and counts as a port check.
 
 pub(super) mod hello_tap;
-pub mod session;
+pub mod parameters;
 pub mod sniff;
 
 use std::error::Error;
@@ -36,13 +36,13 @@ use tokio_rustls::{LazyConfigAcceptor, TlsConnector, TlsStream};
 use super::handshake::SecuredStream;
 use super::{LinkError, drain, quic};
 use crate::runtime::traits::{AsyncStream, BoxedTcpStream};
+use parameters::TlsParameters;
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::hash::sha256;
 pub use phalanx_gossip::wire::hello::LinkSecurity;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 use phalanx_trust::{ALPN, PeerRole, PeerVerdict, TlsContext, VerifyError};
-use session::TlsSession;
 
 /// The label with which both ends derive the value that proofs are bound to (RFC 8446 §7.5). There
 /// is no context.
@@ -270,14 +270,14 @@ async fn refuse(
 fn negotiated<Data>(
     connection: &ConnectionCommon<Data>,
     trust: &TlsContext,
-) -> Result<(LinkSecurity, TlsSession), LinkError> {
+) -> Result<(LinkSecurity, TlsParameters), LinkError> {
     if connection.alpn_protocol() != Some(ALPN) {
         return Err(not_a_node(None));
     }
     let exporter = connection
         .export_keying_material([0; 32], EXPORTER_LABEL, None)
         .map_err(|error| LinkError::new(RefusalCode::HandshakeFailed, io::Error::other(error)))?;
-    let session = TlsSession::of(connection).ok_or(RefusalCode::HandshakeFailed)?;
+    let session = TlsParameters::of(connection).ok_or(RefusalCode::HandshakeFailed)?;
     let security = LinkSecurity::Tls {
         exporter,
         peer_leaf: leaf_hash(connection),

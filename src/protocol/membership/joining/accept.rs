@@ -7,7 +7,7 @@ use crate::admission::{
     DialBackPolicy, JoinVerdict, LIVE_OLD_ADDRESS_TIMEOUT, LinkId, OLD_ADDRESS_TIMEOUT,
     OldAddressCheck, PeerInfo,
 };
-use crate::membership::JoinDeps;
+use crate::membership::PeerContext;
 use crate::membership::context::MembershipContext;
 use crate::membership::identities::{IdAvailability, IdentityVerifier};
 use crate::membership::sync::pages;
@@ -84,7 +84,7 @@ impl JoinCoordinator {
     pub(in crate::membership) fn accept(
         &mut self,
         context: &mut MembershipContext<'_>,
-        deps: JoinDeps<'_>,
+        deps: PeerContext<'_>,
         join: JoinId,
         peer: &PeerInfo,
     ) {
@@ -107,13 +107,13 @@ impl JoinCoordinator {
     pub(in crate::membership) fn commit(
         &mut self,
         context: &mut MembershipContext<'_>,
-        deps: JoinDeps<'_>,
+        deps: PeerContext<'_>,
         link: LinkId,
         peer: &PeerInfo,
         record: &[u8],
         ring: &WireKeyring,
     ) {
-        let JoinDeps {
+        let PeerContext {
             peers,
             identities,
             keys,

@@ -51,7 +51,7 @@ use super::options::MembershipOptions;
 use super::output::{Event, MembershipOutput};
 use super::peers::{MESSAGE_LINKS_MAX, PeerTable};
 use super::sync::{SyncCorrections, send_pages};
-use super::{AddressStatus, JoinDeps};
+use super::{AddressStatus, PeerContext};
 use crate::admission::{AcceptedJoin, JoinOutcome, LinkId, PeerInfo};
 use phalanx_gossip::member::{ClusterInfo, ContactPoint, Generation, MemberId, MemberState};
 use phalanx_gossip::wire::correlation_id::CorrelationId;
@@ -531,10 +531,10 @@ impl JoinCoordinator {
     pub(super) fn handle_accepted(
         &mut self,
         context: &mut MembershipContext<'_>,
-        deps: JoinDeps<'_>,
+        deps: PeerContext<'_>,
         accepted: AcceptedJoin,
     ) {
-        let JoinDeps {
+        let PeerContext {
             peers,
             identities,
             keys,

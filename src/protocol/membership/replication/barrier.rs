@@ -21,7 +21,7 @@ use phalanx_gossip::member::{Generation, Lifecycle, MEMBER_ID_LEN_MAX, MemberId}
 use phalanx_gossip::swim::Member;
 
 /// The subject of the requests between members.
-pub const BARRIER_SUBJECT: &str = "phalanx/notice";
+pub const BARRIER_SUBJECT: &str = "phalanx/barrier";
 
 /// The length of a request in bytes.
 const REQUEST_LEN: usize = 17;

@@ -13,7 +13,7 @@ use crate::engine::views::{ObservedRecord, ObservedViews};
 use crate::model::nodes::NodeId;
 use crate::model::violation::{Invariant, InvariantFailure, InvariantViolation};
 use crate::transcript::{
-    ChangeCause, RefusalEntry, RefusalKind, StateChange, Transcript, TranscriptEntry,
+    ChangeCause, ObservedChange, RefusalEntry, RefusalKind, Transcript, TranscriptEntry,
 };
 use phalanx_gossip::member::{
     Generation, Incarnation, MemberId, MemberRecord, MemberState, MemberVersion,
@@ -281,7 +281,7 @@ impl InvariantChecker {
         if self.views.live(observer) == 0 {
             self.history_mut(observer).end_probing();
         }
-        context.transcript.record_change(StateChange {
+        context.transcript.record_change(ObservedChange {
             at: context.now,
             observer,
             subject,

@@ -53,7 +53,7 @@ pub(super) fn wakeup_is_not_in_past(
     now: Timestamp,
 ) -> Result<(), InvariantFailure> {
     match process.wakeup {
-        Some(at) if at < now && process.processor.timers_enabled() => {
+        Some(at) if at < now && process.inputs.timers_enabled() => {
             let late = now.saturating_since(at);
             Err(Invariant::NoSpuriousWakeups
                 .failure("a future wakeup", format!("one {late:?} ago")))

@@ -13,7 +13,7 @@ use crate::tests::fault_injection::{
 };
 use crate::{
     ClockChange, ClockSelection, FaultEffect, FaultRule, Invariant, InvariantViolation, LossModel,
-    Network, NetworkOptions, NodeId, PacketKind, Probability, RecoveryOptions, StateChange,
+    Network, NetworkOptions, NodeId, ObservedChange, PacketKind, Probability, RecoveryOptions,
     plain_options,
 };
 use phalanx_gossip::fault_injection::FaultSwitch;
@@ -767,7 +767,7 @@ fn has_live_members(core: &Membership, members: usize) -> bool {
 
 /// Returns all changes of views while a node crashes. The wall clock of another node jumps if
 /// `jumps` is true.
-fn view_changes(seed: u64, jumps: bool) -> Vec<StateChange> {
+fn view_changes(seed: u64, jumps: bool) -> Vec<ObservedChange> {
     let mut network = Network::new(NetworkOptions::default(), seed);
     let nodes = add_nodes(&mut network, 5, |_| {});
     network.start_all();
@@ -785,8 +785,8 @@ fn view_changes(seed: u64, jumps: bool) -> Vec<StateChange> {
 #[test]
 fn wall_clock_jump_changes_no_view() {
     // The node pings all members after a jump, which shifts the random delays of later packets.
-    let without_times = |mut changes: Vec<StateChange>| {
-        let key = |change: &StateChange| (change.observer, change.subject);
+    let without_times = |mut changes: Vec<ObservedChange>| {
+        let key = |change: &ObservedChange| (change.observer, change.subject);
         changes.sort_by_key(key);
         let entries = changes.iter().map(|change| (key(change), change.to));
         entries.collect::<Vec<_>>()

@@ -90,7 +90,7 @@ fn tombstones_expire(audit: &ViewAuditContext<'_>) -> Result<(), InvariantFailur
     let mut dead = members.filter(|member| !member.state().is_live());
     let is_stale = |since: Timestamp| since + ttl + TOMBSTONE_GRACE < now;
     match dead.find(|member| is_stale(member.since())) {
-        Some(stale) if process.processor.timers_enabled() => {
+        Some(stale) if process.inputs.timers_enabled() => {
             let lasted = now.saturating_since(stale.since());
             let expected = format!("tombstones of at most {ttl:?}");
             let seen = format!("{} for {lasted:?}", stale.id());

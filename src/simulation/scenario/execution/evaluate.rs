@@ -15,7 +15,7 @@ use crate::scenario::spec::fault::FaultSpec;
 use crate::scenario::spec::selector::{NodeSelector, node_number};
 use crate::scenario::spec::timeline::{TimeRef, TimelineEntry};
 use crate::scenario::{ScenarioCase, ScenarioFailure};
-use crate::{NodeId, StateChange, TrafficCount};
+use crate::{NodeId, ObservedChange, TrafficCount};
 use phalanx_gossip::member::MemberState;
 use phalanx_protocol::membership::QuorumStatus;
 
@@ -119,11 +119,11 @@ impl<'c> ExpectationEvaluator<'c> {
         self.check_finally(now, runner)
     }
 
-    fn check_change(&self, at: Duration, change: &StateChange) -> Result<(), ScenarioFailure> {
+    fn check_change(&self, at: Duration, change: &ObservedChange) -> Result<(), ScenarioFailure> {
         for (index, expectation) in self.case.scenario.expect.always.iter().enumerate() {
             let (from, until) = self.window(expectation);
             if (from..=until).contains(&at) && self.contradicts(&expectation.what, at, change) {
-                let StateChange {
+                let ObservedChange {
                     observer,
                     subject,
                     to,
@@ -150,7 +150,12 @@ impl<'c> ExpectationEvaluator<'c> {
         )
     }
 
-    fn contradicts(&self, predicate: &EventPredicate, at: Duration, change: &StateChange) -> bool {
+    fn contradicts(
+        &self,
+        predicate: &EventPredicate,
+        at: Duration,
+        change: &ObservedChange,
+    ) -> bool {
         let observer = change.observer;
         let subject = change.subject;
         let state = change.to.state;

@@ -13,8 +13,8 @@ use crate::scenario::spec::selector::{NodeSelector, NodeSpec, NodeTable, node_nu
 use crate::scenario::spec::settings::{ConfigOverrides, are_default_voters, member_id};
 use crate::scenario::{ScenarioCase, ScenarioFailure};
 use crate::{
-    InvariantViolation, LinkConfig, Network, NetworkOptions, NodeId, RecoveryOptions, RuleId,
-    StateChange, TrafficCount, TranscriptDetail, TranscriptEntry,
+    InvariantViolation, LinkConfig, Network, NetworkOptions, NodeId, ObservedChange,
+    RecoveryOptions, RuleId, TrafficCount, TranscriptDetail, TranscriptEntry,
 };
 use phalanx_gossip::member::{MemberId, MemberState, Role};
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -51,7 +51,7 @@ pub(super) struct GossipKeyState {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum ObservedEvent {
     /// A member has another state in the node's view.
-    Change(Duration, StateChange),
+    Change(Duration, ObservedChange),
     /// The node was refused, or refused another one.
     Refusal(Duration, NodeId, RefusalCode),
 }

@@ -37,12 +37,12 @@ fn slow_simulated_node_processes_messages_one_at_a_time() {
     let start = network.now();
     network.world.enqueue_input(nodes[0], datagram(1));
     network.world.enqueue_input(nodes[0], datagram(2));
-    let processor = &network.world.hosts.process(nodes[0]).unwrap().processor;
-    assert_eq!(processor.waiting(), 2);
-    assert!(processor.is_done(start + SECOND / 2));
+    let inputs = &network.world.hosts.process(nodes[0]).unwrap().inputs;
+    assert_eq!(inputs.waiting(), 2);
+    assert!(inputs.is_done(start + SECOND / 2));
     network.run_for(SECOND / 2).unwrap();
-    let processor = &network.world.hosts.process(nodes[0]).unwrap().processor;
-    assert!(processor.is_done(start + SECOND));
+    let inputs = &network.world.hosts.process(nodes[0]).unwrap().inputs;
+    assert!(inputs.is_done(start + SECOND));
 }
 
 #[test]

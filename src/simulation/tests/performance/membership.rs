@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use crate::tests::secs;
 use crate::{
-    FaultEffect, FaultRule, LossModel, Network, NetworkOptions, NodeId, StateChange, plain_options,
+    FaultEffect, FaultRule, LossModel, Network, NetworkOptions, NodeId, ObservedChange,
+    plain_options,
 };
 use phalanx_gossip::member::MemberState;
 use phalanx_protocol::membership::MembershipOptions;
@@ -152,7 +153,7 @@ fn partition_heal_time(seed: u64, options: impl Fn(u32) -> MembershipOptions) ->
     network.run_for(secs(30)).unwrap();
     assert!(network.views_are_complete());
     let is_left = |node: NodeId| node.index() < 50;
-    let own: Vec<&StateChange> = network
+    let own: Vec<&ObservedChange> = network
         .transcript()
         .changes_since(before)
         .filter(|change| is_left(change.observer) == is_left(change.subject))
@@ -160,7 +161,7 @@ fn partition_heal_time(seed: u64, options: impl Fn(u32) -> MembershipOptions) ->
         .collect();
     assert_eq!(
         own,
-        Vec::<&StateChange>::new(),
+        Vec::<&ObservedChange>::new(),
         "events about members of the own side"
     );
     let heal_time = heal_time.expect("whole within two minutes");
@@ -318,7 +319,7 @@ fn short_pause_causes_no_false_death() {
     let floor = plain_options(0).params.suspicion_floor;
     for seed in seeds(1..=10) {
         let (network, _) = pause(seed, floor - POLL_INTERVAL);
-        let died = |change: &&StateChange| change.to.state == MemberState::Dead;
+        let died = |change: &&ObservedChange| change.to.state == MemberState::Dead;
         assert_eq!(
             network.transcript().changes().find(died),
             None,

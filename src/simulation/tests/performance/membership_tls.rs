@@ -5,7 +5,8 @@ use std::time::Duration;
 use super::membership::{POLL_INTERVAL, longest_death, millis, print_figure, shared_tls_context};
 use crate::tests::secs;
 use crate::{
-    FaultEffect, FaultRule, LossModel, Network, NetworkOptions, NodeId, StateChange, plain_options,
+    FaultEffect, FaultRule, LossModel, Network, NetworkOptions, NodeId, ObservedChange,
+    plain_options,
 };
 use phalanx_gossip::member::{IdentityDigest, MemberState};
 use phalanx_gossip::wire::datagram;
@@ -117,7 +118,7 @@ fn assert_long_partition_heals(count: u32) {
     assert!(heal_time <= secs(15));
     network.run_for(secs(30)).unwrap();
     let is_left = |node: NodeId| node.index() < left.len();
-    let own = |change: &&StateChange| is_left(change.observer) == is_left(change.subject);
+    let own = |change: &&ObservedChange| is_left(change.observer) == is_left(change.subject);
     let mut same_side = network.transcript().changes_since(before).filter(own);
     assert_eq!(
         same_side.find(|change| change.to.state != MemberState::Alive),

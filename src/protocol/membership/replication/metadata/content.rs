@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn relay_serves_base_that_it_skipped() {
+    fn relay_builds_delta_from_version_it_never_had() {
         let second = || change(first(), "a", Some("2"));
         let owner = change(change(second(), "a", Some("1")), "b", None);
         let mut relay =

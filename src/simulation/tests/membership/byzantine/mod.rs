@@ -11,7 +11,7 @@ use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 
 use super::tls::{STEP, TestCa, formed};
-use crate::{FaultEffect, FaultRule, LossModel, Network, NodeId, StateChange, plain_options};
+use crate::{FaultEffect, FaultRule, LossModel, Network, NodeId, ObservedChange, plain_options};
 use phalanx_gossip::member::{
     Generation, Incarnation, Lifecycle, MemberId, MemberRecord, MemberState, MetadataDigest,
     MetadataVersion, Role,
@@ -287,7 +287,7 @@ fn accusation_in_sync_page_causes_no_suspicion() {
             fixture.run(100);
         }
     }
-    let is_not_alive = |change: &&StateChange| change.to.state != MemberState::Alive;
+    let is_not_alive = |change: &&ObservedChange| change.to.state != MemberState::Alive;
     assert_eq!(
         fixture.network.transcript().changes().find(is_not_alive),
         None

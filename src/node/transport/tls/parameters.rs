@@ -1,4 +1,4 @@
-//! [`TlsSession`]: the encryption of one TLS connection.
+//! [`TlsParameters`]: the encryption of one TLS connection.
 
 use std::fmt;
 
@@ -6,13 +6,13 @@ use rustls::{CipherSuite, CommonState, NamedGroup, ProtocolVersion};
 
 /// The encryption of a TLS connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TlsSession {
+pub struct TlsParameters {
     version: ProtocolVersion,
     key_exchange: NamedGroup,
     cipher_suite: CipherSuite,
 }
 
-impl TlsSession {
+impl TlsParameters {
     /// Returns the encryption of a connection, or `None` before its handshake is complete.
     pub(crate) fn of(state: &CommonState) -> Option<Self> {
         Some(Self {
@@ -65,7 +65,7 @@ impl TlsSession {
     }
 }
 
-impl fmt::Display for TlsSession {
+impl fmt::Display for TlsParameters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} with {}", self.cipher_suite(), self.key_exchange())
     }
