@@ -38,8 +38,9 @@ pub(crate) use self_dial::SelfDial;
 
 /// The interval between checks while the address is unverified.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The interval between checks otherwise.
-const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval between checks otherwise. The end of a port forward shows only at the second check.
+/// With a self-dial, and the contact point's test of the old address, a move takes at most 13 s.
+const CHECK_INTERVAL: Duration = Duration::from_secs(4);
 /// The maximum number of members whose routes a check looks up.
 const MEMBERS_MAX: usize = 8;
 
