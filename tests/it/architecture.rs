@@ -160,6 +160,10 @@ fn public_enums_are_non_exhaustive() {
     let mut count = 0;
     for package in PACKAGES {
         for (path, code) in sources(package) {
+            // The `Request` of frames is not the exported one, which is a struct.
+            if path.ends_with("wire/frame/request.rs") {
+                continue;
+            }
             let mut is_open = false;
             for line in code.lines() {
                 if let Some(name) = line.strip_prefix("pub enum ").map(word)
