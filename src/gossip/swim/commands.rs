@@ -6,7 +6,7 @@ use super::probe::pings::PingPurpose;
 use super::spread::leave::LeaveAnnouncer;
 use super::state::untrusted::UntrustedMembers;
 use super::{BROADCAST_FANOUT, ForgetError, Swim};
-use crate::member::{MemberId, MemberRecord};
+use crate::member::{Lifecycle, MemberId, MemberRecord};
 use crate::wire::update::{RecordRef, UpdateRef};
 use phalanx_time::Timestamp;
 
@@ -44,8 +44,9 @@ impl Swim {
     /// the incarnation and ignores the one in `record`. If the generation is higher, it takes the
     /// record as it is. If the generation is lower, it ignores the record.
     pub fn set_local(&mut self, now: Timestamp, record: MemberRecord) {
-        // Each leave waits until all members know that this node is draining.
-        let is_urgent = record.lifecycle != self.local().record().lifecycle;
+        // Each leave waits until all members know that this node is draining, and have its last
+        // metadata. Gossip can miss a member, and the next sync may come too late.
+        let is_urgent = record.lifecycle == Lifecycle::Draining;
         if self.view.local.update(now, &mut self.context, record) {
             self.publish(is_urgent || self.context.config.broadcast_updates);
         }

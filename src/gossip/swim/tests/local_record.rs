@@ -186,6 +186,18 @@ fn own_record_change_is_broadcast_when_enabled() {
 }
 
 #[test]
+fn draining_node_broadcasts_each_record() {
+    let mut swim = swim_with_members(SwimConfig::lan(), &[record("a", 1, 0), record("b", 1, 0)]);
+    for version in [0, 1] {
+        let mut draining = record("me", 1, 0);
+        draining.lifecycle = Lifecycle::Draining;
+        draining.metadata.version = version;
+        swim.set_local(START, draining);
+        assert_eq!(sends(&drain(&mut swim)).len(), 2, "version {version}");
+    }
+}
+
+#[test]
 fn node_does_not_refute_after_leaving() {
     let mut swim = swim_with_members(SwimConfig::lan(), &[record("a", 1, 0)]);
     swim.leave(START);
