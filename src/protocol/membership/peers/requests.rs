@@ -327,7 +327,13 @@ impl Requests {
             if may_repeat && entry.parts == 0 && entry.sends < SENDS_MAX {
                 self.advance(context, table, id);
             } else if entry.links.is_empty() {
-                self.fail(id, RefusalCode::Unreachable);
+                // After a stall, the cause is the member's silence, and not the end that followed.
+                let code = if entry.is_delayed {
+                    RefusalCode::HandshakeTimeout
+                } else {
+                    RefusalCode::Unreachable
+                };
+                self.fail(id, code);
             }
         }
     }
