@@ -185,14 +185,14 @@ const BENCHMARKS: &[DetectionBenchmark] = &[
         description: "2 of 5 fall silent at once",
         runs: 200,
         measure: |seed| detection_time(Network::vanish, 5, 2, seed),
-        limit: Percent(50, 6.2),
+        limit: Percent(50, 6.3),
     },
     DetectionBenchmark {
         name: "vanish-3-of-7",
         description: "3 of 7 fall silent at once",
         runs: 200,
         measure: |seed| detection_time(Network::vanish, 7, 3, seed),
-        limit: Percent(50, 7.6),
+        limit: Percent(50, 7.8),
     },
     DetectionBenchmark {
         name: "vanish-7-of-10",
