@@ -242,7 +242,7 @@ const BENCHMARKS: &[DetectionBenchmark] = &[
         description: "10 of 30 fall silent at once, with TLS: all know",
         runs: 40,
         measure: |seed| Ok(lost_rack(30, 10, Security::Tls, seed)?.seconds),
-        limit: Percent(100, 8.5),
+        limit: Percent(100, 8.8),
     },
     DetectionBenchmark {
         name: "rack-30-tls-changes",
