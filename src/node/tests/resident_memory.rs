@@ -10,7 +10,7 @@ use std::time::Duration;
 use std::{env, fs, future, io, thread};
 
 use bytes::{Bytes, BytesMut};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
@@ -128,9 +128,10 @@ async fn run_attack(frames_for: fn(&SessionSettings) -> AttackFrames) {
     assert!(growth <= GROWTH_MAX, "{growth} bytes");
 }
 
-/// The limits are long, so that a busy machine ends no connection.
+/// The limits are long, so that a busy machine neither stalls nor ends a connection.
 fn builder(id: &str, tls: TlsContext) -> NodeBuilder {
     cluster::builder(id).trust(tls).messaging(MessagingConfig {
+        heartbeat_interval: 4 * TEST_TIMEOUT,
         heartbeat_timeout: 5 * TEST_TIMEOUT,
         idle_timeout: 5 * TEST_TIMEOUT,
         request_timeout: TEST_TIMEOUT,
@@ -295,12 +296,27 @@ async fn exchange_settings(opened: MessageIo) -> (BoxedStream, SessionSettings) 
     io.flush().await.unwrap();
 
     let mut reader = AsyncReadExt::chain(&opened.buffered[..], &mut io);
+    let SessionFrame::Settings(limits) = read_frame(&mut reader).await else {
+        panic!("the settings come first");
+    };
+    // Without a pong, the victim would find the connection stalled, and dial another one.
+    let SessionFrame::Ping(token) = read_frame(&mut reader).await else {
+        panic!("a ping follows the settings");
+    };
+    let mut pong = AttackFrames::default();
+    pong.push(0, &SessionFrame::Pong(token));
+    io.write_all(&pong.pieces.concat()).await.unwrap();
+    io.flush().await.unwrap();
+    (io, limits)
+}
+
+async fn read_frame(reader: &mut (impl AsyncRead + Unpin)) -> SessionFrame {
     let mut header = [0; HEADER_LEN];
     reader.read_exact(&mut header).await.unwrap();
     let header = SessionFrameHeader::decode(&header).unwrap().unwrap();
     let mut payload = vec![0; header.len];
     reader.read_exact(&mut payload).await.unwrap();
-    (io, SessionSettings::decode(&payload).unwrap())
+    SessionFrame::decode(header.kind, payload.into()).unwrap()
 }
 
 /// The frames for one connection.
