@@ -42,9 +42,12 @@ impl ConnectedNodes {
             accepted,
         };
         pair.assert_echo().await;
-        let connections = pair.client.connections();
-        let connection = connections.iter().find(|it| it.has_messages).unwrap();
-        assert_eq!(connection.transport, fixture.transport);
+        // On a busy machine, a hedged dial over TCP can be quicker. QUIC is preferred once it is open.
+        until(|| {
+            let mut connections = pair.client.connections().into_iter();
+            connections.any(|it| it.has_messages && it.transport == fixture.transport)
+        })
+        .await;
         pair
     }
 
