@@ -234,12 +234,19 @@ impl Requests {
                 entry.hedge_at = Some(slow_at);
                 return;
             }
-            entry.report_delay(&mut self.events, "its dial is slow");
+            // The hedged dial restarts the time of all requests that wait for this member. If only
+            // this one were told, new requests could keep another one from ever being delayed.
+            for entry in self.pending.values_mut() {
+                if entry.request.peer == peer && entry.waits_since.is_some() {
+                    entry.report_delay(&mut self.events, "its dial is slow");
+                }
+            }
             if !is_unlimited {
                 return;
             }
         }
         if table.dial(context, &peer, is_unlimited) {
+            let entry = self.pending.get_mut(&id).expect("the request is pending");
             entry.hedge_at = Some(hedge_at(now, waits_since));
         } else {
             self.fail(id, RefusalCode::Unreachable);

@@ -265,6 +265,15 @@ fn slow_dial_is_hedged_with_growing_pauses() {
     assert_eq!(fixture.take_sent(), [(first, "WantMetadata")]);
 }
 
+#[test]
+fn slow_dial_delays_each_waiting_request() {
+    let mut fixture = Fixture::new(&[]);
+    let requests = [fixture.request("a"), fixture.request("a")];
+    fixture.advance(1_200);
+    assert_eq!(fixture.notices, requests.map(|id| (id, Notice::Delayed)));
+    assert_eq!(fixture.dials.len(), 2);
+}
+
 /// On a slow path, new requests start a hedged dial before each refusal arrives.
 #[test]
 fn join_first_counts_after_hedged_dial() {
