@@ -18,6 +18,7 @@ use phalanx_node::{ConnectionInfo, IncomingStream, Request};
 
 const MESSAGE: &str = "message";
 const SLOW: &str = "slow";
+const STALLED: &str = "stalled";
 const STREAM: &str = "stream";
 /// The operations, each as often as its weight.
 const OPERATIONS: [Activity; 9] = [
@@ -37,6 +38,10 @@ const WRITE_GAP_MAX: Duration = secs(1);
 const WRITES: usize = 3;
 /// The longest time that the slow handler takes, and the timeout of its requests.
 const SLOW_TIME_MAX: Duration = secs(5);
+/// The number of messages in a flood.
+const FLOOD_MESSAGES: usize = 64;
+/// The lengths of these messages. A flood of the last is twice the window of a connection.
+const FLOOD_MESSAGE_LENS: [usize; 3] = [1 << 10, 16 << 10, 256 << 10];
 
 impl Member {
     pub(super) fn register_handlers(&self) {
@@ -46,6 +51,9 @@ impl Member {
             .forever();
         let slow = async |member: Self, _| sleep(member.up_to(SLOW_TIME_MAX)).await;
         messenger.handle_with(SLOW, self.clone(), slow).forever();
+        messenger
+            .handle_with(STALLED, self.clone(), Self::handle_flood)
+            .forever();
         messenger
             .handle_streams_with(STREAM, self.clone(), Self::handle_stream)
             .forever();
@@ -65,10 +73,14 @@ impl Member {
         }
     }
 
-    /// Sends 1 to 64 requests of 1 byte to 256 KiB to the slow handler of a member.
+    /// Sends 1 to 64 requests of 1 byte to 256 KiB to the slow handler of a member, or floods it
+    /// with one-way messages.
     pub(super) fn start_slow_requests(&self) {
         let (to, now) = (self.any_member(), self.cluster.network.elapsed());
         self.record(|life| life.bursts.push((now..=now + SLOW_TIME_MAX, to)));
+        if self.below(2) == 0 {
+            return self.flood(to, now + SLOW_TIME_MAX);
+        }
         let payload = Bytes::from(vec![0; 1 << (2 * self.below(10))]);
         for _ in 0..1 << (2 * self.below(4)) {
             let (member, payload) = (self.clone(), payload.clone());
@@ -80,6 +92,28 @@ impl Member {
                 }
             });
         }
+    }
+
+    /// Sends one-way messages to a handler that stalls until `end`. Unlike requests, they are
+    /// acknowledged while they wait in its queue.
+    fn flood(&self, to: NodeId, end: Duration) {
+        let mut payload = (end.as_millis() as u64).to_be_bytes().to_vec();
+        payload.resize(self.pick(&FLOOD_MESSAGE_LENS), 0);
+        let payload = Bytes::from(payload);
+        for _ in 0..FLOOD_MESSAGES {
+            let (messenger, payload) = (self.node.messenger(), payload.clone());
+            self.spawn(async move {
+                let to = member_id(to);
+                let sent = messenger.send_with_timeout(SLOW_TIME_MAX, &to, STALLED, payload);
+                let _ = sent.await;
+            });
+        }
+    }
+
+    async fn handle_flood(self, request: Request) {
+        let end = *request.payload().first_chunk().expect("it has the time");
+        let end = Duration::from_millis(u64::from_be_bytes(end));
+        sleep(end.saturating_sub(self.cluster.network.elapsed())).await;
     }
 
     /// Sets or removes one of a few keys.
