@@ -30,6 +30,7 @@ mod workload;
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,6 +38,7 @@ use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
 use super::secs;
+use crate::model::rng::SimRng;
 use crate::{Latency, LinkConfig, NodeId, Testbed, for_each_seed};
 use certificates::Certificates;
 use faults::Faults;
@@ -56,11 +58,9 @@ const CHAOS_DURATION: Duration = secs(30);
 /// The time after which each request and stream must have ended. It is several times their timeouts.
 const COMPLETION_TIMEOUT: Duration = secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// A link between data centres. Its round trip is still within the default probe timeout.
-const WAN: LinkConfig = LinkConfig {
-    latency: Latency::between(Duration::from_millis(20), Duration::from_millis(35)),
-    ..LinkConfig::LAN
-};
+/// The latencies of links between data centres, in milliseconds. Their round trip is still within
+/// the default probe timeout.
+const WAN_LATENCIES_MS: RangeInclusive<u64> = 20..=35;
 
 /// The state that the test shares with all members. It survives their crashes.
 struct Cluster {
@@ -152,11 +152,7 @@ async fn run(network: Testbed, seed: u64) -> TestResult<Report> {
     let setup = Setup::draw(seed);
     println!("seed {seed}: {setup:?}");
     if setup.is_wan {
-        for from in setup.nodes() {
-            for to in setup.nodes().filter(|to| *to != from) {
-                network.set_link(&name(from), &name(to), WAN);
-            }
-        }
+        set_wan_links(&network, &setup, seed);
     }
     let chaos = network.chaos(setup.members).duration(CHAOS_DURATION);
     let chaos = chaos.mix(setup.faults.clone());
@@ -201,6 +197,23 @@ async fn run(network: Testbed, seed: u64) -> TestResult<Report> {
         work: history.work.clone(),
         verdicts,
     })
+}
+
+/// Gives each link a latency of its own, without jitter. The simulator draws jitter for each packet,
+/// so it reorders most packets of a burst, which QUIC takes for heavy loss.
+fn set_wan_links(network: &Testbed, setup: &Setup, seed: u64) {
+    let rng = &mut SimRng::new(seed, "latencies");
+    for from in setup.nodes() {
+        for to in setup.nodes().filter(|to| *to != from) {
+            let millis = rng.between(*WAN_LATENCIES_MS.start(), *WAN_LATENCIES_MS.end());
+            let latency = Duration::from_millis(millis);
+            let link = LinkConfig {
+                latency: Latency::between(latency, latency),
+                ..LinkConfig::LAN
+            };
+            network.set_link(&name(from), &name(to), link);
+        }
+    }
 }
 
 /// Runs the seeds that draw this transport. Two tests share the seeds, so that they run in
@@ -266,8 +279,9 @@ fn no_seed_breaks_any_promise() {
     let broken = Mutex::new(BTreeMap::<_, Vec<_>>::new());
     for_each_seed(all_seeds(), async |network| {
         let seed = network.transcript().seed();
-        for (promise, text) in run(network, seed).await?.verdicts.broken {
+        for (promise, text) in run(network.clone(), seed).await?.verdicts.broken {
             println!("seed {seed} breaks {promise:?}: {text}");
+            println!("  faults: [{}]", network.chaos_faults().join(", "));
             broken.lock().entry(promise).or_default().push(seed);
         }
         Ok(())
