@@ -77,6 +77,12 @@ impl Faults {
         !spans.any(|span| overlaps(span, window))
     }
 
+    /// Returns whether a firewall has forgotten the connections of a member in the window.
+    pub(super) fn is_blackholed(&self, node: NodeId, window: &Window) -> bool {
+        let mut blackholes = self.blackholes.iter();
+        blackholes.any(|(span, hit)| *hit == node && overlaps(span, window))
+    }
+
     /// Returns whether one rule has dropped all packets in this direction throughout the window.
     pub(super) fn is_cut(&self, from: NodeId, to: NodeId, window: &Window) -> bool {
         let mut rules = self.rules.iter();

@@ -23,6 +23,11 @@ const GOSSIP_TIME: Duration = secs(3);
 const SETTLE_TIME: Duration = secs(15);
 /// The time for which a path must have worked before requests and quorum probes must pass.
 const PATH_TIME: Duration = secs(5);
+/// The time in which a node notices that a firewall has forgotten an idle connection. That takes a
+/// heartbeat interval and a stall timeout.
+const STALL_TIME: Duration = secs(7);
+/// The time in which a node validates the address of a new member.
+const VALIDATION_TIME: Duration = secs(2);
 /// The longest time for a request over a working path, including a dial.
 const REQUEST_TIME: Duration = secs(2);
 /// The longest time for which a node may say `Majority` after it was cut off.
@@ -212,10 +217,31 @@ impl Run<'_> {
             let direct = subject.filter(|subject| self.is_clean(observer, subject, &window));
             verdicts.record(Promise::ReachableMemberStaysAlive, direct.map(violation));
             let relayed = subject.filter(|subject| {
-                direct.is_none() && self.setup.nodes().all(|to| has_path(subject, to))
+                direct.is_none()
+                    && self.setup.nodes().all(|to| has_path(subject, to))
+                    && (self.has_validated(observer, subject)
+                        || self.is_only_broken_link(observer, subject, &window))
             });
             verdicts.record(Promise::RelayedMemberStaysAlive, relayed.map(violation));
         }
+    }
+
+    /// Returns whether a node had a clean link with another one when it learned of it.
+    fn has_validated(&self, observer: &Life, subject: &Life) -> bool {
+        let mut views = observer.views.iter();
+        let first = views.find(|(_, view)| view.contains(&subject.id));
+        first
+            .is_some_and(|(at, _)| self.is_clean(observer, subject, &(*at..=*at + VALIDATION_TIME)))
+    }
+
+    /// Returns whether each other member has had clean links with both nodes.
+    fn is_only_broken_link(&self, one: &Life, other: &Life, window: &Window) -> bool {
+        let ends = [one.id.member, other.id.member];
+        let mut relays = self.setup.nodes().filter(|relay| !ends.contains(relay));
+        relays.all(|relay| {
+            ends.iter()
+                .all(|end| self.faults.is_clean(*end, relay, window))
+        })
     }
 }
 
@@ -247,9 +273,14 @@ impl Run<'_> {
                 .find(|it| it.id.member == *to);
             let Some(recipient) = recipient.filter(|recipient| {
                 request.activity == Activity::Request
+                    && at >= PATH_TIME
                     && sender.runs(&since(PATH_TIME))
                     && sender.sees(recipient, at)
                     && self.is_clean(sender, recipient, &since(PATH_TIME))
+                    && !self
+                        .faults
+                        .is_blackholed(sender.id.member, &since(STALL_TIME))
+                    && !self.faults.is_blackholed(*to, &since(STALL_TIME))
             }) else {
                 continue;
             };
