@@ -1,7 +1,7 @@
 //! [`Node`]: the handle for applications.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
@@ -62,9 +62,31 @@ pub struct Node {
     pub(crate) commands: mpsc::Sender<DriverCommand>,
 }
 
+/// A reference to a node that does not keep it from leaving when its last [`Node`] is dropped.
+#[derive(Clone, Debug)]
+pub struct WeakNode {
+    shared: Weak<NodeState>,
+    commands: mpsc::WeakSender<DriverCommand>,
+}
+
+impl WeakNode {
+    /// Returns the node, unless its last clone was dropped.
+    #[must_use]
+    pub fn upgrade(&self) -> Option<Node> {
+        Some(Node::new(self.shared.upgrade()?, self.commands.upgrade()?))
+    }
+}
+
 impl Node {
     pub(crate) fn new(shared: Arc<NodeState>, commands: mpsc::Sender<DriverCommand>) -> Self {
         Self { shared, commands }
+    }
+
+    pub(crate) fn downgrade(&self) -> WeakNode {
+        WeakNode {
+            shared: Arc::downgrade(&self.shared),
+            commands: self.commands.downgrade(),
+        }
     }
 
     /// Waits until the node is ready. It is ready if it knows another member, or if it has no

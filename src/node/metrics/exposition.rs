@@ -1,19 +1,15 @@
 //! The formats of Prometheus: the text format, and [`PrometheusCollector`] for a registry.
 
 use std::collections::HashMap;
-use std::sync::Weak;
 
 use prometheus::core::Desc;
 use prometheus::proto::{
     Bucket, Counter, Gauge, Histogram, LabelPair, Metric as Sample, MetricFamily, MetricType,
 };
 use prometheus::{TEXT_FORMAT, TextEncoder};
-use tokio::sync::mpsc;
 
 use super::{METRICS, Metric, MetricValue};
-use crate::api::node::Node;
-use crate::state::command::DriverCommand;
-use crate::state::shared::NodeState;
+use crate::api::node::{Node, WeakNode};
 
 /// The content type of the text format, version 0.0.4.
 pub const CONTENT_TYPE: &str = TEXT_FORMAT;
@@ -32,8 +28,7 @@ pub fn text(metrics: impl IntoIterator<Item = Metric>) -> String {
 pub struct PrometheusCollector {
     member: String,
     descs: Vec<Desc>,
-    shared: Weak<NodeState>,
-    commands: mpsc::WeakSender<DriverCommand>,
+    node: WeakNode,
 }
 
 impl PrometheusCollector {
@@ -48,14 +43,8 @@ impl PrometheusCollector {
         Self {
             descs: descs.collect(),
             member,
-            shared: std::sync::Arc::downgrade(&node.shared),
-            commands: node.commands.downgrade(),
+            node: node.downgrade(),
         }
-    }
-
-    /// Returns the node if it still runs.
-    fn node(&self) -> Option<Node> {
-        Some(Node::new(self.shared.upgrade()?, self.commands.upgrade()?))
     }
 }
 
@@ -65,7 +54,8 @@ impl prometheus::core::Collector for PrometheusCollector {
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
-        let metrics = self.node().into_iter().flat_map(|node| node.metrics());
+        let node = self.node.upgrade();
+        let metrics = node.into_iter().flat_map(|node| node.metrics());
         families(metrics.map(|mut metric| {
             metric.labels.insert(0, (MEMBER, self.member.clone()));
             metric

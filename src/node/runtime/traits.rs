@@ -16,6 +16,7 @@ use rustls::crypto::SecureRandom;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 
+use crate::api::node::WeakNode;
 use crate::transport::tcp::SocketOptions;
 use phalanx_protocol::membership::{Event, QuorumStatus};
 use phalanx_time::Timestamp;
@@ -110,7 +111,7 @@ pub trait NodeRuntime: fmt::Debug + Send + Sync {
 #[derive(Clone, Copy, Debug)]
 pub enum NodeChange<'a> {
     /// The node starts in the current tokio runtime.
-    Started,
+    Started(&'a WeakNode),
     /// The node has an event. This includes the events that it suppresses for applications.
     Event(&'a Event),
     /// The node has a new quorum status.

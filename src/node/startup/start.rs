@@ -200,7 +200,8 @@ async fn start<T>(
     let resources = prepare(config.clone()).await?;
     let (node, driver) = assemble(&config, resources);
     let result = first(&node);
-    node.shared.clock.runtime.observe(NodeChange::Started);
+    let runtime = &node.shared.clock.runtime;
+    runtime.observe(NodeChange::Started(&node.downgrade()));
     let contacts = config.contact_points;
     tokio::spawn(driver.run(move |core, now| core.join(now, &contacts)));
     Ok((node, result))

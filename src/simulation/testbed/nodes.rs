@@ -9,6 +9,7 @@ use crate::transcript::{ChangeCause, ObservedChange, ProcessState, Transcript, T
 use phalanx_gossip::event::{Event, Severity};
 use phalanx_gossip::member::{MemberState, MemberVersion};
 use phalanx_node::runtime::traits::NodeChange;
+use phalanx_node::{Node, WeakNode};
 use phalanx_protocol::membership::QuorumStatus;
 use phalanx_time::Timestamp;
 
@@ -16,8 +17,9 @@ use phalanx_time::Timestamp;
 #[derive(Debug, Default)]
 pub(super) struct RunningNodes(BTreeMap<NodeId, RunningNode>);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct RunningNode {
+    handle: WeakNode,
     /// The process that has started it, or `None` for the test itself.
     process: Option<NodeId>,
     /// `None` until the status first changes, which it never does without voters.
@@ -28,6 +30,11 @@ struct RunningNode {
 impl RunningNodes {
     pub(super) fn contains(&self, node: NodeId) -> bool {
         self.0.contains_key(&node)
+    }
+
+    /// Returns a member's node, unless it has stopped or the program has dropped it.
+    pub(super) fn get(&self, node: NodeId) -> Option<Node> {
+        self.0.get(&node)?.handle.upgrade()
     }
 
     /// Returns whether a member's node runs, but not in the member's process.
@@ -50,10 +57,12 @@ impl RunningNodes {
         transcript: &mut Transcript,
     ) {
         match (change, self.0.get_mut(&node)) {
-            (NodeChange::Started, _) => {
+            (NodeChange::Started(handle), _) => {
                 let running = RunningNode {
+                    handle: handle.clone(),
                     process: current_process(),
-                    ..RunningNode::default()
+                    quorum: None,
+                    view: BTreeMap::new(),
                 };
                 self.0.insert(node, running);
                 transcript.record_node_event(at, node, Some(ProcessState::Up), "starts");
