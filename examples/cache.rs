@@ -23,6 +23,8 @@ use tokio::time::{sleep, timeout};
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// A member that starts during a partition waits until that heals, or the other side is dead.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// The delay before a retry. Retries are needed because the views of two members can differ for a
 /// moment.
 const RETRY_DELAY: Duration = Duration::from_millis(5);
@@ -42,7 +44,7 @@ impl Cache {
     pub(crate) async fn join(node: Node) -> Result<Arc<Self>, BoxError> {
         node.joined().await?;
         let version = node.set_metadata("cache", "here").await?;
-        node.wait_metadata_propagated(version, TIMEOUT).await?;
+        node.wait_metadata_propagated(version, JOIN_TIMEOUT).await?;
         let messenger = node.messenger();
         let entries = Mutex::default();
         let cache = Arc::new(Self { node, entries });
