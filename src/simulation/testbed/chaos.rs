@@ -15,6 +15,7 @@ use tokio::time::sleep;
 
 use super::Testbed;
 use super::failure::{Failure, FirstFailure};
+use super::processes::current_process;
 use super::run::TestError;
 use crate::model::nodes::NodeId;
 use crate::model::rng::SimRng;
@@ -26,6 +27,8 @@ use phalanx_node::NodeBuilder;
 
 /// The timer slack of a chaos test. It is small compared with every timeout of a node.
 const TIMER_SLACK: Duration = Duration::from_millis(10);
+/// The timeout of the leave in a graceful restart. The daemon has the same after SIGTERM.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most attempts to draw at least one fault.
 const DRAWS_MAX: usize = 1_000;
 
@@ -35,9 +38,15 @@ type ProgramHandles<T> = BTreeMap<NodeId, BoxFuture<'static, Result<T, JoinError
 /// A chaos test: a program runs on several members, and the seed draws their faults.
 /// [`Testbed::chaos`] creates it.
 ///
-/// The faults are partitions, isolated members, one-way cuts, loss of up to 50 %, latency of up to
-/// 500 ms, connections that a firewall forgets, crashes with restarts, and pauses. Each lasts at
-/// most 15 s. If a seed fails, [`for_each_seed`](super::for_each_seed) shrinks its faults.
+/// The faults are those of `chaos` in a scenario:
+///
+/// * partitions, isolated members, and single links that are cut in one direction or in both,
+/// * a firewall that rejects everything between two members, or forgets connections,
+/// * loss of up to 50 %, and latency of up to 500 ms,
+/// * crashes with restarts, graceful restarts, and pauses.
+///
+/// Each lasts at most 15 s. If a seed fails, [`for_each_seed`](super::for_each_seed) shrinks its
+/// faults.
 ///
 /// # Examples
 ///
@@ -81,7 +90,7 @@ impl Testbed {
             duration: Duration::from_secs(30),
             mean_gap: Duration::from_secs(3),
             max_at_once: 2,
-            mix: FaultMix::of_testbeds(),
+            mix: FaultMix::default(),
             replay: None,
         }
     }
@@ -162,9 +171,14 @@ impl Chaos {
     /// Runs a program on each member under faults, and returns after all faults have ended.
     ///
     /// `program` gets the id of a member and the builder of its node. It is called for each member,
-    /// and again after each crash. Its future runs in the member's process. The future starts the
+    /// and again for each restart. Its future runs in the member's process. The future starts the
     /// node, gives longer work to `tokio::spawn`, and returns a handle for the test. The faults
     /// begin at the next full second after all first futures have returned.
+    ///
+    /// A graceful restart calls [`Node::leave`](phalanx_node::Node::leave) with a timeout of 5 s,
+    /// and then ends the process. Until then, the program's tasks keep running, and their calls can
+    /// fail because the node stops. If the program has its own steps for a shutdown, use
+    /// [`Chaos::run_with_shutdown`].
     ///
     /// The result has the handle from each member's current process, in the order of the ids. The
     /// processes keep running, and their nodes may still need some seconds to find each other.
@@ -182,16 +196,51 @@ impl Chaos {
         T: Send + 'static,
         F: Future<Output = Result<T, Box<dyn Error + Send + Sync>>> + Send + 'static,
     {
-        self.run_with_shutdown(program, |_| ready(())).await
+        let network = self.testbed.network.clone();
+        let leave = move |handle| {
+            let node = current_process().and_then(|host| network.lock().running.get(host));
+            async move {
+                if let Some(node) = node {
+                    node.leave(LEAVE_TIMEOUT).await;
+                }
+                // The handle may own handlers, which must serve until the node has left.
+                drop(handle);
+            }
+        };
+        self.run_with_shutdown(program, leave).await
     }
 
-    /// Like [`Chaos::run`], but a graceful restart first calls `shutdown` in the member's process,
-    /// with the handle that the program has returned. The process ends when that future returns.
-    /// It is killed if the member's next start is due earlier.
-    pub(crate) async fn run_with_shutdown<T, F, G>(
+    /// Like [`Chaos::run`], but a graceful restart calls `shutdown` instead of `leave`. It stands
+    /// for the program's reaction to SIGTERM, so it should end with `leave`.
+    ///
+    /// `shutdown` runs in the member's process, as soon as the program has returned its handle. The
+    /// process ends when `shutdown` returns. With both methods, the process is killed if the
+    /// member's next start is due earlier.
+    ///
+    /// # Errors
+    ///
+    /// As [`Chaos::run`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # mod phalanx { pub(crate) use {phalanx_node::*, phalanx_simulation as simulation}; }
+    /// # async fn example(network: phalanx::simulation::Testbed) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    /// let timeout = std::time::Duration::from_secs(2);
+    /// let program = |_, node: phalanx::NodeBuilder| async { Ok(node.start().await?) };
+    /// let shutdown = move |node: phalanx::Node| async move {
+    ///     node.drain(timeout).await;
+    ///     // Hand the member's data over here.
+    ///     node.leave(timeout).await;
+    /// };
+    /// network.chaos(3).run_with_shutdown(program, shutdown).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn run_with_shutdown<T, F, G>(
         self,
         program: impl Fn(String, NodeBuilder) -> F,
-        shutdown: fn(T) -> G,
+        shutdown: impl FnOnce(T) -> G + Clone + Send + 'static,
     ) -> Result<Vec<T>, Box<dyn Error + Send + Sync>>
     where
         T: Send + 'static,
@@ -315,7 +364,7 @@ impl Chaos {
         plan: RunPlan,
         handles: &mut ProgramHandles<T>,
         start: impl Fn(NodeId) -> JoinHandle<T>,
-        shutdown: fn(T) -> G,
+        shutdown: impl FnOnce(T) -> G + Clone + Send + 'static,
     ) -> Result<(), TestError> {
         let testbed = &self.testbed;
         let mut rules = BTreeMap::new();
@@ -338,7 +387,7 @@ impl Chaos {
                 FaultAction::Leave(nodes) => {
                     for node in nodes {
                         let handle = handles.remove(&node).ok_or("a member leaves twice")?;
-                        exits.insert(node, self.exit_after(node, handle, shutdown));
+                        exits.insert(node, self.exit_after(node, handle, shutdown.clone()));
                     }
                 }
                 FaultAction::Pause(nodes) => names(nodes).for_each(|id| testbed.pause(id)),
@@ -366,7 +415,7 @@ impl Chaos {
         &self,
         node: NodeId,
         handle: BoxFuture<'static, Result<T, JoinError>>,
-        shutdown: fn(T) -> G,
+        shutdown: impl FnOnce(T) -> G + Send + 'static,
     ) -> JoinHandle<()> {
         let testbed = self.testbed.clone();
         let stopping = testbed.spawn(name(node), async move {

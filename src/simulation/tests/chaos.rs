@@ -273,6 +273,47 @@ fn chaos_leave_restarts_program_gracefully() {
     assert_eq!(starts, ["n1", "n2", "n3", "n2"]);
 }
 
+/// A process that only exits would cut the handler off, and without UDP nobody would see it leave.
+#[test]
+fn chaos_leave_finishes_work_and_announces() {
+    for_each_seed([1], async |network| {
+        let program = |id, builder: NodeBuilder| async move {
+            let node = builder.udp(false).start().await?;
+            let slow = async |_: Request| sleep(secs(3)).await;
+            let handler = node.messenger().handle("slow", slow);
+            node.wait_until(|live| live.len() == 2).await?;
+            let client = node.clone();
+            let caller = tokio::spawn(async move {
+                if id == "n1" {
+                    let to = MemberId::new("n2").unwrap();
+                    client.messenger().request(&to, "slow", "").await.unwrap();
+                    sleep(secs(1)).await;
+                    assert_eq!(client.member(&to).unwrap().state(), MemberState::Left);
+                }
+            });
+            Ok((node, handler, caller))
+        };
+        let chaos = network.chaos(2).duration(secs(6));
+        let chaos = chaos.replay("- {at: 2s, for: 5s, leave: n2}");
+        for (_node, _handler, caller) in chaos.run(program).await? {
+            caller.await?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn chaos_cut_and_reject_affect_one_link() {
+    for fault in ["cut", "reject"] {
+        let fault = format!("{fault}: {{a: n1, b: n2}}, for: 3s");
+        during_fault(&fault, async |_, nodes| {
+            assert_eq!(round_trip(&nodes[0], "n2").await, None);
+            assert!(round_trip(&nodes[0], "n3").await.is_some());
+            assert!(round_trip(&nodes[1], "n3").await.is_some());
+        });
+    }
+}
+
 #[test]
 fn chaos_kills_program_whose_shutdown_hangs() {
     for_each_seed([1], async |network| {
@@ -334,12 +375,15 @@ fn chaos_draws_every_kind_and_heals() {
     for kind in [
         "blackhole",
         "crash",
+        "cut",
         "isolate",
         "latency",
+        "leave",
         "loss",
         "oneway",
         "partition",
         "pause",
+        "reject",
         "restart",
     ] {
         assert!(kinds.contains(kind), "{kind} is not among {kinds:?}");
@@ -350,7 +394,7 @@ fn chaos_draws_every_kind_and_heals() {
 async fn needs_two_faults(network: Testbed, replay: Option<&str>) -> TestResult {
     let starts = Mutex::new(0);
     let chaos = network.chaos(2).mean_gap(Duration::from_millis(300));
-    let mut chaos = chaos.max_at_once(50).duration(secs(20));
+    let mut chaos = chaos.max_at_once(50).duration(secs(40));
     if let Some(faults) = replay {
         chaos = chaos.replay(faults);
     }

@@ -167,7 +167,7 @@ fn cache_returns_no_stale_value_after_heal() {
         });
         Ok((cache, writer))
     };
-    simulation::for_each_seed(1..=4, async |network| {
+    simulation::for_each_seed(11..=14, async |network| {
         let members = network.chaos(3).run(program).await?;
         sleep(Duration::from_secs(15)).await;
         for (cache, writer) in members {

@@ -230,9 +230,7 @@ fn split_entry(
     rng: &mut SimRng,
 ) -> Vec<TimelineEntry> {
     match &entry.what {
-        FaultSpec::Chaos(chaos) => {
-            chaos.entries(at, &node_table.all(), &FaultMix::of_scenarios(), rng)
-        }
+        FaultSpec::Chaos(chaos) => chaos.entries(at, &node_table.all(), &FaultMix::default(), rng),
         FaultSpec::RollingRestart(RollingRestartSpec { nodes, down, gap }) => {
             let nodes = node_table.select(nodes, rng);
             let restart = |(node, number): (&NodeId, u32)| {

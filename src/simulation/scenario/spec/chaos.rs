@@ -14,7 +14,9 @@ use super::units::{DurationSpec, Percentage};
 use crate::model::rng::SimRng;
 use crate::{NodeId, Probability};
 
-/// Random faults. The seed decides their kinds, nodes and lengths.
+/// Random faults. The seed decides their kinds, nodes and lengths. The kinds are `blackhole`,
+/// `crash`, `cut`, `isolate`, `leave`, `link` with latency or loss, `oneway`, `partition`, `pause`,
+/// `reject` and `restart`.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -43,6 +45,10 @@ const ROLLING_TURN_MIN: Duration = Duration::from_secs(2);
 
 /// A kind of random fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(
+    not(test),
+    expect(dead_code, reason = "only the swarm test draws some kinds")
+)]
 pub(crate) enum FaultKind {
     /// A firewall forgets the connections of a node.
     Blackhole,
@@ -73,6 +79,7 @@ pub(crate) enum FaultKind {
     StartBehindCut,
 }
 
+#[cfg(test)]
 impl FaultKind {
     /// All kinds. Their order decides what each seed draws.
     pub(crate) const ALL: &[Self] = &[
@@ -104,19 +111,24 @@ pub(crate) struct FaultMix {
     pub(crate) durations: RangeInclusive<Duration>,
 }
 
-impl FaultMix {
-    /// Returns the faults of scenarios.
-    pub(crate) fn of_scenarios() -> Self {
+impl Default for FaultMix {
+    /// Returns the faults of scenarios and chaos tests. Their order decides what each seed draws.
+    fn default() -> Self {
         Self {
-            kinds: FaultKind::ALL[..12].to_vec(),
-            durations: FAULT_DURATION_MIN..=FAULT_DURATION_MAX,
-        }
-    }
-
-    /// Returns the faults of chaos tests.
-    pub(crate) fn of_testbeds() -> Self {
-        Self {
-            kinds: FaultKind::ALL[..9].to_vec(),
+            kinds: vec![
+                FaultKind::Crash,
+                FaultKind::Isolate,
+                FaultKind::Loss,
+                FaultKind::Partition,
+                FaultKind::Pause,
+                FaultKind::Blackhole,
+                FaultKind::Restart,
+                FaultKind::Oneway,
+                FaultKind::Latency,
+                FaultKind::Cut,
+                FaultKind::Reject,
+                FaultKind::Leave,
+            ],
             durations: FAULT_DURATION_MIN..=FAULT_DURATION_MAX,
         }
     }
