@@ -48,7 +48,7 @@ pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value 
         "activities": series.activities,
         "quorums": series.quorums,
         "views": meta.views,
-        "shows_whole_run": meta.shows_whole_run,
+        "shown_until": meta.shown_until.map(micros),
         "lanes": series.lanes,
         "curve": series.convergence,
         // Each entry has its time, its mark and its line.

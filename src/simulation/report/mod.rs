@@ -43,8 +43,9 @@ pub struct HtmlReportMeta<'a> {
     pub fault_spans: Vec<FaultSpan>,
     /// The view of each node at the end of the run, one line each.
     pub views: Vec<String>,
-    /// True if the page begins with the whole run even after a failure.
-    pub shows_whole_run: bool,
+    /// The page opens on the run up to this time. With `None`, it opens on the seconds around the
+    /// failure, or on the whole run if that has succeeded.
+    pub shown_until: Option<Duration>,
 }
 
 /// Returns the HTML page of a run.

@@ -349,7 +349,8 @@ window.addEventListener("hashchange", applyUrlHash);
 
 header();
 legend();
-const beginsAtFailure = data.failure && !data.shows_whole_run;
-if (beginsAtFailure) aroundFailure();
-if (location.hash || !beginsAtFailure) applyUrlHash();
+if (data.shown_until !== null) show(0, data.shown_until);
+else if (data.failure) aroundFailure();
+else draw();
+if (location.hash) applyUrlHash();
 document.documentElement.dataset.drawn = "yes";

@@ -15,6 +15,9 @@ use crate::transcript::{Transcript, TranscriptEntry};
 const FAULTS_SHOWN: usize = 30;
 /// The most log lines that the text lists.
 const LOG_LINES_SHOWN: usize = 5;
+/// The time after the last change that the page shows when it opens. A run that hangs is idle for
+/// minutes, which would squeeze all that has happened into a few pixels.
+const IDLE_TIME_SHOWN: Duration = Duration::from_secs(30);
 
 /// A run that has failed.
 pub(super) struct FailedRun {
@@ -110,6 +113,19 @@ impl FailedRun {
             .filter(|entry| !is_log(entry))
     }
 
+    /// Returns the time of the last change of a fault, a process, a view or a quorum.
+    fn last_change(&self) -> Duration {
+        use TranscriptEntry::{Change, Fault, Node, Quorum};
+        let mut entries = self.transcript.entries().iter();
+        let last = entries.rfind(|entry| {
+            matches!(
+                entry,
+                Change(_) | Fault { .. } | Node { .. } | Quorum { .. }
+            )
+        });
+        last.map_or(Duration::ZERO, |entry| self.transcript.elapsed(entry.at()))
+    }
+
     /// Writes the report page into the build directory of the test. Returns its path.
     pub(super) fn write_report(&self, test: &str, replay_command: &str) -> io::Result<PathBuf> {
         let seed = self.transcript.seed();
@@ -131,7 +147,7 @@ impl FailedRun {
                 .map(|plan| plan.fault_spans.clone())
                 .unwrap_or_default(),
             views: self.views.clone(),
-            shows_whole_run: true,
+            shown_until: Some(self.last_change() + IDLE_TIME_SHOWN),
             ..HtmlReportMeta::default()
         };
         // A test is in `target/debug/deps`, and an example in `target/debug/examples`.

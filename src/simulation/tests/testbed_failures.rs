@@ -332,6 +332,22 @@ fn own_subscriber_gets_virtual_time_and_member() {
 }
 
 #[test]
+fn report_of_hang_skips_idle_end() {
+    let text = failure_of(async |network| {
+        let node = network.node("a").start().await?;
+        sleep(secs(5)).await;
+        node.abort().await;
+        pending().await
+    });
+    let file = text.lines().find_map(|line| line.strip_prefix("report: "));
+    let page = fs::read_to_string(file.unwrap()).unwrap();
+    let (_, rest) = page.split_once(r#""shown_until":"#).unwrap();
+    let micros: u64 = rest.split([',', '}']).next().unwrap().parse().unwrap();
+    assert_eq!(micros / 1_000_000, 35);
+    assert_contains(&text, &["after 600s"]);
+}
+
+#[test]
 fn report_has_faults_views_quorum_and_logs() {
     let text = failure_of(async |network| {
         let start = |id| network.node(id).voters(["a", "b", "c"]).start();
