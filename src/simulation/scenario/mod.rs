@@ -293,8 +293,8 @@ impl LoadedScenario {
             });
         for overrides in restarts.map(Some).chain([None]) {
             for (_, member) in node_table.groups() {
-                let voters = member.settings(overrides, &file)?.voters;
-                if let Some(message) = node_table.find_unknown_voter(&voters) {
+                let settings = member.settings(overrides, &file)?;
+                if let Some(message) = node_table.find_unknown_voter(&settings) {
                     let config = overrides.or_else(|| member.config.last());
                     let line = config.map_or(1, |config| config.0.referenced.line());
                     return Err(ScenarioError::Invalid {

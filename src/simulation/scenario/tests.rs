@@ -224,6 +224,11 @@ const ERRORS: &[(&str, &str, &str)] = &[
         "6: no node has the id of the voter 0",
     ),
     (
+        "{count: 4}",
+        "{count: 4, config: {zeebe.broker.cluster.voters: [0, 1, 2]}}",
+        "6: no node has the id of the voter 0",
+    ),
+    (
         "at: 5s, partition:",
         "partition:",
         "8: write at, after or every",

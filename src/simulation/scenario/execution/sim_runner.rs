@@ -10,13 +10,13 @@ use super::plan::PlanStep;
 use crate::model::rng::SimRng;
 use crate::scenario::spec::certificate::{CaRegistry, CertificateSpec};
 use crate::scenario::spec::selector::{NodeSelector, NodeSpec, NodeTable, node_number};
-use crate::scenario::spec::settings::{ConfigOverrides, are_default_voters, member_id};
+use crate::scenario::spec::settings::{ConfigOverrides, member_id};
 use crate::scenario::{ScenarioCase, ScenarioFailure};
 use crate::{
     InvariantViolation, LinkConfig, Network, NetworkOptions, NodeId, ObservedChange,
     RecoveryOptions, RuleId, TrafficCount, TranscriptDetail, TranscriptEntry,
 };
-use phalanx_gossip::member::{MemberId, MemberState, Role};
+use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::{NodeConfig, membership_options};
 use phalanx_protocol::membership::{
@@ -149,7 +149,8 @@ fn add_nodes(network: &mut Network, authorities: &mut CaRegistry, case: &Scenari
     for (nodes, spec) in case.node_table.groups() {
         let config = spec
             .settings(None, &case.file)
-            .expect("the scenario was checked");
+            .expect("the scenario was checked")
+            .node;
         for (node, contacts) in nodes.into_iter().zip(contacts.by_ref()) {
             let contacts = contacts.into_iter().map(|contact| address(contact).into());
             let trust = trust(authorities, spec, node, &config);
@@ -185,16 +186,8 @@ fn options(config: NodeConfig, node: NodeId, trust: Option<&TlsContext>) -> Memb
         let loaded = source.load("the join token");
         loaded.expect("the configuration has checked it, and takes no file")
     });
-    // `clusterSize` numbers the voters from 0, but the brokers of a scenario are numbered from 1.
-    let voters = if are_default_voters(&config.voters) {
-        let brokers = (0..).map(|number| member_id(NodeId(number), Role::Broker));
-        brokers.take(config.voters.len()).collect()
-    } else {
-        config.voters.clone()
-    };
     let config = NodeConfig {
         id: Some(id),
-        voters,
         ..config
     };
     membership_options(config, address(node), trust, token)
@@ -238,7 +231,8 @@ impl SimRunner {
         let spec = &self.node_table[node];
         let config = spec
             .settings(Some(overrides), &self.file)
-            .expect("the scenario was checked");
+            .expect("the scenario was checked")
+            .node;
         let trust = trust(&mut self.cas, spec, node, &config);
         let options = options(config, node, trust.as_ref());
         self.network.configure(node, options, trust);

@@ -12,9 +12,8 @@ use crate::NodeId;
 use crate::model::rng::SimRng;
 use crate::scenario::ScenarioCase;
 use phalanx_config::source::yaml::{YamlContent, YamlKey, YamlNode};
-use phalanx_config::{ConfigError, FilePosition};
+use phalanx_config::{ConfigError, FilePosition, LoadedConfig};
 use phalanx_gossip::member::{MemberId, Role};
-use phalanx_node::NodeConfig;
 
 /// Settings, as in a configuration file.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -78,22 +77,23 @@ pub(crate) fn member_id(node: NodeId, role: Role) -> MemberId {
     MemberId::new(&id).expect("letters and digits")
 }
 
-/// Returns whether these are the voters 0, 1 and so on, which `clusterSize` gives.
-pub(crate) fn are_default_voters(voters: &[MemberId]) -> bool {
-    let mut numbered = voters.iter().zip(0_usize..);
-    numbered.all(|(voter, number)| voter.as_str() == number.to_string())
+/// Returns whether the voters come from the setting `voters`, and not from `clusterSize`.
+fn has_listed_voters(config: &LoadedConfig) -> bool {
+    let mut settings = config.settings.iter();
+    settings.any(|setting| setting.key.path.ends_with(".voters") && !setting.values.is_empty())
 }
 
 impl NodeTable {
     /// Returns an explanation if a node's settings name a voter that does not exist.
-    pub(crate) fn find_unknown_voter(&self, voters: &[MemberId]) -> Option<String> {
-        if are_default_voters(voters) {
+    pub(crate) fn find_unknown_voter(&self, config: &LoadedConfig) -> Option<String> {
+        if !has_listed_voters(config) {
             return None;
         }
         let ids = || {
             self.members()
                 .map(|(node, spec)| member_id(node, spec.role))
         };
+        let voters = &config.node.voters;
         let unknown = voters.iter().find(|voter| ids().all(|id| id != **voter))?;
         Some(format!(
             "no node has the id of the voter {unknown}; the broker n1 has the id 1, and the gateway \
@@ -109,7 +109,7 @@ impl NodeSpec {
         &self,
         overrides: Option<&ConfigOverrides>,
         file: &Path,
-    ) -> Result<NodeConfig, ConfigError> {
+    ) -> Result<LoadedConfig, ConfigError> {
         let section = match self.role {
             Role::Broker => "ZEEBE_BROKER_NETWORK_SECURITY",
             Role::Gateway => "ZEEBE_GATEWAY_CLUSTER_SECURITY",
@@ -130,8 +130,14 @@ impl NodeSpec {
             .map(ConfigOverrides::tree)
             .collect();
         let mappings: Vec<&YamlNode> = trees.iter().collect();
-        let loaded = phalanx_config::load_mappings(self.role, file, &mappings, environment)?;
-        Ok(loaded.node)
+        let mut loaded = phalanx_config::load_mappings(self.role, file, &mappings, environment)?;
+        // `clusterSize` numbers the voters from 0, but a scenario numbers its brokers from 1.
+        if !has_listed_voters(&loaded) {
+            for (voter, number) in loaded.node.voters.iter_mut().zip(0..) {
+                *voter = member_id(NodeId(number), Role::Broker);
+            }
+        }
+        Ok(loaded)
     }
 }
 
