@@ -181,7 +181,7 @@ impl ClusterBootstrap {
         }
         self.unresolved |= addrs.is_empty();
         let own = self.own;
-        for addr in addrs.iter().map(canonical).filter(|addr| *addr != own) {
+        for addr in addrs.iter().copied().filter(|addr| *addr != own) {
             self.addrs
                 .entry(addr)
                 .or_insert(ContactAttemptState::Waiting);
@@ -462,11 +462,6 @@ impl ClusterBootstrap {
         );
         self.backoff = (self.backoff * 2).min(BACKOFF_MAX);
     }
-}
-
-/// Converts an IPv4-mapped IPv6 address into the IPv4 address.
-pub(super) fn canonical(addr: &SocketAddr) -> SocketAddr {
-    SocketAddr::new(IpAddr::to_canonical(&addr.ip()), addr.port())
 }
 
 #[cfg(test)]

@@ -63,7 +63,7 @@ use phalanx_time::Timestamp;
 pub(super) use accept::authorize_joiner;
 pub use partition_healing::ADDRESS_BOOK_LEN_MAX;
 
-use bootstrap::{BootstrapResult, ClusterBootstrap, ContactOutcome, canonical};
+use bootstrap::{BootstrapResult, ClusterBootstrap, ContactOutcome};
 use dry_run::DryRuns;
 use origin::{ClusterOriginTracker, LostMember};
 use partition_healing::{BACKOFF_MAX, PartitionHealer, RejoinTarget};
@@ -297,7 +297,11 @@ impl JoinCoordinator {
         if self.has_replaced_contacts && !self.bootstrap.points().contains(point) {
             return;
         }
-        let addrs: Vec<_> = addrs.iter().map(canonical).collect();
+        // An IPv4-mapped address would not equal the one that the member advertises.
+        let addrs: Vec<_> = addrs
+            .iter()
+            .map(|addr| SocketAddr::new(addr.ip().to_canonical(), addr.port()))
+            .collect();
         for addr in &addrs {
             if let Some(reason) = self.in_flight.get_mut(addr) {
                 *reason = JoinReason::Contact;
