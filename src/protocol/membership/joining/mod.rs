@@ -630,6 +630,10 @@ impl JoinCoordinator {
         context: &mut MembershipContext<'_>,
         identities: &IdentityVerifier,
     ) {
+        // This runs several times for each datagram, and even an empty `retain` is not free.
+        if self.accepted.is_empty() {
+            return;
+        }
         self.accepted.retain(|&link, join| {
             if join.stage != JoinStage::Received || identities.pending.has_from(link) {
                 return true;

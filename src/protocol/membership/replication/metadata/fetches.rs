@@ -154,6 +154,10 @@ impl MetadataFetches {
         {
             self.due.insert(owner);
         }
+        // This runs for each datagram, and there is rarely something to do.
+        if self.due.is_empty() {
+            return;
+        }
         let due_peers = self.due.iter().map(|owner| &self.by_owner[owner].peer);
         let due_peers: BTreeSet<_> = due_peers.collect();
         for peer in due_peers.into_iter().cloned().collect::<Vec<_>>() {
