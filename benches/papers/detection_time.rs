@@ -1,10 +1,10 @@
 //! The time until members learn that another one is gone, and the number of false positives:
-//! `cargo bench --bench papers -- verdicts [ROW…] [--seeds N] [--short]`.
+//! `cargo bench --bench papers -- verdicts [ROW…] [--seeds N] [--from SEED] [--short]`.
 //!
 //! Each row of [`BENCHMARKS`] is a test that runs with many seeds. The table shows its figure, its
 //! limit, and whether it passes. A row is chosen by its name or the beginning of its name.
 //! `--short` skips the rows with 1,000 members and runs at most [`SHORT_RUNS_MAX`] seeds of the
-//! others.
+//! others. `--from` sets the first seed, to show that a limit also holds for other seeds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
@@ -444,19 +444,24 @@ const BENCHMARKS: &[DetectionBenchmark] = &[
 
 /// Runs the rows whose names begin with one of these prefixes, or all of them. Succeeds if all
 /// pass.
-pub(crate) fn run(prefixes: &[&str], runs: Option<u64>, is_short: bool) -> ExitCode {
+pub(crate) fn run(
+    prefixes: &[&str],
+    first_seed: u64,
+    runs: Option<u64>,
+    is_short: bool,
+) -> ExitCode {
     let is_chosen = |row: &&DetectionBenchmark| {
         let mut prefixes = prefixes.iter();
         prefixes.len() == 0 || prefixes.any(|word| row.name.starts_with(word))
     };
-    println!("| row | runs | figure | limit | | took | |");
-    println!("|---|---|---|---|---|---|---|");
+    println!("| row | runs | figure | limit | | least, median, largest | took | |");
+    println!("|---|---|---|---|---|---|---|---|");
     let mut pass = true;
     for row in BENCHMARKS.iter().filter(is_chosen) {
         if !is_short {
-            pass &= row.run(runs.unwrap_or(row.runs));
+            pass &= row.run(first_seed, runs.unwrap_or(row.runs));
         } else if !row.name.contains("1000") {
-            pass &= row.run(runs.unwrap_or(row.runs).min(SHORT_RUNS_MAX));
+            pass &= row.run(first_seed, runs.unwrap_or(row.runs).min(SHORT_RUNS_MAX));
         }
     }
     if pass {
@@ -468,38 +473,37 @@ pub(crate) fn run(prefixes: &[&str], runs: Option<u64>, is_short: bool) -> ExitC
 
 impl DetectionBenchmark {
     /// Prints the row, and the seeds that miss the limit if it fails. Returns whether it passes.
-    fn run(&self, runs: u64) -> bool {
+    fn run(&self, first_seed: u64, runs: u64) -> bool {
         #[expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
         let start = std::time::Instant::now();
-        let seeds: Vec<_> = (0..runs).collect();
+        let seeds: Vec<_> = (first_seed..first_seed + runs).collect();
         let outcomes = parallel::map(&seeds, |seed| (self.measure)(*seed));
         let mut figures: Vec<_> = outcomes.iter().flatten().copied().collect();
         figures.sort_by(f64::total_cmp);
+        let percentile = |percent: u32| {
+            let index = (figures.len().saturating_sub(1) * percent as usize).div_ceil(100);
+            figures.get(index).copied().unwrap_or(f64::NAN)
+        };
         let (figure, limit, outlier_threshold) = match self.limit {
             Sum(limit) => {
                 let share = runs as f64 / self.runs as f64;
                 (figures.iter().sum(), (limit * share).floor(), 0.0)
             }
-            Percent(percent, limit) => {
-                let index = (figures.len().saturating_sub(1) * percent as usize).div_ceil(100);
-                (
-                    figures.get(index).copied().unwrap_or(f64::NAN),
-                    limit,
-                    limit,
-                )
-            }
+            Percent(percent, limit) => (percentile(percent), limit, limit),
         };
         let has_violation = figures.len() < outcomes.len();
         let passes = !has_violation && figure <= limit;
         let verdict = if passes { "pass" } else { "FAIL" };
         let name = self.name;
         let description = self.description;
+        let spread = [0, 50, 100].map(|percent| format!("{:.2}", percentile(percent)));
+        let spread = spread.join(", ");
         let took = start.elapsed();
         println!(
-            "| {name} | {runs} | {figure:.2} | {limit} | {verdict} | {took:.0?} | {description} |"
+            "| {name} | {runs} | {figure:.2} | {limit} | {verdict} | {spread} | {took:.0?} | {description} |"
         );
         if !passes {
-            for (seed, outcome) in outcomes.iter().enumerate() {
+            for (seed, outcome) in seeds.iter().zip(&outcomes) {
                 match outcome {
                     Ok(figure) if *figure > outlier_threshold => {
                         println!("  seed {seed}: {figure:.2}")

@@ -5,7 +5,7 @@
 //! | `cost [MEMBERS…] [--tls]` | the traffic, connections and memory of one node, by default with 10, 64, 100 and 1,000 members |
 //! | `scale [MEMBERS] [--tls] [--uncut]` | about a thousand members join, are divided by a partition, and heal: time and memory. With `--uncut`, they lose a process and a rack instead |
 //! | `swim` | the SWIM paper's table: load, detection, dissemination, false detections |
-//! | `verdicts [ROW…] [--seeds N] [--short]` | how soon and how correctly members are declared dead, compared with limits |
+//! | `verdicts [ROW…] [--seeds N] [--from SEED] [--short]` | how soon and how correctly members are declared dead, compared with limits |
 //!
 //! Runs use all processors. `PAPERS_JOBS` can set another number of runs at a time. Seeds are
 //! fixed, so every run gives the same figures, except for real times.
@@ -43,6 +43,7 @@ fn main() -> ExitCode {
 /// Reads the names of rows and the number of runs from the arguments, and runs the rows.
 fn run_verdicts(args: &[String]) -> ExitCode {
     let mut rows = Vec::new();
+    let mut first_seed = 0;
     let mut runs = None;
     let mut is_short = false;
     let mut args = args.iter().map(String::as_str);
@@ -50,10 +51,14 @@ fn run_verdicts(args: &[String]) -> ExitCode {
         match arg {
             // Cargo adds this argument.
             "--bench" => {}
+            "--from" => {
+                let seed = args.next().and_then(|seed| seed.parse().ok());
+                first_seed = seed.expect("`--from` needs a number");
+            }
             "--seeds" => runs = args.next().and_then(|runs| runs.parse().ok()),
             "--short" => is_short = true,
             row => rows.push(row),
         }
     }
-    detection_time::run(&rows, runs, is_short)
+    detection_time::run(&rows, first_seed, runs, is_short)
 }
