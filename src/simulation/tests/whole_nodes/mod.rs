@@ -133,12 +133,9 @@ fn number(id: &MemberId) -> NodeId {
     NodeId(id.as_str()[1..].parse::<u32>().expect("a member's number") - 1)
 }
 
-/// Returns the first hundred seeds, and later ones that have broken a promise that those keep.
-///
-/// A leave has lost messages with the seeds 20, 23 and 35, and metadata with 40, 57, 64 and 99. A
-/// slow handler has delayed another subject with 334.
-fn all_seeds() -> impl Iterator<Item = u64> {
-    (1..=100).chain([168, 334, 376])
+/// Returns as many seeds as a release build runs in about three minutes on one processor.
+const fn all_seeds() -> RangeInclusive<u64> {
+    1..=400
 }
 
 /// The result of one seed.
