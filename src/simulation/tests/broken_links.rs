@@ -92,6 +92,20 @@ fn broken_link_between_three_sites_kills_nobody() {
     }
 }
 
+/// The node cannot validate the addresses of the other site, and most relays are in its own.
+#[test]
+fn restart_behind_broken_link_kills_nobody() {
+    let scenario = "
+duration: 45s
+nodes: {count: 12, contacts: all}
+timeline:
+  - {at: 10s, cut: {a: n1..n5, b: n6..n10}, for: 30s}
+  - {at: 12s, restart: {nodes: n1, down: 0s}}
+expect: {always: [{never: {who: n6..n10, as: dead}}]}
+";
+    assert_passes(scenario, seeds(1..=20));
+}
+
 #[test]
 #[ignore = "large cluster"]
 fn broken_link_between_larger_sites_kills_nobody() {

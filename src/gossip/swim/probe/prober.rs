@@ -45,6 +45,9 @@ use phalanx_time::Timestamp;
 const UNHEALTHY_SCORE: u32 = 3;
 /// The number of members in [`Prober::responders`].
 const RESPONDERS_MAX: usize = 4;
+/// The least number of relays for a member whose address is not validated. No suspicion follows if
+/// its probe fails, so one of them must have a path even if a whole site has none.
+const VALIDATION_RELAYS: usize = 12;
 
 /// The failure detector: this node's own probes, relayed probes, and local health.
 #[derive(Debug)]
@@ -499,7 +502,10 @@ impl ProbeHandler<'_> {
     /// Alive members come before suspects, and members that respond by datagram come before others.
     fn choose_relays(&mut self, target: MemberIndex) -> Vec<MemberIndex> {
         let context = &mut *self.sender.context;
-        let count = context.config.suspect_probes.get() - 1;
+        let mut count = context.config.suspect_probes.get() - 1;
+        if !self.sender.view.members.member(target).is_validated() {
+            count = count.max(VALIDATION_RELAYS);
+        }
         let mut relays = self.order.sample(&mut context.rng, 2 * count + 1);
         relays.retain(|relay| *relay != target);
         relays.sort_by_key(|relay| {

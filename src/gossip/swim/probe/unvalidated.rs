@@ -19,8 +19,10 @@
 //!
 //! If the probe fails too, this node declares the member dead at once, and does not gossip this. If
 //! a relay reaches the member, the member stays, because only the path from this node may be
-//! broken. If the member pings this node, this node pings it back at once. So two nodes that have
-//! learned of each other validate each other within a round trip.
+//! broken. This probe is the member's only chance, so it has many more relays than others.
+//!
+//! If the member pings this node, this node pings it back at once. So two nodes that have learned
+//! of each other validate each other within a round trip.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -26,8 +26,6 @@ const PATH_TIME: Duration = secs(5);
 /// The time in which a node notices that a firewall has forgotten an idle connection. That takes a
 /// heartbeat interval and a stall timeout.
 const STALL_TIME: Duration = secs(7);
-/// The time in which a node validates the address of a new member.
-const VALIDATION_TIME: Duration = secs(2);
 /// The longest time for a request over a working path, including a dial.
 const REQUEST_TIME: Duration = secs(2);
 /// The longest time for which a node may say `Majority` after it was cut off.
@@ -217,31 +215,10 @@ impl Run<'_> {
             let direct = subject.filter(|subject| self.is_clean(observer, subject, &window));
             verdicts.record(Promise::ReachableMemberStaysAlive, direct.map(violation));
             let relayed = subject.filter(|subject| {
-                direct.is_none()
-                    && self.setup.nodes().all(|to| has_path(subject, to))
-                    && (self.has_validated(observer, subject)
-                        || self.is_only_broken_link(observer, subject, &window))
+                direct.is_none() && self.setup.nodes().all(|to| has_path(subject, to))
             });
             verdicts.record(Promise::RelayedMemberStaysAlive, relayed.map(violation));
         }
-    }
-
-    /// Returns whether a node had a clean link with another one when it learned of it.
-    fn has_validated(&self, observer: &Life, subject: &Life) -> bool {
-        let mut views = observer.views.iter();
-        let first = views.find(|(_, view)| view.contains(&subject.id));
-        first
-            .is_some_and(|(at, _)| self.is_clean(observer, subject, &(*at..=*at + VALIDATION_TIME)))
-    }
-
-    /// Returns whether each other member has had clean links with both nodes.
-    fn is_only_broken_link(&self, one: &Life, other: &Life, window: &Window) -> bool {
-        let ends = [one.id.member, other.id.member];
-        let mut relays = self.setup.nodes().filter(|relay| !ends.contains(relay));
-        relays.all(|relay| {
-            ends.iter()
-                .all(|end| self.faults.is_clean(*end, relay, window))
-        })
     }
 }
 
