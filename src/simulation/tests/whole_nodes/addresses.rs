@@ -98,8 +98,17 @@ impl AddressFaults {
             match kind {
                 Kind::LostAddress => outages.push((*window.start()..=end, *node)),
                 Kind::WildcardAnswer => {
-                    let started = lives.iter().filter(|it| window.contains(&it.started_at));
-                    outages.extend(started.map(|life| (life.started_at..=end, life.id.member)));
+                    for life in lives.iter().filter(|it| window.contains(&it.started_at)) {
+                        // The node keeps the wrong address until its own name has the right one.
+                        let own = self.faults.iter().filter(|it| it.1 == life.id.member);
+                        let own = own
+                            .filter(|it| matches!(it.2, Kind::MissingAnswer | Kind::StaleAnswer));
+                        let ends = own.map(|(window, ..)| *window.end() + REJOIN_TIME);
+                        outages.push((
+                            life.started_at..=ends.fold(end, Duration::max),
+                            life.id.member,
+                        ));
+                    }
                 }
                 Kind::ExtraAddress | Kind::MissingAnswer | Kind::StaleAnswer => {}
             }
