@@ -13,6 +13,7 @@
 //! | `faults` | the true state of the network |
 //! | `promises` | the checks of the history |
 //! | `recovery` | the check that the cluster is whole after the faults |
+//! | `regressions` | the seeds that have found a bug |
 //!
 //! `PHALANX_SEEDS=1000 cargo test --lib whole_nodes` runs more seeds. With `-- --ignored`, it lists
 //! all promises that each seed breaks, and does not stop to shrink.
@@ -25,6 +26,7 @@ mod member;
 mod payload;
 mod promises;
 mod recovery;
+mod regressions;
 mod setup;
 mod workload;
 
@@ -145,7 +147,8 @@ struct Report {
     verdicts: Verdicts,
 }
 
-async fn run(network: Testbed, seed: u64) -> TestResult<Report> {
+/// Runs one seed. `faults` replace those that it draws.
+async fn run(network: Testbed, seed: u64, faults: Option<&str>) -> TestResult<Report> {
     let setup = Setup::draw(seed);
     println!("seed {seed}: {setup:?}");
     if setup.is_wan {
@@ -153,7 +156,10 @@ async fn run(network: Testbed, seed: u64) -> TestResult<Report> {
     }
     let chaos = network.chaos(setup.members).duration(CHAOS_DURATION);
     let chaos = chaos.mix(setup.faults.clone());
-    let chaos = chaos.max_at_once(setup.faults_at_once);
+    let mut chaos = chaos.max_at_once(setup.faults_at_once);
+    if let Some(faults) = faults {
+        chaos = chaos.replay(faults);
+    }
     let cluster = Arc::new(Cluster {
         network: network.clone(),
         certificates: Certificates::new(&network.transcript(), &setup).into(),
@@ -213,6 +219,14 @@ fn set_wan_links(network: &Testbed, setup: &Setup, seed: u64) {
     }
 }
 
+fn keeps_promises(report: &Report) -> TestResult<()> {
+    match report.verdicts.broken.first_key_value() {
+        // Shrinking keeps the first line the same.
+        Some((promise, text)) => Err(format!("the promise {promise:?} is broken\n{text}").into()),
+        None => Ok(()),
+    }
+}
+
 /// Runs the seeds that draw this transport. Two tests share the seeds, so that they run in
 /// parallel, and so that a run with one seed for each test covers both transports.
 fn run_seeds(transport: Transport) {
@@ -223,11 +237,8 @@ fn run_seeds(transport: Transport) {
         let Some(seed) = Some(network.transcript().seed()).filter(is_ours) else {
             return Ok(());
         };
-        let report = run(network, seed).await?;
-        if let Some((promise, text)) = report.verdicts.broken.first_key_value() {
-            // Shrinking keeps the first line the same.
-            return Err(format!("the promise {promise:?} is broken\n{text}").into());
-        }
+        let report = run(network, seed, None).await?;
+        keeps_promises(&report)?;
         reports.lock().push(report);
         Ok(())
     });
@@ -276,7 +287,7 @@ fn no_seed_breaks_any_promise() {
     let broken = Mutex::new(BTreeMap::<_, Vec<_>>::new());
     for_each_seed(all_seeds(), async |network| {
         let seed = network.transcript().seed();
-        for (promise, text) in run(network.clone(), seed).await?.verdicts.broken {
+        for (promise, text) in run(network.clone(), seed, None).await?.verdicts.broken {
             println!("seed {seed} breaks {promise:?}: {text}");
             println!("  faults: [{}]", network.chaos_faults().join(", "));
             broken.lock().entry(promise).or_default().push(seed);

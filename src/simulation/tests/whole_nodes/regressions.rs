@@ -1,0 +1,61 @@
+//! The seeds that have found a bug, each with the shrunk faults that the bug needed.
+
+use super::{keeps_promises, run};
+use crate::for_each_seed;
+
+/// An empty list means that the workload or the faults of addresses were enough.
+const SEEDS: &[(u64, &str)] = &[
+    // A wildcard DNS record replaced an address that worked.
+    (7, "[]"),
+    // A host with two networks kept its public address after the private one had returned.
+    (19, "[]"),
+    // A leave dropped messages that waited for a dial.
+    (
+        20,
+        "[{at: 1s 724ms, for: 2s 708ms, leave: n3}, {at: 8s 412ms, for: 1s, leave: n1}]",
+    ),
+    // A leave dropped the last change of metadata.
+    (40, "[]"),
+    // One-way messages to a slow handler took the whole window of a connection.
+    (
+        43,
+        "[{at: 2s 869ms, for: 992ms, leave: n10}, {at: 7s 309ms, restart: {down: 0s, nodes: n10}}]",
+    ),
+    // A deaf member stayed alive by changing its metadata.
+    (168, "[{at: 5s 136ms, for: 23s 143ms, oneway: {to: n2}}]"),
+    // A node that restarted behind a broken link declared the members of the other site dead.
+    (
+        238,
+        "[{at: 2s, for: 28s, cut: {a: [n1, n2, n3, n4, n5], b: [n6, n7, n8, n9, n10]}}]",
+    ),
+    // A fetch of metadata waited for a member that could not be dialed.
+    (
+        294,
+        "[{at: 5s 704ms, for: 4s 688ms, oneway: {to: n4}}, \
+          {at: 8s 724ms, for: 12s 236ms, oneway: {to: n4}}, \
+          {at: 12s 304ms, for: 13s 746ms, oneway: {to: n3}}, \
+          {at: 17s 5ms, for: 6s 223ms, oneway: {from: n6, to: n2}}]",
+    ),
+    // Quorum probes used up the limit for dials to a new member.
+    (313, "[{at: 7s 971ms, for: 22s 194ms, cut: {a: n4, b: n3}}]"),
+    // An idle node stayed in the live views while it left and refused requests.
+    (
+        406,
+        "[{at: 8s 470ms, restart: {down: 0s, nodes: n6}}, \
+          {at: 14s 47ms, for: 3s 458ms, oneway: {from: n3}}, \
+          {at: 16s 410ms, for: 1s 723ms, cut: {a: [n2, n3, n5, n6], b: n4}}]",
+    ),
+];
+
+#[test]
+#[ignore = "many seeds"]
+fn seeds_that_found_bugs_keep_their_promises() {
+    for_each_seed(SEEDS.iter().map(|(seed, _)| *seed), async |network| {
+        // `PHALANX_SEEDS` can name other seeds.
+        let chosen = network.transcript().seed();
+        match SEEDS.iter().find(|(seed, _)| *seed == chosen) {
+            Some((seed, faults)) => keeps_promises(&run(network, *seed, Some(faults)).await?),
+            None => Ok(()),
+        }
+    });
+}
