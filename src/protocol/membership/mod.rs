@@ -376,8 +376,8 @@ impl Membership {
             LinkChange::Ended => Some(DisconnectKind::Closed),
             LinkChange::Failed(_) | LinkChange::Opened(_) => None,
         };
-        if end.is_some() {
-            self.parts.peers.table.remove(link, end);
+        if let Some(end) = end {
+            self.parts.peers.table.handle_end(now, link, end);
         } else if link.is_dialed() && matches!(change, LinkChange::Opened(_)) {
             self.parts.peers.table.record_connected(now, link);
         }

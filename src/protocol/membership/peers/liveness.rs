@@ -34,7 +34,7 @@ use std::time::Duration;
 
 use tracing::trace;
 
-use super::table::{LinkUsage, PeerTable};
+use super::table::{LinkUsage, PeerLink, PeerTable};
 use crate::admission::LinkId;
 use crate::membership::context::MembershipContext;
 use phalanx_gossip::member::MemberId;
@@ -247,6 +247,23 @@ impl PeerTable {
             if is_cut_off && context.is_live(&peer) {
                 self.ensure_dialed(context, &peer);
             }
+        }
+    }
+
+    /// Removes a connection that has ended without a `Bye`. After a reset, the idle connections
+    /// with the member count as stalled. Its process may be dying, and a request on one of them
+    /// would cause another reset instead of the FIN that is evidence of that.
+    pub(in crate::membership) fn handle_end(
+        &mut self,
+        now: Timestamp,
+        link: LinkId,
+        end: DisconnectKind,
+    ) {
+        let is_reset = self.open.get(&link).is_some_and(PeerLink::is_member_link)
+            && end == DisconnectKind::Lost;
+        if let Some(closed) = self.remove(link, Some(end)).filter(|_| is_reset) {
+            let peer = closed.peer.clone();
+            self.stall_idle_links(now, |id| *id == peer);
         }
     }
 

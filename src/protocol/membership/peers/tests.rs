@@ -151,12 +151,8 @@ impl Fixture {
     }
 
     fn lose(&mut self, link: LinkId) {
-        self.input(|peers, _| {
-            peers
-                .table
-                .remove(link, Some(DisconnectKind::Lost))
-                .is_some()
-        });
+        let end = DisconnectKind::Lost;
+        self.input(|peers, context| peers.table.handle_end(context.now, link, end));
     }
 
     /// Fails the dial with this number. Returns whether that counts.
@@ -272,6 +268,27 @@ fn slow_dial_delays_each_waiting_request() {
     fixture.advance(1_200);
     assert_eq!(fixture.notices, requests.map(|id| (id, Notice::Delayed)));
     assert_eq!(fixture.dials.len(), 2);
+}
+
+/// The kernel of a killed process may reset one connection before it closes the other.
+#[test]
+fn reset_keeps_requests_off_the_spare_connection() {
+    let mut fixture = Fixture::new(&LINKS[..2]);
+    fixture.advance(2_000);
+    fixture.request("a");
+    let (used, _) = fixture.take_sent()[0];
+    fixture.lose(used);
+    assert_eq!(fixture.take_sent(), []);
+
+    let [(_, new)] = fixture.dials[..] else {
+        panic!("{:?}", fixture.dials);
+    };
+    fixture.open(new);
+    let spare = LINKS[0];
+    assert_eq!(
+        fixture.take_sent(),
+        [(new, "WantMetadata"), (spare, "Ping")]
+    );
 }
 
 /// On a slow path, new requests start a hedged dial before each refusal arrives.
