@@ -46,7 +46,7 @@ const UNHEALTHY_SCORE: u32 = 3;
 /// The number of members in [`Prober::responders`].
 const RESPONDERS_MAX: usize = 4;
 /// The least number of relays for a member whose address is not validated. No suspicion follows if
-/// its probe fails, so one of them must have a path even if a whole site has none.
+/// its probe fails, and behind a broken link between sites only few relays have a path to it.
 const VALIDATION_RELAYS: usize = 12;
 
 /// The failure detector: this node's own probes, relayed probes, and local health.
@@ -501,9 +501,10 @@ impl ProbeHandler<'_> {
     /// relay that has last reached the target, because few may have a path. The others are random.
     /// Alive members come before suspects, and members that respond by datagram come before others.
     fn choose_relays(&mut self, target: MemberIndex) -> Vec<MemberIndex> {
+        let is_validated = self.sender.view.members.member(target).is_validated();
         let context = &mut *self.sender.context;
         let mut count = context.config.suspect_probes.get() - 1;
-        if !self.sender.view.members.member(target).is_validated() {
+        if !is_validated {
             count = count.max(VALIDATION_RELAYS);
         }
         let mut relays = self.order.sample(&mut context.rng, 2 * count + 1);
@@ -513,7 +514,12 @@ impl ProbeHandler<'_> {
             (member.state(), member.is_udp_unreachable())
         });
         let responder = self.responders(target).next();
-        for preferred in self.known_relay(target).into_iter().chain(responder) {
+        // A relay that reaches one member behind a broken link probably reaches the others too.
+        let others = self.prober.known_relays.keys().filter(|_| !is_validated);
+        let known = std::iter::once(&target)
+            .chain(others)
+            .find_map(|member| self.known_relay(*member).filter(|relay| *relay != target));
+        for preferred in known.into_iter().chain(responder) {
             relays.retain(|relay| *relay != preferred);
             relays.insert(0, preferred);
         }
