@@ -103,6 +103,7 @@ impl AddressFaults {
                         let own = self.faults.iter().filter(|it| it.1 == life.id.member);
                         let own = own
                             .filter(|it| matches!(it.2, Kind::MissingAnswer | Kind::StaleAnswer));
+                        let own = own.filter(|(window, ..)| *window.start() <= end);
                         let ends = own.map(|(window, ..)| *window.end() + REJOIN_TIME);
                         outages.push((
                             life.started_at..=ends.fold(end, Duration::max),

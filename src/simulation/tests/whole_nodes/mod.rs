@@ -267,6 +267,11 @@ fn assert_enough_work(reports: &[Report]) {
         let is_checked = |run: &&Report| run.verdicts.checked.contains_key(&promise);
         let runs = reports.iter().filter(is_checked).count();
         println!("{runs} of {} seeds check {promise:?}", reports.len());
+        // A precondition that no run meets would hide a broken promise.
+        assert!(
+            runs > 0 || reports.len() < 100,
+            "{promise:?} is not checked"
+        );
     }
 }
 
