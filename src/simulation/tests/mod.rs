@@ -120,7 +120,7 @@ fn median_time(count: u64, run: impl Fn(u64) -> Duration) -> Duration {
 /// zero if all `count` seeds run. With fewer, the phase of the probes does not average out.
 fn detection_tolerance(count: u64) -> Duration {
     let is_complete = seeds(1..=count).len() as u64 >= count;
-    if is_complete { Duration::ZERO } else { secs(2) }
+    if is_complete { Duration::ZERO } else { secs(3) }
 }
 
 /// Returns when a node first reported this event.

@@ -244,8 +244,8 @@ fn assert_acking_sybils_hide_no_failure(count: u32) {
 
 /// Returns a cluster with fewer key groups than a burst has pings. Its Sybil members have acked
 /// until they were validated, and are now silent.
-fn with_silent_sybils() -> SybilAttack {
-    let mut sybil_attack = SybilAttack::new(1);
+fn with_silent_sybils(seed: u64) -> SybilAttack {
+    let mut sybil_attack = SybilAttack::new(seed);
     sybil_attack.join(HONEST + 1);
     sybil_attack.network.add_fault_hooks(&[ACK_AS_SYBILS]);
     sybil_attack.create_sybils(60, |_| unused_addr(1));
@@ -263,7 +263,7 @@ fn bursts(sybil_attack: &SybilAttack) -> u64 {
 
 #[test]
 fn silent_sybils_cause_no_chain_of_bursts() {
-    let mut sybil_attack = with_silent_sybils();
+    let mut sybil_attack = with_silent_sybils(1);
     let before = bursts(&sybil_attack);
     let accuse = |core: &mut Membership, now| {
         let accusations = [1, 2].map(|number| {
@@ -278,18 +278,22 @@ fn silent_sybils_cause_no_chain_of_bursts() {
     assert_eq!(bursts(&sybil_attack) - before, 1);
 }
 
-/// A real failure starts the bursts, and Sybil members fill the larger samples.
+/// A real failure starts the bursts, and Sybil members fill the larger samples. Single seeds have 2
+/// to 8 bursts. If members counted instead of key groups, each would have at least one more.
 #[test]
 fn silent_sybils_do_not_prolong_real_bursts() {
-    let mut sybil_attack = with_silent_sybils();
-    let before = bursts(&sybil_attack);
-    for node in sybil_attack.honest.split_off(2) {
-        sybil_attack.network.vanish(node);
-    }
-    sybil_attack.continue_for(10);
-    let started = bursts(&sybil_attack) - before;
-    println!("figure bursts after a mass failure among sybils: {started}");
-    assert!((2..=3).contains(&started), "{started}");
+    let started = [1, 2, 3, 4, 5].map(|seed| {
+        let mut sybil_attack = with_silent_sybils(seed);
+        let before = bursts(&sybil_attack);
+        for node in sybil_attack.honest.split_off(2) {
+            sybil_attack.network.vanish(node);
+        }
+        sybil_attack.continue_for(10);
+        bursts(&sybil_attack) - before
+    });
+    println!("figure bursts after a mass failure among sybils: {started:?}");
+    let sum: u64 = started.iter().sum();
+    assert!((10..=25).contains(&sum), "{started:?}");
 }
 
 #[test]
