@@ -71,7 +71,8 @@ impl PhalanxNode {
     pub(crate) fn drain_backlog(&mut self) {
         let is_gossip = |timer| timer == MembershipTimer::Swim(swim::SwimTimer::Gossip);
         let mut quiet = 0;
-        while quiet < 8 {
+        // Timers of dials can follow each other between two gossip ticks.
+        while quiet < 8 || self.membership.stats().updates_queued > 0 {
             let wakeup = self.wakeup.expect("there is always a next probe");
             quiet = if is_gossip(wakeup.timer) {
                 0
