@@ -267,11 +267,10 @@ fn assert_enough_work(reports: &[Report]) {
         let is_checked = |run: &&Report| run.verdicts.checked.contains_key(&promise);
         let runs = reports.iter().filter(is_checked).count();
         println!("{runs} of {} seeds check {promise:?}", reports.len());
-        // A precondition that no run meets would hide a broken promise.
-        assert!(
-            runs > 0 || reports.len() < 100,
-            "{promise:?} is not checked"
-        );
+        // A precondition that no run meets would hide a broken promise. Only about one seed in 70
+        // keeps a member deaf for long enough, so `regressions` has such a seed.
+        let is_due = reports.len() >= 100 && promise != Promise::DeafMemberIsRemoved;
+        assert!(runs > 0 || !is_due, "{promise:?} is not checked");
     }
 }
 
