@@ -139,20 +139,21 @@ pub(crate) struct PacketBuilder<'a> {
 impl PacketBuilder<'_> {
     /// Sends a message. Updates are piggybacked on it if the recipient is validated.
     pub(crate) fn send(&mut self, to: MemberIndex, message: &GossipMessage<'_>) {
-        let mut bodies = vec![self.start_body(to, message)];
-        let is_validated = self.view.members.member(to).is_validated();
-        if is_validated && !self.dissemination.queue.is_empty() {
-            let mut budget = self.update_budget(to, 1);
-            if matches!(message, GossipMessage::Ack { .. }) {
-                // A new member pings all others, and gets an ack from each. If these acks used up
-                // the transmissions of an update, the other members would miss it.
-                budget.sent_max = budget.transmissions_max / 2;
-            }
-            self.dissemination.queue.fill(&mut bodies, &[], budget);
-        }
         // Probes are always sent as datagrams, to find out whether datagrams get through again.
         let is_probe = *message != GossipMessage::Gossip;
         let by_frame = !is_probe && self.is_udp_unreachable(to);
+        let body = self.start_body(to, message);
+        if !self.has_updates_for(to) {
+            return self.push_bodies(to, [body], by_frame);
+        }
+        let mut budget = self.update_budget(to, 1);
+        if matches!(message, GossipMessage::Ack { .. }) {
+            // A new member pings all others, and gets an ack from each. If these acks used up
+            // the transmissions of an update, the other members would miss it.
+            budget.sent_max = budget.transmissions_max / 2;
+        }
+        let mut bodies = vec![body];
+        self.dissemination.queue.fill(&mut bodies, &[], budget);
         self.push_bodies(to, bodies, by_frame);
     }
 
@@ -169,7 +170,7 @@ impl PacketBuilder<'_> {
             origin: None,
         };
         let body = self.start_body(to, &ping);
-        self.push_bodies(to, vec![body], false);
+        self.push_bodies(to, [body], false);
     }
 
     /// Sends a ping. `origin` names the requester if this node is a relay.
@@ -225,7 +226,7 @@ impl PacketBuilder<'_> {
         );
         body.extend_from_slice(self.view.local.member().encoded());
         let by_frame = self.is_udp_unreachable(to);
-        self.push_bodies(to, vec![body], by_frame);
+        self.push_bodies(to, [body], by_frame);
     }
 
     /// Asks a relay to ping a member. If this node suspects the member, the request says so.
@@ -260,9 +261,9 @@ impl PacketBuilder<'_> {
     fn send_on_both_paths(&mut self, to: MemberIndex, message: &GossipMessage<'_>) {
         let body = self.start_body(to, message);
         if self.is_udp_unreachable(to) {
-            self.push_bodies(to, vec![body.clone()], true);
+            self.push_bodies(to, [body.clone()], true);
         }
-        self.push_bodies(to, vec![body], false);
+        self.push_bodies(to, [body], false);
     }
 
     /// Sends an update at once, before the next gossip tick. This does not count as a transmission
@@ -272,7 +273,7 @@ impl PacketBuilder<'_> {
             let mut body = self.start_body(to, &GossipMessage::Gossip);
             body.extend_from_slice(update);
             let by_frame = self.is_udp_unreachable(to);
-            self.push_bodies(to, vec![body], by_frame);
+            self.push_bodies(to, [body], by_frame);
         }
     }
 
@@ -297,7 +298,7 @@ impl PacketBuilder<'_> {
                 self.dissemination.to_notify.push(to);
                 if self.is_udp_unreachable(to) {
                     let body = self.start_body(to, &GossipMessage::Gossip);
-                    self.push_bodies(to, vec![body], false);
+                    self.push_bodies(to, [body], false);
                 }
             }
         }
@@ -352,9 +353,7 @@ impl PacketBuilder<'_> {
     /// Begins a body with a message, and the accusation of the recipient if there is one. It
     /// reserves memory for the updates that wait, and for the header and tag of the datagram.
     fn start_body(&self, to: MemberIndex, message: &GossipMessage<'_>) -> Vec<u8> {
-        let member = self.view.members.member(to);
-        let has_updates = member.is_validated() && !self.dissemination.queue.is_empty();
-        let mut body = Vec::with_capacity(if has_updates {
+        let mut body = Vec::with_capacity(if self.has_updates_for(to) {
             self.context.config.datagram_len_max
         } else {
             BODY_CAPACITY_MIN
@@ -368,6 +367,11 @@ impl PacketBuilder<'_> {
             body.extend_from_slice(&accusation);
         }
         body
+    }
+
+    /// Returns whether updates wait, and this member may get them.
+    fn has_updates_for(&self, to: MemberIndex) -> bool {
+        !self.dissemination.queue.is_empty() && self.view.members.member(to).is_validated()
     }
 
     /// Returns the encoded accusation of a member, or the record with which it left.
@@ -417,7 +421,12 @@ impl PacketBuilder<'_> {
         self.view.members.member(index).is_udp_unreachable()
     }
 
-    fn push_bodies(&mut self, to: MemberIndex, bodies: Vec<Vec<u8>>, by_frame: bool) {
+    fn push_bodies(
+        &mut self,
+        to: MemberIndex,
+        bodies: impl IntoIterator<Item = Vec<u8>>,
+        by_frame: bool,
+    ) {
         for body in bodies {
             self.context.stats.sends += 1;
             let to = self.view.members.member(to).id().clone();
