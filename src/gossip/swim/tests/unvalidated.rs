@@ -1,5 +1,7 @@
 //! Tests of address validation for members that this node knows only from gossip.
 
+use std::collections::BTreeMap;
+
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -63,6 +65,42 @@ fn death_of_never_reached_member_is_not_gossiped() {
             .iter()
             .any(|action| matches!(action, SwimAction::CheckPort { to, .. } if *to == id("b")))
     );
+}
+
+/// Behind a broken link between sites, random relays would rarely include one that has a path.
+#[test]
+fn unvalidated_member_gets_relay_that_reached_another() {
+    let members: Vec<_> = (0..500).map(|n| record(&format!("m{n}"), 1, 0)).collect();
+    let mut swim = swim_with_members(SwimConfig::lan(), &members);
+    let gossiped = ["x", "y"].map(|name| encode_record(&record(name, 1, 0), &[]));
+    receive(&mut swim, START, "m0", &GossipMessage::Gossip, &gossiped);
+    let mut bridge: Option<String> = None;
+    let mut relays: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for step in 0..1_000 {
+        let now = START + step * SECOND / 100;
+        for (to, body) in sends(&run_until(&mut swim, now)) {
+            match GossipBody::decode(body).unwrap().message {
+                GossipMessage::Ping { probe, .. } if to.starts_with('m') => {
+                    receive(&mut swim, now, to, &ack(probe), &[]);
+                }
+                GossipMessage::PingReq { probe, target, .. } => {
+                    let asked = relays.entry(target.to_owned()).or_default();
+                    asked.push(to.to_owned());
+                    // The first relays are the members that have responded most recently.
+                    if asked.len() == 5 && bridge.is_none() {
+                        bridge = Some(to.to_owned());
+                    }
+                    if bridge.as_deref() == Some(to) {
+                        receive(&mut swim, now, to, &ack(probe), &[]);
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+    for name in ["x", "y"] {
+        assert_eq!(state(&swim, name), Some(MemberState::Alive), "{relays:?}");
+    }
 }
 
 /// A process can be killed before all others have validated it.
