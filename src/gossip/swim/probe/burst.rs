@@ -23,6 +23,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::in_flight::ProbeCause;
 use super::order::KeyGroup;
 use super::pings::PingPurpose;
 use super::prober::ProbeHandler;
@@ -236,7 +237,7 @@ impl ProbeHandler<'_> {
             });
             if burst.acked > 0 {
                 for index in &burst.unacked {
-                    self.probe_out_of_turn(*index, true);
+                    self.probe_out_of_turn(*index, ProbeCause::Burst);
                 }
             }
             burst.next_at = self.now + interval / 2;

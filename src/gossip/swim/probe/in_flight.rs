@@ -40,8 +40,7 @@ pub(crate) struct Probe {
     /// The check of the target's port, until it shows that a process listens there. While this is
     /// set, the probe does not wait for the fallback past `ends_at`.
     port_check: Option<u64>,
-    /// True if it follows a probe burst.
-    pub(crate) follows_burst: bool,
+    pub(crate) cause: ProbeCause,
     indirect_at: Timestamp,
     ends_at: Timestamp,
     /// The time from the ping-req until the end of the probe. It stays the same if the request is
@@ -72,6 +71,19 @@ pub(crate) enum ProbeStep {
     },
     /// The probe is over.
     Finished(Probe),
+}
+
+/// The reason for a probe. All except the first are out of turn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ProbeCause {
+    /// The target is the next one in the probe order.
+    Turn,
+    /// The target did not ack a burst.
+    Burst,
+    /// A sync showed that another member considers the target dead.
+    Tombstone,
+    /// The address of the target is not validated yet.
+    Validation,
 }
 
 /// The outcome of a probe that is over.
@@ -114,7 +126,7 @@ impl Probe {
             started: now,
             fallback: FallbackProbeState::NotStarted,
             port_check: None,
-            follows_burst: false,
+            cause: ProbeCause::Turn,
             indirect_at: now + timeout,
             ends_at: now + interval,
             indirect_timeout: interval.saturating_sub(timeout),
@@ -248,6 +260,11 @@ impl InFlightProbes {
         }
     }
 
+    /// Returns the number of probes in flight.
+    pub(crate) const fn len(&self) -> usize {
+        self.in_flight.len()
+    }
+
     /// Returns whether a probe of this member is in flight.
     pub(crate) fn is_probing(&self, target: MemberIndex) -> bool {
         self.in_flight.iter().any(|probe| probe.target == target)
@@ -284,9 +301,12 @@ impl InFlightProbes {
         Some(ProbeStep::Finished(self.in_flight.remove(index)))
     }
 
-    /// Returns the target of the latest probe in flight, unless that probe follows a burst.
+    /// Returns the target of the latest probe in flight, unless that probe is out of turn.
     pub(crate) fn last_target(&self) -> Option<&MemberId> {
-        let last = self.in_flight.last().filter(|probe| !probe.follows_burst);
+        let last = self
+            .in_flight
+            .last()
+            .filter(|probe| probe.cause == ProbeCause::Turn);
         last.map(|probe| &probe.target_id)
     }
 

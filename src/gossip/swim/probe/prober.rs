@@ -26,7 +26,7 @@ use rand::RngExt;
 
 use super::awareness::LocalHealth;
 use super::burst::ProbeBurst;
-use super::in_flight::{InFlightProbes, Probe, ProbeOutcome, ProbeStep};
+use super::in_flight::{InFlightProbes, Probe, ProbeCause, ProbeOutcome, ProbeStep};
 use super::order::{KeyGroup, ProbeOrder};
 use super::pings::{Ping, PingPurpose, Pings};
 use super::port_check::PortChecks;
@@ -37,7 +37,7 @@ use crate::member::{Generation, MemberId, MemberState};
 use crate::swim::context::SwimContext;
 use crate::swim::spread::dissemination::PacketBuilder;
 use crate::swim::state::index::MemberIndex;
-use crate::swim::{SwimAction, SwimConfig};
+use crate::swim::{BROADCAST_MEMBERS_MAX, SwimAction, SwimConfig};
 use crate::wire::message::{AckMac, GossipMessage, ProbeOrigin};
 use phalanx_time::Timestamp;
 
@@ -45,6 +45,9 @@ use phalanx_time::Timestamp;
 const UNHEALTHY_SCORE: u32 = 3;
 /// The number of members in [`Prober::responders`].
 const RESPONDERS_MAX: usize = 4;
+/// The number of probes in flight from which on tombstones start no further one. After a partition,
+/// a sync brings hundreds of them. If they are true, the next sync brings the rest again.
+pub(crate) const TOMBSTONE_PROBES_MAX: usize = 32;
 /// The least number of relays for a member whose address is not validated. No suspicion follows if
 /// its probe fails, and behind a broken link between sites only few relays have a path to it.
 const VALIDATION_RELAYS: usize = 12;
@@ -202,7 +205,7 @@ impl Prober {
         self.awareness.score()
     }
 
-    /// Returns the target of the latest probe in flight, unless that probe follows a burst.
+    /// Returns the target of the latest probe in flight, unless that probe is out of turn.
     #[must_use]
     pub fn last_target(&self) -> Option<&MemberId> {
         self.probes.last_target()
@@ -267,7 +270,7 @@ impl ProbeHandler<'_> {
         let interval = awareness.scale(config.effective_probe_interval());
         self.prober.schedule(self.now + interval);
         if let Some(target) = self.order.next(&mut self.sender.context.rng) {
-            self.probe(target, timeout, interval, false);
+            self.probe(target, timeout, interval, ProbeCause::Turn);
             for member in std::iter::once(target).chain(self.order.opposite()) {
                 let to = self.sender.view.members.member(member).id().clone();
                 self.sender.context.push(SwimAction::Connect { to });
@@ -275,14 +278,32 @@ impl ProbeHandler<'_> {
         }
     }
 
-    /// Probes a member out of turn, because it did not ack a burst (`follows_burst`), or because
-    /// its address is not validated yet. Local health does not scale this probe, because the
-    /// silence of the member is probably not this node's fault.
-    pub(crate) fn probe_out_of_turn(&mut self, target: MemberIndex, follows_burst: bool) {
+    /// Probes a member out of turn. Local health does not scale this probe, because the silence of
+    /// the member is probably not this node's fault.
+    pub(crate) fn probe_out_of_turn(&mut self, target: MemberIndex, cause: ProbeCause) {
         let config = &self.sender.context.config;
         let timeout = config.probe_timeout;
         let interval = config.effective_probe_interval();
-        self.probe(target, timeout, interval, follows_burst);
+        self.probe(target, timeout, interval, cause);
+    }
+
+    /// Probes a member that is alive in this view, because a sync has brought its tombstone. Only a
+    /// large cluster needs this. There, gossip is how most nodes learn of a death, and if it misses
+    /// one, the member's turn can be minutes away.
+    ///
+    /// A port check would be faster, but wrong. After a partition, the tombstones are those of
+    /// healthy members, so a firewall that rejects the check would make one of them look dead.
+    pub(crate) fn verify_tombstone(&mut self, target: MemberIndex) {
+        let members = &self.sender.view.members;
+        let probes = &self.prober.probes;
+        if members.len() > BROADCAST_MEMBERS_MAX
+            && members.member(target).is_validated()
+            && probes.len() < TOMBSTONE_PROBES_MAX
+            && !probes.is_probing(target)
+            && !self.sender.view.local.has_left()
+        {
+            self.probe_out_of_turn(target, ProbeCause::Tombstone);
+        }
     }
 
     fn probe(
@@ -290,14 +311,14 @@ impl ProbeHandler<'_> {
         target: MemberIndex,
         timeout: Duration,
         interval: Duration,
-        follows_burst: bool,
+        cause: ProbeCause,
     ) {
         let nonce = self.ping(target, PingPurpose::Probe);
         let member = self.sender.view.members.member(target);
         let id = member.id().clone();
         let version = member.version();
         let mut probe = Probe::new(self.now, nonce, target, id, version, timeout, interval);
-        probe.follows_burst = follows_burst;
+        probe.cause = cause;
         self.prober.probes.start(probe);
         self.sender.context.stats.probes_started += 1;
     }
@@ -391,7 +412,7 @@ impl ProbeHandler<'_> {
             .record(&probe.target_id, Some(round_trip));
         self.record_ack_timing(target, probe.has_started_indirect());
         self.prober.burst.record_ack();
-        if probe.follows_burst {
+        if probe.cause == ProbeCause::Burst {
             let interval = self.sender.context.config.effective_probe_interval();
             self.prober.burst.record_false_alarm(self.now, interval);
         }
@@ -549,7 +570,8 @@ impl ProbeHandler<'_> {
                 self.sender.context.stats.probes_failed += 1;
                 self.prober.known_relays.remove(&target);
                 self.prober.burst.record_failure(self.now);
-                let may_accuse = self.prober.may_accuse(probe.started()) && !probe.follows_burst;
+                let may_accuse =
+                    self.prober.may_accuse(probe.started()) && probe.cause != ProbeCause::Burst;
                 let is_public = may_accuse || probe.has_nack();
                 // If a relay got no ack from the target either, this node is not at fault.
                 if !probe.has_nack() {

@@ -29,6 +29,7 @@ use std::net::SocketAddr;
 
 use foldhash::HashMap;
 
+use super::in_flight::ProbeCause;
 use super::pings::PingPurpose;
 use super::prober::{ProbeHandler, Prober};
 use crate::swim::SwimConfig;
@@ -209,7 +210,9 @@ impl ProbeHandler<'_> {
         {
             match step {
                 AddressValidationStep::Ping => self.send_validation_ping(index),
-                AddressValidationStep::Probe => self.probe_out_of_turn(index, false),
+                AddressValidationStep::Probe => {
+                    self.probe_out_of_turn(index, ProbeCause::Validation)
+                }
             }
         }
     }

@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use crate::member::{MemberId, MemberVersion};
 use crate::swim::context::SwimContext;
+use crate::swim::state::apply::MemberChange;
 use crate::swim::state::index::MemberIndex;
 use crate::swim::state::suspicion::ln;
 use crate::swim::state::view::{MembershipView, page_entry};
@@ -198,7 +199,15 @@ impl Swim {
         }
         if compared.is_continue() && kind.is_some() {
             let changed = self.updates(now).apply_remote_accusation(from, id, remote);
+            let accused = match changed {
+                Some((index, MemberChange::Accused { .. })) => Some(index),
+                _ => None,
+            };
             self.handle_change(now, changed);
+            // The ping now carries the accusation, so its ack brings the refutation.
+            if let Some(index) = accused.filter(|_| kind == Some(AccusationKind::Dead)) {
+                self.probes(now).verify_tombstone(index);
+            }
         }
         self.finish(now);
         Ok(compared.break_value().flatten())

@@ -429,6 +429,11 @@ impl MemberTable {
         self.live_len
     }
 
+    /// Returns the number of members, including tombstones.
+    pub(crate) fn len(&self) -> usize {
+        self.by_id.len()
+    }
+
     /// Returns the number of validated live members, without the local one.
     pub(crate) fn validated_len(&self) -> usize {
         self.validated_len

@@ -15,7 +15,8 @@
 //! does not suspect the member because of it, but notifies the member of it, so that it can refute.
 //! After a partition, each side sees all members of the other side as dead. If tombstones counted
 //! as suspicions, a sync would cause a false event about each of these members. A member that is
-//! really dead is still found, because it does not ack its next probe.
+//! really dead is still found, because it does not ack its next probe. In a large cluster, the
+//! receiver sends that probe at once.
 
 use foldhash::HashSet;
 

@@ -1,6 +1,7 @@
 //! Syncs of two views.
 
 use super::*;
+use crate::swim::probe::prober::TOMBSTONE_PROBES_MAX;
 use crate::wire::frame::{SyncPageEntry, WireAccusationKind};
 use crate::wire::hash::id_hash;
 
@@ -186,6 +187,51 @@ fn accusation_learned_by_sync_is_forwarded_only_to_accused() {
     }
 }
 
+/// Returns `a`, which knows this many other members, and their records.
+fn with_members(count: usize) -> (Swim, Vec<MemberRecord>) {
+    let members: Vec<_> = (0..count).map(|n| record(&format!("m{n}"), 1, 1)).collect();
+    (named("a", &members), members)
+}
+
+#[test]
+fn large_cluster_probes_member_of_synced_tombstone() {
+    use WireAccusationKind::{Dead, Suspect};
+    let rows = [
+        (BROADCAST_MEMBERS_MAX + 1, Dead, 1, 1),
+        (BROADCAST_MEMBERS_MAX + 1, Dead, 0, 0),
+        (BROADCAST_MEMBERS_MAX + 1, Suspect, 1, 0),
+        (BROADCAST_MEMBERS_MAX, Dead, 1, 0),
+    ];
+    for (count, kind, incarnation, probes) in rows {
+        let (mut a, members) = with_members(count);
+        // The cluster still counts as large after most of its members have died.
+        for member in &members[10..] {
+            declare_dead(&mut a, member.id.as_str());
+        }
+        let accused = entry(&record("m0", 1, incarnation), Some(kind));
+        for _ in 0..2 {
+            a.merge(START, &id("m1"), &accused).unwrap();
+        }
+        assert_eq!(
+            a.stats().probes_started,
+            probes,
+            "{count}, {kind:?}, {incarnation}"
+        );
+        assert_eq!(state(&a, "m0"), Some(MemberState::Alive));
+        assert_eq!(port_check(&drain(&mut a), "m0"), None);
+    }
+}
+
+#[test]
+fn synced_tombstones_start_few_probes() {
+    let (mut a, members) = with_members(200);
+    for member in &members[1..] {
+        let death = entry(member, Some(WireAccusationKind::Dead));
+        a.merge(START, &id("m0"), &death).unwrap();
+    }
+    assert_eq!(a.stats().probes_started, TOMBSTONE_PROBES_MAX as u64);
+}
+
 #[test]
 fn sync_confirms_suspicion_by_dead_but_not_suspect_entry() {
     let others = ["b", "c", "d"].map(|name| record(name, 1, 0));
@@ -213,6 +259,8 @@ fn accusations_forwarded_per_gossip_round_are_bounded() {
         let death = entry(record, Some(WireAccusationKind::Dead));
         a.merge(START, &id("b"), &death).unwrap();
     }
+    // This drops the probes that the tombstones have started.
+    drain(&mut a);
     for notified in [REMOTE_ACCUSATIONS_MAX, 1] {
         let targets = a.order.sample(&mut a.context.rng, 2);
         a.messages().gossip(START, &targets);

@@ -1,0 +1,19 @@
+version: 1
+name: heal-behind-rejecting-firewall
+about: >
+  A partition of a large cluster heals, so the tombstones of the smaller side reach the larger one.
+  There, a firewall rejects the connections between two groups, and one host rejects all of them
+  for a moment. No member of the larger side declares another one of that side dead.
+cost: large
+duration: 75s
+nodes:
+  count: 120
+timeline:
+  - {at: 10s, reject: {a: n2..n20, b: n41..n70}, for: 60s}
+  - {id: split, at: 15s, partition: [n1..n110, n111..n120], for: 45s}
+  - {at: 60s, reject: {a: n80, b: "not:n80"}, for: 3s}
+expect:
+  always:
+    - {from: split.end, never: {who: n1..n110, as: dead, by: n1..n110}}
+  finally:
+    - {after: 4s, views: truth}
