@@ -135,8 +135,8 @@ const BENCHMARKS: &[DetectionBenchmark] = &[
         description: "900 of 1,000 killed at once",
         runs: 2,
         measure: |seed| detection_time(Network::crash, 1_000, 900, seed),
-        // A survivor that misses the gossip of a death must find it by its own probes.
-        limit: Percent(100, 300.0),
+        // A process that had no connection with a survivor counts as a silent host.
+        limit: Percent(100, 30.0),
     },
     DetectionBenchmark {
         name: "vanish-2",
