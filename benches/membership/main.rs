@@ -126,8 +126,13 @@ fn ping(
     BenchComparison::run(
         format!("ping-{}", workload.members),
         &mut || {
-            let elapsed = time(count, |_| ours.handle_datagram(&our_ping));
-            assert_eq!(ours.take_sent().len(), count);
+            // Like a driver, and like foca's side, this keeps no ack after it is sent.
+            let mut sent = 0;
+            let elapsed = time(count, |_| {
+                ours.handle_datagram(&our_ping);
+                sent += ours.drop_sent();
+            });
+            assert_eq!(sent, count);
             elapsed
         },
         &mut || {

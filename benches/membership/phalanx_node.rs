@@ -107,6 +107,11 @@ impl PhalanxNode {
         std::mem::take(&mut self.outbox)
     }
 
+    /// Frees the datagrams that were sent, and returns their number.
+    pub(crate) fn drop_sent(&mut self) -> usize {
+        self.outbox.drain(..).count()
+    }
+
     fn tick(&mut self, at: Timestamp) {
         self.now = self.now.max(at);
         self.membership.handle_timeout(self.now);
