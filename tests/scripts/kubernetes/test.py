@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Tests docs/deploy/kubernetes/phalanx.yaml on a real Kubernetes.
 
-    tests/scripts/kubernetes/test.py target/release/phalanx [SCENARIO...]
+    tests/scripts/kubernetes/test.py target/dist/phalanx [SCENARIO...]
 
 By default, it starts a cluster of one node, and builds the image from the Dockerfile. That needs
 root, cgroups of version 1, micromamba, apt, and docker or podman. Without them, it says that it is
