@@ -1,7 +1,9 @@
 //! The seeds that have found a bug, each with the shrunk faults that the bug needed.
 
-use super::{keeps_promises, run};
+use super::{Promise, keeps_promises, run};
 use crate::for_each_seed;
+
+const DEAF_SEED: u64 = 168;
 
 /// An empty list means that the workload or the faults of addresses were enough.
 const SEEDS: &[(u64, &str)] = &[
@@ -22,7 +24,10 @@ const SEEDS: &[(u64, &str)] = &[
         "[{at: 2s 869ms, for: 992ms, leave: n10}, {at: 7s 309ms, restart: {down: 0s, nodes: n10}}]",
     ),
     // A deaf member stayed alive by changing its metadata.
-    (168, "[{at: 5s 136ms, for: 23s 143ms, oneway: {to: n2}}]"),
+    (
+        DEAF_SEED,
+        "[{at: 5s 136ms, for: 23s 143ms, oneway: {to: n2}}]",
+    ),
     // A node that restarted behind a broken link declared the members of the other site dead.
     (
         238,
@@ -53,9 +58,13 @@ fn seeds_that_found_bugs_keep_their_promises() {
     for_each_seed(SEEDS.iter().map(|(seed, _)| *seed), async |network| {
         // `PHALANX_SEEDS` can name other seeds.
         let chosen = network.transcript().seed();
-        match SEEDS.iter().find(|(seed, _)| *seed == chosen) {
-            Some((seed, faults)) => keeps_promises(&run(network, *seed, Some(faults)).await?),
-            None => Ok(()),
-        }
+        let Some((seed, faults)) = SEEDS.iter().find(|(seed, _)| *seed == chosen) else {
+            return Ok(());
+        };
+        let report = run(network, *seed, Some(faults)).await?;
+        // Random seeds rarely check this promise.
+        let checked = &report.verdicts.checked;
+        assert!(*seed != DEAF_SEED || checked.contains_key(&Promise::DeafMemberIsRemoved));
+        keeps_promises(&report)
     });
 }
