@@ -187,8 +187,8 @@ impl Probe {
     }
 }
 
-/// This node's probes in flight. There is one for each interval, and earlier ones whose fallback
-/// has no result yet.
+/// This node's probes in flight. There is one for each interval, earlier ones whose fallback has no
+/// result yet, and those out of turn.
 #[derive(Debug, Default)]
 pub(crate) struct InFlightProbes {
     in_flight: Vec<Probe>,

@@ -16,7 +16,7 @@
 //! After a partition, each side sees all members of the other side as dead. If tombstones counted
 //! as suspicions, a sync would cause a false event about each of these members. A member that is
 //! really dead is still found, because it does not ack its next probe. In a large cluster, the
-//! receiver sends that probe at once.
+//! receiver probes a limited number of these members at once.
 
 use foldhash::HashSet;
 
