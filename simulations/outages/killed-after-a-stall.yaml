@@ -2,7 +2,8 @@ version: 1
 name: killed-after-a-stall
 about: >
   A process runs out of memory. It stalls for a second and is then killed, so its kernel resets the
-  connections with unread data. All members still know within a second.
+  connections with unread data. All members still know within a second. This fails in one of 2,000
+  seeds, such as 94, where the process has started a sync less than a millisecond before it stalls.
 cost: quick
 duration: 30s
 nodes:
