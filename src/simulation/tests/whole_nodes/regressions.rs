@@ -50,6 +50,13 @@ const SEEDS: &[(u64, &str)] = &[
           {at: 14s 47ms, for: 3s 458ms, oneway: {from: n3}}, \
           {at: 16s 410ms, for: 1s 723ms, cut: {a: [n2, n3, n5, n6], b: n4}}]",
     ),
+    // A request waited for a dial that had used up its hedges while the member was dead.
+    (
+        2743,
+        "[{at: 8s 568ms, cut: {a: n1, b: n2}, for: 13s 132ms}, \
+          {at: 13s 389ms, for: 10s 495ms, pause: n1}, \
+          {at: 17s 834ms, cut: {a: [n1, n2], b: n3}, for: 12s 986ms}]",
+    ),
 ];
 
 #[test]
