@@ -83,6 +83,12 @@ impl Faults {
         blackholes.any(|(span, hit)| *hit == node && overlaps(span, window))
     }
 
+    /// Returns whether a firewall has forgotten connections while any process was paused.
+    pub(super) fn has_blackhole_in_pause(&self) -> bool {
+        let mut blackholes = self.blackholes.iter();
+        blackholes.any(|(span, _)| self.pauses.iter().any(|(pause, _)| overlaps(pause, span)))
+    }
+
     /// Returns whether one rule has dropped all packets in this direction throughout the window.
     pub(super) fn is_cut(&self, from: NodeId, to: NodeId, window: &Window) -> bool {
         let mut rules = self.rules.iter();

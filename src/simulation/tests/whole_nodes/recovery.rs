@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
+use super::faults::Faults;
 use super::{Cluster, POLL_INTERVAL, TestResult};
 use crate::Testbed;
 use phalanx_gossip::member::MemberId;
@@ -13,6 +14,9 @@ use phalanx_protocol::membership::QuorumStatus;
 
 /// The time after the last fault within which the cluster must be whole.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15);
+/// The same, if a firewall forgot connections during a pause. The bytes that have waited for the
+/// process make such a connection look alive, so a request on it takes `handshake_timeout` to fail.
+const PAUSED_RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The least time for the check. Members drain and restart until it begins, also without faults.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(10);
 /// The subject of requests and streams that only test a connection.
@@ -37,7 +41,12 @@ pub(super) fn serve(messenger: &Messenger) {
 pub(super) async fn check(cluster: &Cluster) -> TestResult<()> {
     let network = &cluster.network;
     let healed_at = cluster.healed_at();
-    let deadline = (healed_at + RECOVERY_TIMEOUT).max(network.elapsed() + RESTART_TIMEOUT);
+    let limit = if Faults::new(network.chaos_steps(), Vec::new()).has_blackhole_in_pause() {
+        PAUSED_RECOVERY_TIMEOUT
+    } else {
+        RECOVERY_TIMEOUT
+    };
+    let deadline = (healed_at + limit).max(network.elapsed() + RESTART_TIMEOUT);
     let has_all = || {
         let is_missing = cluster.nodes.lock().len() < cluster.setup.nodes().count();
         is_missing.then(|| "a member still restarts".to_owned())

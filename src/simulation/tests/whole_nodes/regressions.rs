@@ -57,6 +57,16 @@ const SEEDS: &[(u64, &str)] = &[
           {at: 13s 389ms, for: 10s 495ms, pause: n1}, \
           {at: 17s 834ms, cut: {a: [n1, n2], b: n3}, for: 12s 986ms}]",
     ),
+    // A limit: a request went into a connection that was forgotten during a pause.
+    (
+        3633,
+        "[{at: 5s 947ms, blackhole: n3}, \
+          {at: 10s 774ms, for: 12s 323ms, pause: n2}, \
+          {at: 14s 645ms, for: 6s 586ms, pause: n3}, \
+          {at: 16s 157ms, for: 13s 661ms, pause: n1}, \
+          {at: 23s 69ms, for: 7s 88ms, pause: n3}, \
+          {at: 27s 366ms, blackhole: n2}]",
+    ),
 ];
 
 #[test]
