@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
-use super::faults::Window;
+use super::faults::{Window, overlaps};
 use super::history::Life;
 use super::setup::pick;
 use super::{CHAOS_DURATION, name, secs};
@@ -90,7 +90,7 @@ impl AddressFaults {
     }
 
     /// Returns the times in which a member may be unreachable. A wrong answer excuses only the
-    /// nodes that start while it lasts, because it must not harm a running one.
+    /// nodes that must choose an address while it lasts, because it must not harm the others.
     pub(super) fn outages(&self, lives: &[Life]) -> Vec<(Window, NodeId)> {
         let mut outages = Vec::new();
         for (window, node, kind) in &self.faults {
@@ -98,23 +98,42 @@ impl AddressFaults {
             match kind {
                 Kind::LostAddress => outages.push((*window.start()..=end, *node)),
                 Kind::WildcardAnswer => {
-                    for life in lives.iter().filter(|it| window.contains(&it.started_at)) {
+                    for (choice, member) in self.choices(lives).filter(|it| overlaps(&it.0, window))
+                    {
                         // The node keeps the wrong address until its own name has the right one.
-                        let own = self.faults.iter().filter(|it| it.1 == life.id.member);
+                        let own = self.faults.iter().filter(|it| it.1 == member);
                         let own = own
                             .filter(|it| matches!(it.2, Kind::MissingAnswer | Kind::StaleAnswer));
                         let own = own.filter(|(window, ..)| *window.start() <= end);
                         let ends = own.map(|(window, ..)| *window.end() + REJOIN_TIME);
-                        outages.push((
-                            life.started_at..=ends.fold(end, Duration::max),
-                            life.id.member,
-                        ));
+                        let start = *choice.start().max(window.start());
+                        outages.push((start..=ends.fold(end, Duration::max), member));
                     }
                 }
                 Kind::ExtraAddress | Kind::MissingAnswer | Kind::StaleAnswer => {}
             }
         }
         outages
+    }
+
+    /// Returns the times in which a node chooses an address because it has none that works. That
+    /// is at its start, and after its host has lost its address, or the one that replaced it.
+    fn choices(&self, lives: &[Life]) -> impl Iterator<Item = (Window, NodeId)> {
+        let starts = lives
+            .iter()
+            .map(|life| (life.started_at..=life.started_at, life.id.member));
+        let lost = self.faults.iter().filter(|it| it.2 == Kind::LostAddress);
+        starts.chain(lost.map(|(window, node, _)| {
+            let extra = self
+                .faults
+                .iter()
+                .filter(|it| it.1 == *node && it.2 == Kind::ExtraAddress);
+            let ends = extra
+                .filter(|it| overlaps(&it.0, window))
+                .map(|it| *it.0.end());
+            let end = ends.fold(*window.end(), Duration::max) + REJOIN_TIME;
+            (*window.start()..=end, *node)
+        }))
     }
 
     /// Sets up the hosts, and returns after the last fault.

@@ -67,6 +67,9 @@ const SEEDS: &[(u64, &str)] = &[
           {at: 23s 69ms, for: 7s 88ms, pause: n3}, \
           {at: 27s 366ms, blackhole: n2}]",
     ),
+    // A limit: a host lost the address that its node advertised, under a wildcard DNS record.
+    (5035, "[]"),
+    (5425, "[]"),
 ];
 
 #[test]
