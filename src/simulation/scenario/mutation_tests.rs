@@ -76,6 +76,7 @@ const MUTATIONS: &[(InjectedBug, &[&str])] = {
             Io(&[Output(drop_ping_reqs)]),
             &[
                 "links/one-way-pair-with-relays",
+                "partitions/heal-behind-rejecting-firewall",
                 "quorum/three-sites-one-link-cut",
             ],
         ),
