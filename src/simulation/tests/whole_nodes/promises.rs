@@ -384,6 +384,8 @@ impl Run<'_> {
                     && message.precedes_leave
                     && message.sent_at + LEAVE_TIME >= leave.at
                     && leaver.sees(peer, message.sent_at)
+                    // In the same instant, the message may have preceded the new view.
+                    && leaver.sees(peer, message.sent_at.saturating_sub(Duration::from_micros(1)))
             });
             for (id, message) in sent {
                 let violation = (!self.history.handled.contains(id)).then(|| {
