@@ -148,7 +148,7 @@ enum DialState {
     Backoff(Timestamp),
     /// The driver is asked to dial.
     Requested,
-    /// A dial is in flight. Hedged dials may run beside it, but their failures are ignored.
+    /// A dial is in flight. Hedged dials may run beside it, but most of their failures are ignored.
     InFlight {
         link: LinkId,
         hedges: u8,
@@ -302,7 +302,9 @@ impl ConnectionPool {
     pub fn handle_dial_failed(&mut self, now: Timestamp, link: LinkId, code: RefusalCode) {
         if let Some(to) = self.links.remove(&link)
             && let Some(member) = self.members.get(&to)
-            && matches!(member.dial, DialState::InFlight { link: first, .. } if first == link)
+            && let DialState::InFlight { link: first, .. } = member.dial
+            // `JoinFirst` shows that the path works again, while the first dial may still back off.
+            && (first == link || code == RefusalCode::JoinFirst)
         {
             self.fail_dial(now, &to, &MessageError::from_dial(code));
         }

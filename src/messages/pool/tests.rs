@@ -164,6 +164,14 @@ fn only_first_dial_fails_waiting_callers() {
 }
 
 #[test]
+fn join_first_on_hedged_dial_starts_another() {
+    let mut pool = pool_with_hedged_dials(waiter(1, LATER));
+    pool.handle_dial_failed(START, LinkId::dialed(3), RefusalCode::JoinFirst);
+    pool.handle_timeout(START + RETRY_DELAY);
+    assert_eq!(outputs(&mut pool), [dial("c")]);
+}
+
+#[test]
 fn hedged_dial_to_dead_member_ends_the_wait() {
     let caller = waiter(1, LATER);
     let mut pool = pool_with_hedged_dials(caller);

@@ -70,6 +70,18 @@ const SEEDS: &[(u64, &str)] = &[
     // A limit: a host lost the address that its node advertised, under a wildcard DNS record.
     (5035, "[]"),
     (5425, "[]"),
+    // A request waited for a dial that backed off, although a hedged one had reached the member.
+    (
+        5550,
+        "[{at: 3s 393ms, for: 124ms, isolate: n1}, \
+          {at: 6s 184ms, for: 14s 274ms, link: {latency: 109ms..218ms}}, \
+          {at: 7s 23ms, for: 14s 251ms, oneway: {from: n7}}, \
+          {at: 24s 202ms, for: 3s 213ms, isolate: n12}, \
+          {at: 26s 644ms, cut: {a: n8, b: n3}, for: 1s 983ms}, \
+          {at: 26s 644ms, restart: {down: 0s, nodes: n8}}]",
+    ),
+    // A check blamed a leave for a request that preceded the view of its recipient.
+    (6064, "[{at: 1s 118ms, for: 290ms, leave: n1}]"),
 ];
 
 #[test]
