@@ -269,11 +269,9 @@ impl ConnectionPool {
         if let Ok(link) = dialed {
             self.links.insert(link, to.clone());
         }
-        // A hedged dial changes nothing, unless the member is gone. Otherwise, the first dial would
-        // use up its hedges, and keep callers waiting when the member is back.
-        let is_gone = dialed == Err(ConnectError::NotAMember);
+        // A hedged dial changes nothing.
         let member = self.members.get_mut(to);
-        let Some(member) = member.filter(|it| it.dial == DialState::Requested || is_gone) else {
+        let Some(member) = member.filter(|member| member.dial == DialState::Requested) else {
             return;
         };
         let refused = |code| MessageError::Refused { code };

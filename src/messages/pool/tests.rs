@@ -172,18 +172,6 @@ fn join_first_on_hedged_dial_starts_another() {
 }
 
 #[test]
-fn hedged_dial_to_dead_member_ends_the_wait() {
-    let caller = waiter(1, LATER);
-    let mut pool = pool_with_hedged_dials(caller);
-    pool.handle_dialed(START, &id("c"), Err(ConnectError::NotAMember));
-    let error = MessageError::NotAMember;
-    assert_eq!(outputs(&mut pool), [checkout(caller, Err(error))]);
-    // When the member is back, no caller waits for the dials from before its death.
-    pool.connect(&id("c"), waiter(2, LATER));
-    assert_eq!(outputs(&mut pool), [dial("c")]);
-}
-
-#[test]
 fn hedged_dials_are_limited() {
     let mut pool = pool_with_hedged_dials(waiter(1, LATER));
     pool.handle_timeout(pool.next_timeout().unwrap());

@@ -622,6 +622,7 @@ impl MembershipComponents {
                 self.peers
                     .table
                     .close_all(context, &record.id, record.generation);
+                self.peers.table.cancel_message_dials(context, &record.id);
                 self.joining.resume_if_alone(context, &self.local);
                 self.keys.forget(&record.id);
                 self.metadata.stop_fetching(&record.id);

@@ -20,7 +20,6 @@ use crate::membership::output::MembershipOutput;
 use phalanx_gossip::member::{Generation, MemberId};
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::hello::ConnectionSide;
-#[cfg(doc)]
 use phalanx_gossip::wire::refusal::RefusalCode;
 
 /// The maximum number of message connections with one member. Further ones are refused with
@@ -75,6 +74,24 @@ impl PeerTable {
     /// Ends a dial for messages. Returns whether there was one.
     pub(in crate::membership) fn finish_message_dial(&mut self, link: LinkId) -> bool {
         self.message_dials.remove(&link).is_some()
+    }
+
+    /// Cancels the dials for messages to a member that has died or left. They would keep callers
+    /// waiting when the member is back, perhaps at another address.
+    pub(in crate::membership) fn cancel_message_dials(
+        &mut self,
+        context: &mut MembershipContext<'_>,
+        id: &MemberId,
+    ) {
+        let dials = self.message_dials.iter().filter(|(_, to)| *to == id);
+        let links: Vec<_> = dials.map(|(link, _)| *link).collect();
+        for link in links {
+            self.message_dials.remove(&link);
+            context.admission.close(context.now, link, None);
+            // This code is transient, so callers dial again, and reach a new generation.
+            let code = RefusalCode::JoinFirst;
+            context.emit(MembershipOutput::ConnectFailed { link, code });
+        }
     }
 
     fn message_dials_len(&self, id: &MemberId) -> usize {

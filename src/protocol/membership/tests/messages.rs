@@ -160,3 +160,26 @@ fn failed_messaging_dial_reports_refusal_code() {
         );
     }
 }
+
+#[test]
+fn new_generation_cancels_dials_to_old_address() {
+    let mut node = node(None);
+    let member = MemberId::new("2").unwrap();
+    add_member(&mut node, &record("2", 2, 5));
+    let links = [(); 2].map(|()| node.connect(NOW, &member).unwrap());
+    outputs(&mut node);
+
+    add_member(&mut node, &record("2", 3, 6));
+    let emitted = outputs(&mut node);
+    let failed = emitted.iter().filter_map(|output| match output {
+        MembershipOutput::ConnectFailed { link, code } => Some((*link, *code)),
+        _ => None,
+    });
+    assert!(failed.eq(links.map(|link| (link, RefusalCode::JoinFirst))));
+    let closed = emitted.iter().filter_map(|output| match output {
+        MembershipOutput::Close(link) => Some(*link),
+        _ => None,
+    });
+    assert!(closed.eq(links));
+    assert_eq!(node.connections().messages_len(&member), 0);
+}

@@ -82,6 +82,12 @@ const SEEDS: &[(u64, &str)] = &[
     ),
     // A check blamed a leave for a request that preceded the view of its recipient.
     (6064, "[{at: 1s 118ms, for: 290ms, leave: n1}]"),
+    // A request waited for a dial to the address of an earlier generation.
+    (
+        8281,
+        "[{at: 4s 941ms, cut: {a: [n2, n4, n5], b: n1}, for: 20s 240ms}, \
+          {at: 6s 710ms, for: 19s 84ms, isolate: n5}]",
+    ),
 ];
 
 #[test]
