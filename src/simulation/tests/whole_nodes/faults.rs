@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use crate::scenario::{FaultAction, PlanStep};
-use crate::{FaultRule, NodeId};
+use crate::{FaultEffect, FaultRule, NodeId};
 
 /// A time span, counted from the start of the run.
 pub(super) type Window = RangeInclusive<Duration>;
@@ -81,6 +81,15 @@ impl Faults {
     pub(super) fn is_blackholed(&self, node: NodeId, window: &Window) -> bool {
         let mut blackholes = self.blackholes.iter();
         blackholes.any(|(span, hit)| *hit == node && overlaps(span, window))
+    }
+
+    /// Returns whether a loss of packets that lasted longer than `len` has touched the window.
+    pub(super) fn has_long_loss(&self, len: Duration, window: &Window) -> bool {
+        self.rules.iter().any(|(span, rule)| {
+            matches!(rule.effect, FaultEffect::Lose(_))
+                && *span.end() - *span.start() > len
+                && overlaps(span, window)
+        })
     }
 
     /// Returns whether a firewall has forgotten connections while any process was paused.

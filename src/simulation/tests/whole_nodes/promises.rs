@@ -26,6 +26,9 @@ const PATH_TIME: Duration = secs(5);
 /// The time in which a node notices that a firewall has forgotten an idle connection. That takes a
 /// heartbeat interval and a stall timeout.
 const STALL_TIME: Duration = secs(7);
+/// The time in which heavy loss can stall so many connections that two members have no room for
+/// another one.
+const LONG_LOSS: Duration = secs(10);
 /// The longest time for a request over a working path, including a dial.
 const REQUEST_TIME: Duration = secs(2);
 /// The longest time for which a node may say `Majority` after it was cut off.
@@ -258,6 +261,7 @@ impl Run<'_> {
                         .faults
                         .is_blackholed(sender.id.member, &since(STALL_TIME))
                     && !self.faults.is_blackholed(*to, &since(STALL_TIME))
+                    && !self.faults.has_long_loss(LONG_LOSS, &since(SETTLE_TIME))
             }) else {
                 continue;
             };

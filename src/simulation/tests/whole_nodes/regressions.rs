@@ -82,6 +82,8 @@ const SEEDS: &[(u64, &str)] = &[
     ),
     // A check blamed a leave for a request that preceded the view of its recipient.
     (6064, "[{at: 1s 118ms, for: 290ms, leave: n1}]"),
+    // A limit: heavy loss left a stalled connection, and no room for another one.
+    (6630, "[{at: 1s 930ms, for: 24s 351ms, link: {loss: 38%}}]"),
     // A request waited for a dial to the address of an earlier generation.
     (
         8281,
