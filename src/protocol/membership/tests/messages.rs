@@ -182,4 +182,8 @@ fn new_generation_cancels_dials_to_old_address() {
     });
     assert!(closed.eq(links));
     assert_eq!(node.connections().messages_len(&member), 0);
+
+    node.connect(NOW, &member).unwrap();
+    let emitted = outputs(&mut node);
+    assert!(matches!(emitted[..], [MembershipOutput::Open { addr: to, .. }] if to == addr(3)));
 }

@@ -55,16 +55,18 @@ async fn leaving_node_fails_requests_with_node_stopped(fixture: NodeFixture) {
     let (one, two) = fixture.pair().await;
     let _port = abort_and_reserve_port(&two).await;
     let messenger = one.messenger();
-    let leaves = tokio::spawn(async move { one.leave(Duration::from_secs(1)).await });
+    let leaver = one.clone();
+    let leaves = tokio::spawn(async move { leaver.leave(Duration::from_secs(1)).await });
     let mut errors = Vec::new();
-    while !leaves.is_finished() {
-        let reply = messenger.request(&id("2"), "x", "").await;
-        errors.push(reply.unwrap_err());
+    while !leaves.is_finished() || errors.is_empty() {
+        match messenger.request(&id("2"), "x", "").await.unwrap_err() {
+            // A request that precedes the leave fails with its dial, or with the member's death.
+            MessageError::Unreachable { .. } => {}
+            MessageError::NotAMember if one.live().get(&id("2")).is_none() => {}
+            error => errors.push(error),
+        }
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    let has_begun = |error: &MessageError| !matches!(error, MessageError::Unreachable { .. });
-    errors.retain(has_begun);
-    assert!(!errors.is_empty());
     for error in errors {
         assert!(matches!(error, MessageError::NodeStopped { .. }), "{error}");
     }
