@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use crate::scenario::{FaultAction, PlanStep};
-use crate::{FaultEffect, FaultRule, NodeId};
+use crate::{FaultEffect, FaultRule, LossModel, NodeId, Probability};
 
 /// A time span, counted from the start of the run.
 pub(super) type Window = RangeInclusive<Duration>;
@@ -83,19 +83,21 @@ impl Faults {
         blackholes.any(|(span, hit)| *hit == node && overlaps(span, window))
     }
 
-    /// Returns whether a loss of packets that lasted longer than `len` has touched the window.
-    pub(super) fn has_long_loss(&self, len: Duration, window: &Window) -> bool {
+    /// Returns whether a loss of more than `share` that lasted longer than `len` has touched the
+    /// window.
+    pub(super) fn has_loss(&self, share: Probability, len: Duration, window: &Window) -> bool {
         self.rules.iter().any(|(span, rule)| {
-            matches!(rule.effect, FaultEffect::Lose(_))
+            matches!(rule.effect, FaultEffect::Lose(LossModel::Uniform(lost)) if lost > share)
                 && *span.end() - *span.start() > len
                 && overlaps(span, window)
         })
     }
 
-    /// Returns whether a firewall has forgotten connections while any process was paused.
-    pub(super) fn has_blackhole_in_pause(&self) -> bool {
-        let mut blackholes = self.blackholes.iter();
-        blackholes.any(|(span, _)| self.pauses.iter().any(|(pause, _)| overlaps(pause, span)))
+    /// Returns the end of the last pause during which a firewall has forgotten connections.
+    pub(super) fn end_of_pause_with_blackhole(&self) -> Option<Duration> {
+        let pauses = self.pauses.iter().map(|(pause, _)| pause);
+        let hit = pauses.filter(|pause| self.blackholes.iter().any(|it| overlaps(pause, &it.0)));
+        hit.map(|pause| *pause.end()).max()
     }
 
     /// Returns whether one rule has dropped all packets in this direction throughout the window.

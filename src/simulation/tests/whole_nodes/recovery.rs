@@ -14,7 +14,7 @@ use phalanx_protocol::membership::QuorumStatus;
 
 /// The time after the last fault within which the cluster must be whole.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15);
-/// The same, if a firewall forgot connections during a pause. The bytes that have waited for the
+/// The same after a pause during which a firewall forgot connections. The bytes that waited for the
 /// process make such a connection look alive, so a request on it takes `handshake_timeout` to fail.
 const PAUSED_RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The least time for the check. Members drain and restart until it begins, also without faults.
@@ -40,13 +40,10 @@ pub(super) fn serve(messenger: &Messenger) {
 /// that all reach, and have completed a new request and a new stream with each other.
 pub(super) async fn check(cluster: &Cluster) -> TestResult<()> {
     let network = &cluster.network;
-    let healed_at = cluster.healed_at();
-    let limit = if Faults::new(network.chaos_steps(), Vec::new()).has_blackhole_in_pause() {
-        PAUSED_RECOVERY_TIMEOUT
-    } else {
-        RECOVERY_TIMEOUT
-    };
-    let deadline = (healed_at + limit).max(network.elapsed() + RESTART_TIMEOUT);
+    let resumed_at = Faults::new(network.chaos_steps(), Vec::new()).end_of_pause_with_blackhole();
+    let deadline = (cluster.healed_at() + RECOVERY_TIMEOUT)
+        .max(resumed_at.map_or(Duration::ZERO, |at| at + PAUSED_RECOVERY_TIMEOUT))
+        .max(network.elapsed() + RESTART_TIMEOUT);
     let has_all = || {
         let is_missing = cluster.nodes.lock().len() < cluster.setup.nodes().count();
         is_missing.then(|| "a member still restarts".to_owned())
