@@ -430,7 +430,7 @@ mod tests {
             .outbox
             .iter()
             .filter(|output| matches!(output, MembershipOutput::Send(..)));
-        assert_eq!(sent.count(), 1);
+        assert_eq!(sent.count(), 2, "a ping and one request");
     }
 
     /// A joiner has no other connection with its contact point, which is not in its view yet.

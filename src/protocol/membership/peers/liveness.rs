@@ -9,8 +9,8 @@
 //! # Stalled connections
 //!
 //! A connection can be open and deliver nothing, for example because a firewall has forgotten it.
-//! So a ping precedes the work on a silent connection. The work does not wait for the ack. The ack
-//! is short and comes first, so neither a long reply nor a slow one looks like silence.
+//! So a ping precedes each request. The request does not wait for the ack. The ack is short and
+//! comes first, so neither a long reply nor a slow one looks like silence.
 //!
 //! ```text
 //!          Ping                   silent for stall_timeout           silent for handshake_timeout
@@ -68,7 +68,8 @@ pub(super) struct LivenessCheck {
     unacked_pings: u32,
     /// When the first ping was sent, until its ack arrives.
     first_ping_at: Option<Timestamp>,
-    /// When the connection becomes stalled, or is closed. `None` if no ping is unacked.
+    /// When the connection becomes stalled, or is closed. Without an unacked ping, it is the time
+    /// at which the connection no longer counts as stalled.
     deadline: Option<Timestamp>,
     is_stalled: bool,
     /// True if it is stalled because of its own silence, and not that of another connection.
@@ -117,15 +118,18 @@ impl PeerTable {
         if request == Request::Ping {
             return self.ping(context, link, id);
         }
-        self.ping_if_silent(context, link);
+        // Bytes that have just arrived prove nothing, because they may have waited while this
+        // process was paused. Only a join needs no ping, because admission has a deadline for it.
+        if self.open[&link].is_member_link() {
+            self.ping(context, link, LIVENESS_PING);
+        }
         context.send(link, Frame::Request { id, request });
     }
 
-    /// Pings, unless the connection has just delivered something. The connection of a join is not
-    /// pinged, because admission has a deadline for it.
+    /// Pings before gossip, unless the connection is being checked or has just delivered something.
+    /// Gossip tolerates loss, so it is enough if a later body finds the stall.
     pub(super) fn ping_if_silent(&mut self, context: &mut MembershipContext<'_>, link: LinkId) {
-        let open = &self.open[&link];
-        if open.is_member_link() && open.received_at < context.now {
+        if !self.checks.contains_key(&link) && self.open[&link].received_at < context.now {
             self.ping(context, link, LIVENESS_PING);
         }
     }
@@ -139,8 +143,8 @@ impl PeerTable {
         } else {
             stall_deadline(context, round_trips)
         };
-        check.deadline.get_or_insert(deadline);
         if check.unacked_pings == 0 {
+            check.deadline = Some(deadline);
             check.first_ping_at = Some(context.now);
         }
         check.unacked_pings = check.unacked_pings.saturating_add(1);
@@ -198,7 +202,7 @@ impl PeerTable {
             for check in self.checks.values_mut() {
                 check.has_timed_out = false;
             }
-            self.stall_idle_links(context.now, |_| true);
+            self.stall_idle_links(context.now, None, |_| true);
             self.ping_stalled(context, |_| true);
         } else {
             self.ping_stalled(context, |id| id == peer);
@@ -215,7 +219,7 @@ impl PeerTable {
         let idle: Vec<_> = self
             .checks
             .iter()
-            .filter(|(link, check)| check.deadline.is_none() && is_pinged(&self.open[*link].peer))
+            .filter(|(link, check)| check.unacked_pings == 0 && is_pinged(&self.open[*link].peer))
             .map(|(link, _)| *link)
             .collect();
         for link in idle {
@@ -225,11 +229,21 @@ impl PeerTable {
 
     /// Handles the connections that have been silent for too long.
     pub(super) fn handle_silence(&mut self, context: &mut MembershipContext<'_>) {
+        debug_assert!(
+            self.checks.keys().all(|link| self.open.contains_key(link)),
+            "a check ends with its connection"
+        );
         let now = context.now;
         let is_due = |check: &LivenessCheck| check.deadline.is_some_and(|at| at <= now);
         while let Some((&link, check)) = self.checks.iter_mut().find(|(_, check)| is_due(check)) {
             let peer = self.open[&link].peer.clone();
+            if check.unacked_pings == 0 {
+                trace!(%peer, %link, "an idle connection takes work again");
+                self.checks.remove(&link);
+                continue;
+            }
             if check.is_stalled {
+                trace!(%peer, %link, "closing a stalled connection");
                 // The `Bye` precedes the FIN, so the member never takes this for a crash.
                 self.remove(link, Some(DisconnectKind::Lost));
                 context.admission.close(now, link, None);
@@ -242,7 +256,7 @@ impl PeerTable {
             trace!(%peer, %link, "a connection has stalled");
             // A firewall forgets all connections at once. Nothing is sent on the idle ones yet,
             // because the member may be paused.
-            self.stall_idle_links(now, |id| *id == peer);
+            self.stall_idle_links(now, None, |id| *id == peer);
             let is_cut_off = self.member_links(&peer).all(|it| self.is_stalled(it.1));
             if is_cut_off && context.is_live(&peer) {
                 self.ensure_dialed(context, &peer);
@@ -263,7 +277,8 @@ impl PeerTable {
             && end == DisconnectKind::Lost;
         if let Some(closed) = self.remove(link, Some(end)).filter(|_| is_reset) {
             let peer = closed.peer.clone();
-            self.stall_idle_links(now, |id| *id == peer);
+            // This cannot last until a new connection opens, because a firewall may refuse that.
+            self.stall_idle_links(now, Some(now + STALL_TIMEOUT), |id| *id == peer);
         }
     }
 
@@ -273,11 +288,18 @@ impl PeerTable {
     }
 
     /// Marks the connections with some members as stalled, unless they were used recently.
-    fn stall_idle_links(&mut self, now: Timestamp, is_marked: impl Fn(&MemberId) -> bool) {
+    fn stall_idle_links(
+        &mut self,
+        now: Timestamp,
+        until: Option<Timestamp>,
+        is_marked: impl Fn(&MemberId) -> bool,
+    ) {
         for (link, open) in self.open.iter().filter(|(_, open)| is_marked(&open.peer)) {
             if matches!(open.purpose, LinkUsage::Member { last_used } if last_used + STALL_TIMEOUT <= now)
             {
+                trace!(peer = %open.peer, %link, "an idle connection counts as stalled");
                 self.checks.entry(*link).or_insert_with(|| LivenessCheck {
+                    deadline: until,
                     is_stalled: true,
                     ..LivenessCheck::default()
                 });

@@ -407,10 +407,7 @@ impl PeerTable {
         body: Vec<u8>,
     ) {
         if let Some(link) = self.find_link(context.now, to, false) {
-            // One ping is enough for many bodies.
-            if !self.checks.contains_key(&link) {
-                self.ping_if_silent(context, link);
-            }
+            self.ping_if_silent(context, link);
             return context.send(link, Frame::Body(body));
         }
         self.ensure_dialed(context, to);

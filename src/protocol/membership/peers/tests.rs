@@ -193,7 +193,10 @@ fn successful_dial_releases_work_queued_for_peer() {
     };
     assert_eq!(fixture.take_sent(), []);
     fixture.open(link);
-    assert_eq!(fixture.take_sent(), [(link, "WantMetadata"); 2]);
+    let request = [(link, "Ping"), (link, "WantMetadata")];
+    assert_eq!(fixture.take_sent(), request.repeat(2));
+    fixture.ack(link);
+    fixture.ack(link);
     fixture.reply(link, 2, true);
     fixture.reply(link, 1, true);
     assert_eq!(fixture.take_notices(), [Notice::Done; 2]);
@@ -258,7 +261,10 @@ fn slow_dial_is_hedged_with_growing_pauses() {
 
     let (_, first) = fixture.dials[0];
     fixture.open(first);
-    assert_eq!(fixture.take_sent(), [(first, "WantMetadata")]);
+    assert_eq!(
+        fixture.take_sent(),
+        [(first, "Ping"), (first, "WantMetadata")]
+    );
 }
 
 #[test]
@@ -287,8 +293,21 @@ fn reset_keeps_requests_off_the_spare_connection() {
     let spare = LINKS[0];
     assert_eq!(
         fixture.take_sent(),
-        [(new, "WantMetadata"), (spare, "Ping")]
+        [(new, "Ping"), (new, "WantMetadata"), (spare, "Ping")]
     );
+}
+
+/// A firewall may refuse new connections, while the spare one still works.
+#[test]
+fn spare_connection_recovers_without_new_one() {
+    let mut fixture = Fixture::new(&LINKS[..2]);
+    fixture.advance(2_000);
+    fixture.lose(LINKS[1]);
+    fixture.request("a");
+    fixture.fail_dial(0, RefusalCode::Unreachable);
+    fixture.advance(2_000);
+    fixture.request("a");
+    assert!(fixture.take_sent().contains(&(LINKS[0], "Ping")));
 }
 
 /// On a slow path, new requests start a hedged dial before each refusal arrives.
@@ -311,6 +330,20 @@ fn request_does_not_wait_for_ping() {
         fixture.take_sent(),
         [(link, "Ping"), (link, "WantMetadata")]
     );
+}
+
+/// The reply may have waited during a pause, in which a firewall has forgotten the connection.
+#[test]
+fn request_right_after_reply_detects_stall() {
+    let link = LINKS[0];
+    let mut fixture = Fixture::new(&[link]);
+    fixture.request("a");
+    fixture.ack(link);
+    fixture.reply(link, 1, true);
+    fixture.request("a");
+    fixture.advance(1_500);
+    assert_eq!(fixture.take_notices(), [Notice::Done, Notice::Delayed]);
+    assert_eq!(fixture.dials.len(), 1);
 }
 
 #[test]
@@ -344,7 +377,8 @@ fn repeated_request() -> (Fixture, [LinkId; 2]) {
     };
     fixture.open(new);
     let request = Request::WantMetadata(Vec::new());
-    assert_eq!(fixture.sent, [(new, Frame::Request { id: 1, request })]);
+    assert_eq!(fixture.sent[1], (new, Frame::Request { id: 1, request }));
+    assert_eq!(fixture.take_sent(), [(new, "Ping"), (new, "WantMetadata")]);
     assert_eq!(fixture.take_notices(), [Notice::Delayed]);
     (fixture, [LINKS[0], new])
 }

@@ -102,6 +102,7 @@ fn only_one_sync_per_peer_runs_at_once() {
 fn periodic_sync_waits_for_unfinished_sync_to_expire() {
     let mut node = connected();
     start(&mut node, 0, true).unwrap();
+    reply(&mut node, 0, Reply::Ack { view: 0 }, true).unwrap();
     advance(&mut node, Duration::from_secs(14));
     assert_eq!(start(&mut node, 0, true), None);
     advance(&mut node, Duration::from_secs(1));

@@ -251,6 +251,8 @@ fn invariants_hold_without_injected_bugs() {
         short_pause,
     ];
     for workload in workloads {
+        // The injected bugs prove nothing if their seed fails without them.
+        assert_eq!(first_violation(&[], workload), None);
         for seed in seeds(1..=3) {
             let mut network = Network::new(NetworkOptions::default(), seed);
             let result = workload(&mut network);

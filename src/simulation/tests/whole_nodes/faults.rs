@@ -93,13 +93,6 @@ impl Faults {
         })
     }
 
-    /// Returns the end of the last pause during which a firewall has forgotten connections.
-    pub(super) fn end_of_pause_with_blackhole(&self) -> Option<Duration> {
-        let pauses = self.pauses.iter().map(|(pause, _)| pause);
-        let hit = pauses.filter(|pause| self.blackholes.iter().any(|it| overlaps(pause, &it.0)));
-        hit.map(|pause| *pause.end()).max()
-    }
-
     /// Returns whether one rule has dropped all packets in this direction throughout the window.
     pub(super) fn is_cut(&self, from: NodeId, to: NodeId, window: &Window) -> bool {
         let mut rules = self.rules.iter();

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use super::faults::Faults;
 use super::{Cluster, POLL_INTERVAL, TestResult};
 use crate::Testbed;
 use phalanx_gossip::member::MemberId;
@@ -14,9 +13,6 @@ use phalanx_protocol::membership::QuorumStatus;
 
 /// The time after the last fault within which the cluster must be whole.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(15);
-/// The same after a pause during which a firewall forgot connections. The bytes that waited for the
-/// process make such a connection look alive, so a request on it takes `handshake_timeout` to fail.
-const PAUSED_RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The least time for the check. Members drain and restart until it begins, also without faults.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(10);
 /// The subject of requests and streams that only test a connection.
@@ -40,10 +36,8 @@ pub(super) fn serve(messenger: &Messenger) {
 /// that all reach, and have completed a new request and a new stream with each other.
 pub(super) async fn check(cluster: &Cluster) -> TestResult<()> {
     let network = &cluster.network;
-    let resumed_at = Faults::new(network.chaos_steps(), Vec::new()).end_of_pause_with_blackhole();
-    let deadline = (cluster.healed_at() + RECOVERY_TIMEOUT)
-        .max(resumed_at.map_or(Duration::ZERO, |at| at + PAUSED_RECOVERY_TIMEOUT))
-        .max(network.elapsed() + RESTART_TIMEOUT);
+    let healed_at = cluster.healed_at();
+    let deadline = (healed_at + RECOVERY_TIMEOUT).max(network.elapsed() + RESTART_TIMEOUT);
     let has_all = || {
         let is_missing = cluster.nodes.lock().len() < cluster.setup.nodes().count();
         is_missing.then(|| "a member still restarts".to_owned())

@@ -57,7 +57,7 @@ const SEEDS: &[(u64, &str)] = &[
           {at: 13s 389ms, for: 10s 495ms, pause: n1}, \
           {at: 17s 834ms, cut: {a: [n1, n2], b: n3}, for: 12s 986ms}]",
     ),
-    // A limit: a request went into a connection that was forgotten during a pause.
+    // A request had no ping, and its connection had been forgotten during a pause.
     (
         3633,
         "[{at: 5s 947ms, blackhole: n3}, \
@@ -84,6 +84,15 @@ const SEEDS: &[(u64, &str)] = &[
     (6064, "[{at: 1s 118ms, for: 290ms, leave: n1}]"),
     // A limit: heavy loss left a stalled connection, and no room for another one.
     (6630, "[{at: 1s 930ms, for: 24s 351ms, link: {loss: 38%}}]"),
+    // A fetch of metadata had no ping, and its connection had been forgotten during a join.
+    (
+        7378,
+        "[{at: 2s 754ms, for: 12s 573ms, oneway: {to: n5}}, \
+          {at: 16s 743ms, for: 2s 945ms, pause: n1}, \
+          {at: 22s 198ms, for: 2s 204ms, link: {latency: 189ms..378ms}}, \
+          {at: 25s 666ms, for: 2s 327ms, link: {loss: 45%}}, \
+          {at: 30s 691ms, blackhole: n3}]",
+    ),
     // A request waited for a dial to the address of an earlier generation.
     (
         8281,
