@@ -9,6 +9,7 @@ use tokio::sync::watch;
 
 use crate::runtime::clock::NodeClock;
 use crate::runtime::traits::NodeChange;
+use crate::telemetry::log_limiter::LogLimiter;
 use phalanx_gossip::member::MemberId;
 use phalanx_protocol::membership::{Membership, QuorumStatus, QuorumTracker};
 use phalanx_time::Timestamp;
@@ -17,15 +18,25 @@ use phalanx_time::Timestamp;
 const MISMATCH_WARNING_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Publishes the latest quorum status to all handles of a node.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct QuorumPublisher {
     latest: watch::Sender<QuorumStatus>,
     /// Set after the log has reported that there are no voters.
     warned: OnceLock<()>,
     /// True from the time at which the quorum is gained until it is lost.
     has_majority: AtomicBool,
-    /// When the log last warned of members with other voters.
-    mismatch_warned_at: Mutex<Option<Timestamp>>,
+    mismatch_warnings: Mutex<LogLimiter<()>>,
+}
+
+impl Default for QuorumPublisher {
+    fn default() -> Self {
+        Self {
+            latest: watch::Sender::default(),
+            warned: OnceLock::new(),
+            has_majority: AtomicBool::new(false),
+            mismatch_warnings: Mutex::new(LogLimiter::with_window(MISMATCH_WARNING_INTERVAL)),
+        }
+    }
 }
 
 impl QuorumPublisher {
@@ -58,11 +69,9 @@ impl QuorumPublisher {
         let Some(mismatch) = quorum.mismatches().next() else {
             return;
         };
-        let mut warned_at = self.mismatch_warned_at.lock();
-        if warned_at.is_some_and(|at| now < at + MISMATCH_WARNING_INTERVAL) {
+        if !self.mismatch_warnings.lock().is_first(now, ()) {
             return;
         }
-        *warned_at = Some(now);
         let ours: Vec<_> = quorum.voters().map(MemberId::as_str).collect();
         let theirs: Vec<_> = mismatch.voters.iter().map(MemberId::as_str).collect();
         tracing::warn!(

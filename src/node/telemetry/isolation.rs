@@ -6,6 +6,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use super::log_limiter::LogLimiter;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::ContactPoint;
 use phalanx_time::Timestamp;
@@ -23,9 +24,10 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 pub(crate) struct IsolationWarning {
     expected: usize,
     alone_since: Option<Timestamp>,
-    warned_at: Option<Timestamp>,
-    /// The contact points that cannot be resolved, each with the time of its next warning.
+    alone_warnings: LogLimiter<()>,
+    /// The contact points that cannot be resolved, each with the time of its first failure.
     unresolved: BTreeMap<ContactPoint, Timestamp>,
+    unresolved_warnings: LogLimiter<ContactPoint>,
     /// The last contact point that refused this node, and the code.
     refusal: Option<(SocketAddr, RefusalCode)>,
 }
@@ -36,8 +38,9 @@ impl IsolationWarning {
         Self {
             expected,
             alone_since: None,
-            warned_at: None,
+            alone_warnings: LogLimiter::with_window(WARNING_INTERVAL),
             unresolved: BTreeMap::new(),
+            unresolved_warnings: LogLimiter::with_window(WARNING_INTERVAL),
             refusal: None,
         }
     }
@@ -56,14 +59,16 @@ impl IsolationWarning {
     ) {
         let Some(error) = error else {
             self.unresolved.remove(contact);
+            self.unresolved_warnings.reset(contact);
             return;
         };
-        let warn_at = self.unresolved.entry(contact.clone()).or_insert_with(|| {
+        let since = *self.unresolved.entry(contact.clone()).or_insert_with(|| {
             tracing::info!(%contact, %error, "waiting for the address of a contact point");
-            now + DNS_GRACE_PERIOD
+            now
         });
-        if *warn_at <= now {
-            *warn_at = now + WARNING_INTERVAL;
+        if since + DNS_GRACE_PERIOD <= now
+            && self.unresolved_warnings.is_first(now, contact.clone())
+        {
             tracing::warn!(%contact, %error, "a contact point cannot be resolved");
         }
     }
@@ -112,21 +117,17 @@ impl IsolationWarning {
     fn poll_due(&mut self, now: Timestamp, live: usize, uses_dns: bool) -> bool {
         if live > 1 || self.expected <= 1 {
             self.alone_since = None;
-            self.warned_at = None;
+            self.alone_warnings.reset(&());
             self.refusal = None;
             return false;
         }
         let since = *self.alone_since.get_or_insert(now);
-        let next_at = match self.warned_at {
-            Some(at) => at + WARNING_INTERVAL,
-            None if uses_dns && self.refusal.is_none() => since + DNS_GRACE_PERIOD,
-            None => since + FIRST_WARNING_DELAY,
+        let delay = if uses_dns && self.refusal.is_none() {
+            DNS_GRACE_PERIOD
+        } else {
+            FIRST_WARNING_DELAY
         };
-        let is_due = next_at <= now;
-        if is_due {
-            self.warned_at = Some(now);
-        }
-        is_due
+        since + delay <= now && self.alone_warnings.is_first(now, ())
     }
 }
 

@@ -16,6 +16,7 @@ pub(crate) const WINDOW: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(crate) struct LogLimiter<Kind> {
     windows: BTreeMap<Kind, RateWindow>,
+    window_len: Duration,
 }
 
 #[derive(Debug)]
@@ -26,8 +27,16 @@ struct RateWindow {
 
 impl<Kind: Clone + Ord> LogLimiter<Kind> {
     pub(crate) const fn new() -> Self {
+        Self::with_window(WINDOW)
+    }
+
+    /// Returns a limiter with another window, for warnings about a state that lasts.
+    pub(crate) const fn with_window(window_len: Duration) -> Self {
         let windows = BTreeMap::new();
-        Self { windows }
+        Self {
+            windows,
+            window_len,
+        }
     }
 
     /// Returns whether a line of this kind may be logged now.
@@ -46,10 +55,11 @@ impl<Kind: Clone + Ord> LogLimiter<Kind> {
         window.is_none_or(|window| window.lines <= LINES_MAX)
     }
 
-    /// Returns whether this is the first line of this kind within [`WINDOW`]. The others are not
+    /// Returns whether this is the first line of this kind within the window. The others are not
     /// counted, because they have the same text.
     pub(crate) fn is_first(&mut self, now: Timestamp, kind: Kind) -> bool {
-        let is_first = !self.windows.contains_key(&kind);
+        let window = self.windows.get(&kind);
+        let is_first = window.is_none_or(|window| window.since + self.window_len <= now);
         if is_first {
             let since = now;
             let lines = 1;
@@ -58,12 +68,17 @@ impl<Kind: Clone + Ord> LogLimiter<Kind> {
         is_first
     }
 
+    /// Ends the window of a kind, because the state that it reports has ended.
+    pub(crate) fn reset(&mut self, kind: &Kind) {
+        self.windows.remove(kind);
+    }
+
     /// Returns the kinds whose window has ended, each with the number of lines that were not
     /// logged. Call it before [`LogLimiter::allow`], and from time to time.
     pub(crate) fn take_suppressed(&mut self, now: Timestamp) -> Vec<(Kind, u64)> {
         let mut suppressed = Vec::new();
         self.windows.retain(|kind, window| {
-            let is_over = now.saturating_since(window.since) >= WINDOW;
+            let is_over = now.saturating_since(window.since) >= self.window_len;
             if is_over && window.lines > LINES_MAX {
                 suppressed.push((kind.clone(), window.lines - LINES_MAX));
             }
