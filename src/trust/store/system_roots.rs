@@ -95,7 +95,7 @@ impl SystemRootsSelector<'_> {
         };
         let has_root_signer = self.listed.iter().any(|listed| has_signer(listed, &roots));
         match (has_root_signer, self.is_restricted) {
-            (true, true) => {
+            (_, true) if has_root_signer || is_single => {
                 let count = roots.len();
                 (roots, Some(TlsWarning::SystemRootsUsed { count }))
             }
@@ -103,10 +103,7 @@ impl SystemRootsSelector<'_> {
                 let kind = CertLoadErrorKind::SystemRootsWithoutContactPoints;
                 (Vec::new(), Some(skipped(&kind)))
             }
-            // There is another warning that the CA of the node's own certificate is missing. It is
-            // more helpful.
-            (false, true) if is_single => (roots, None),
-            (false, _) => (Vec::new(), None),
+            _ => (Vec::new(), None),
         }
     }
 }

@@ -191,8 +191,8 @@ fn system_roots_are_fallback_when_no_root_is_configured() {
             &root,
             (true, used.clone()),
         ),
-        ("a lone leaf", &[&own], &int, (true, used)),
-        ("a lone leaf of a company", &[&own], &company, (true, None)),
+        ("a lone leaf", &[&own], &int, (true, used.clone())),
+        ("a lone leaf of a company", &[&own], &company, (true, used)),
         (
             "a company's intermediate",
             &[&own, &int],
