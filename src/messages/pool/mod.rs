@@ -10,6 +10,7 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::admission::LinkId;
 use phalanx_protocol::membership::{ConnectError, Membership, hedge_at};
 use phalanx_time::Timestamp;
+use tracing::trace;
 
 /// The number of times that a request starts again if its connection was closed before anything was
 /// sent.
@@ -196,6 +197,7 @@ impl ConnectionPool {
                 },
             );
         } else {
+            trace!(peer = %to, dial = ?member.dial, "a caller waits for a message connection");
             member.waiters.insert(waiter);
             self.start_dial(to);
         }
@@ -257,6 +259,7 @@ impl ConnectionPool {
     /// Dials a member through `Membership`, in response to [`PoolNodeTask::Dial`].
     pub fn dial(&mut self, now: Timestamp, to: &MemberId, core: &mut Membership) {
         let dialed = core.connect(now, to);
+        trace!(peer = %to, ?dialed, "dialing a member for messages");
         self.handle_dialed(now, to, dialed);
     }
 
@@ -549,6 +552,7 @@ impl ConnectionPool {
             _ if member.is_stalled(*to < self.local) => member.split_off_after(retry_at),
             _ => BTreeSet::new(),
         };
+        trace!(peer = %to, %error, retrying = retrying.len(), "a dial for messages has failed");
         member.dial = if !retrying.is_empty() {
             DialState::Backoff(retry_at)
         } else if member.is_outdated(self.certificate) {

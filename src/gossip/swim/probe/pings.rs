@@ -100,7 +100,8 @@ impl Pings {
             purpose,
             sent_at: now,
         };
-        self.waiting.insert(nonce, ping);
+        let replaced = self.waiting.insert(nonce, ping);
+        debug_assert!(replaced.is_none(), "each ping has a nonce of its own");
         nonce
     }
 
