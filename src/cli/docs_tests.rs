@@ -93,8 +93,8 @@ fn describe(command: &mut clap::Command, common: &BTreeMap<String, usize>, text:
     for alias in command.get_all_aliases() {
         write!(text, " Alias: `{alias}`.").unwrap();
     }
-    if let Some(before) = command.get_before_help() {
-        write!(text, " {before}").unwrap();
+    if let Some(after) = command.get_after_help() {
+        write!(text, " {after}").unwrap();
     }
     text.push('\n');
     let (shared, own): (Vec<_>, Vec<_>) =

@@ -57,7 +57,7 @@ enum CliCommand {
     /// Run a member with a fixed number.
     ///
     /// Its settings are in `zeebe.broker`.
-    #[command(before_help = commands::run::ZEEBE_NOTICE, alias = "agent")]
+    #[command(after_help = commands::run::ZEEBE_NOTICE, alias = "agent")]
     Broker(commands::run::RunArgs),
     /// Run a member without a number, such as one of many replicas.
     ///

@@ -33,7 +33,7 @@ const WORKERS_MAX: usize = 4;
 /// The threads that a node needs besides the workers: log, management port and blocking work.
 const OTHER_THREADS: usize = 5;
 
-/// The preface to the help of `phalanx broker`, because the name suggests a broker of Zeebe. The
+/// The note below the help of `phalanx broker`, because the name suggests a broker of Zeebe. The
 /// README says the same.
 pub(crate) const ZEEBE_NOTICE: &str = "\
 Phalanx uses Zeebe's configuration names so that Zeebe operators feel at home. \
@@ -236,12 +236,12 @@ async fn start(
     })
 }
 
-/// Describes the protection of gossip for the log. Signatures need the keys of TLS.
+/// Describes the protection of gossip for the log. Authentication needs the keys of TLS.
 const fn gossip_protection(has_udp: bool, has_tls: bool) -> &'static str {
     if !has_udp {
         "over TCP, because UDP is off"
     } else if has_tls {
-        "signed, not encrypted; carries ids, addresses and states only"
+        "authenticated, not encrypted; carries ids, addresses and states only"
     } else {
         "plaintext and unauthenticated, because TLS is off"
     }

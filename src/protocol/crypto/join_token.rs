@@ -28,7 +28,7 @@ pub struct JoinToken(Arc<[Zeroizing<Vec<u8>>]>);
 #[non_exhaustive]
 pub enum TokenError {
     /// A secret is too long.
-    #[error("it has {len} bytes, but a token has at most {TOKEN_LEN_MAX}")]
+    #[error("it is too long; a token has at most {TOKEN_LEN_MAX} bytes")]
     TooLong {
         /// The number of bytes.
         len: usize,

@@ -94,7 +94,7 @@ async fn run_cluster(
         out,
         err,
     };
-    cluster.print(&cluster.describe(), cluster.to_json());
+    cluster.print(&cluster.describe(!args.check), cluster.to_json());
     let exit = if args.check {
         cluster.check().await?
     } else {
@@ -161,10 +161,16 @@ impl LocalCluster<'_> {
         let is_live = self.format == OutputFormat::Human && io::stdout().is_terminal();
         let mut drawn = String::new();
         loop {
+            // The pause comes first, because no node responds in the moment after its start.
+            tokio::select! {
+                () = sleep(DRAW_INTERVAL) => {}
+                _ = self.signals.next_shutdown() => break,
+                () = stdout_closed() => break,
+            }
             let views = MemberStateMatrix::fetch(&self.plan).await;
             let table = views.to_table();
             if table != drawn {
-                let nodes = self.describe();
+                let nodes = self.describe(true);
                 let human = if is_live {
                     format!("{CLEAR}{nodes}\n{table}\n\nPress Ctrl-C to stop all nodes")
                 } else {
@@ -176,11 +182,6 @@ impl LocalCluster<'_> {
             let mut exited = self.exit_errors();
             if exited.len() == self.children.len() {
                 return Err(exited.swap_remove(0));
-            }
-            tokio::select! {
-                () = sleep(DRAW_INTERVAL) => {}
-                _ = self.signals.next_shutdown() => break,
-                () = stdout_closed() => break,
             }
         }
         let left = self.leave(true).await?.as_secs_f64();
@@ -253,7 +254,7 @@ impl LocalCluster<'_> {
     }
 
     /// Returns a table of the nodes with their processes and addresses, and the place of the logs.
-    fn describe(&self) -> String {
+    fn describe(&self, keeps_running: bool) -> String {
         let rows = self
             .plan
             .nodes
@@ -267,10 +268,15 @@ impl LocalCluster<'_> {
                     format!("http://{}", node.admin),
                 ]
             });
+        let hint = if keeps_running {
+            let admin = self.plan.nodes[0].admin;
+            format!("Open a dashboard in a browser, or run: phalanx members --admin {admin}\n")
+        } else {
+            String::new()
+        };
         format!(
-            "{}\n\nOpen a dashboard in a browser, or run: phalanx members --admin {}\nLogs: {}\n",
+            "{}\n\n{hint}Logs: {}\n",
             columns(["node", "pid", "address", "dashboard"], rows),
-            self.plan.nodes[0].admin,
             self.plan.directory.display()
         )
     }

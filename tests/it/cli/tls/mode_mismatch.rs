@@ -227,8 +227,8 @@ fn certificate_without_advertised_name_warns() {
     let created = phalanx(&[])
         .args(["certs", "ca", "ca"])
         .current_dir(fixture.directory())
-        .status();
-    assert!(created.unwrap().success());
+        .output();
+    assert!(created.unwrap().status.success());
     let created = phalanx(&[])
         .args([
             "certs",

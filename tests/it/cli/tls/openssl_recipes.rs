@@ -30,7 +30,9 @@ fn cluster_forms_with_zeebe_openssl_recipe() {
         broker
             .process
             .wait_for_stderr("TLS 1.3 on every connection");
-        broker.process.wait_for_stderr("signed, not encrypted");
+        broker
+            .process
+            .wait_for_stderr("authenticated, not encrypted");
     }
 }
 
