@@ -17,8 +17,8 @@
 //! 1. [`Node::builder`] takes settings one by one, and [`Node::start`] takes a whole
 //!    [`NodeConfig`]. A [`StartError`] explains a problem with settings, files or ports. Nothing
 //!    was sent before.
-//! 2. The node joins in the background. [`Node::joined`] waits until it knows another member, and
-//!    [`Node::wait_until`] waits for more of them.
+//! 2. The node joins in the background. [`Node::joined`] waits until it knows another member, or
+//!    has found none at its contact points. [`Node::wait_until`] waits for the members that you need.
 //! 3. [`Node::live`] returns the members to which you can give work, and [`Node::watch`] each newer
 //!    view. [`Node::events`] returns all events. [`Node::quorum`] returns the quorum status.
 //! 4. [`Node::messenger`] sends messages to other members and opens streams to them.
@@ -31,9 +31,13 @@
 //! # Metadata
 //!
 //! [`NodeBuilder::metadata`] and [`Node::set_metadata`] publish small values, such as a role, a
-//! zone or a port. All members can read them, but no other program can.
+//! zone or a port. All members can read them. With TLS, they are encrypted between members.
 //!
 //! # TLS
+//!
+//! **TLS is off by default**, as in Zeebe, and a node listens on all IPv4 addresses. Anybody who
+//! reaches its port can then join, read metadata and send messages. So give each node a certificate,
+//! unless you trust the whole network:
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), phalanx::StartError> {

@@ -18,6 +18,9 @@ use phalanx_trust::{Secret, TlsConfig, TlsContext};
 impl Node {
     /// Returns a builder for a node.
     ///
+    /// By default, the node listens on all IPv4 addresses without TLS, so anybody who reaches it can
+    /// join. See [`NodeBuilder::tls`].
+    ///
     /// # Examples
     ///
     /// ```no_run
