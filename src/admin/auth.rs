@@ -41,7 +41,7 @@ pub(super) const PROBE_PATHS: [&str; 7] = [
     "/actuator/health/readiness",
     "/actuator/health/startup",
 ];
-/// The dashboard.
+/// The path at which a browser gets the dashboard.
 const DASHBOARD_PATH: &str = "/";
 /// The paths of the metrics, which the configuration can make public.
 pub(super) const METRICS_PATHS: [&str; 2] = ["/metrics", "/actuator/prometheus"];

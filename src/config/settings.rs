@@ -29,7 +29,7 @@ pub struct ResolvedSettings {
 pub struct SettingEntry {
     /// The path with dots. An element of a list ends with its number in brackets.
     pub key: String,
-    /// The value.
+    /// The value in the form in which it is shown.
     pub value: DisplayValue,
     /// The source of the value.
     pub source: SettingSource,

@@ -65,7 +65,7 @@ events! {
     /// A node of another cluster responds at the address of a member. This node no longer looks for
     /// the member there.
     AddressTaken {
-        /// The address.
+        /// The address at which the other node has responded.
         addr: SocketAddr,
         /// The member that had it.
         member: MemberId,
@@ -89,7 +89,7 @@ events! {
     JoinRefused {
         /// The address of the contact point.
         addr: SocketAddr,
-        /// The reason.
+        /// Why the contact point refuses the join.
         code: RefusalCode,
         /// The reason why the contact point could not connect back, if `code` says so.
         cause: Option<RefusalCode>,
@@ -142,7 +142,7 @@ events! {
     /// This node has new metadata of a member. Of several quick changes, only the last one is
     /// certain to be reported.
     MetadataChanged {
-        /// The member.
+        /// The member whose metadata has changed.
         id: MemberId,
         /// The new version, or 0 if a new generation of the member has no metadata.
         version: u64,
@@ -159,7 +159,7 @@ events! {
         peer: SocketAddr,
         /// The member id that the other end gave, if it gave one.
         id: Option<MemberId>,
-        /// The reason.
+        /// Why the connection was refused.
         code: RefusalCode,
         /// True if this node refused.
         by_us: bool,
@@ -168,7 +168,7 @@ events! {
     },
     /// This node ends, because its cluster refused it or a later generation has replaced it.
     Stopped {
-        /// The reason.
+        /// Why the node cannot be a member.
         code: RefusalCode,
         /// The address of the node that refused last.
         addr: Option<SocketAddr>,

@@ -32,7 +32,7 @@ pub enum MessageError {
     /// the member broke the protocol.
     #[error("the connection was closed ({delivery}): {code}: {}", code.help().line())]
     Closed {
-        /// The reason.
+        /// Why the connection has ended.
         code: RefusalCode,
         /// States whether a handler may have received it.
         delivery: DeliveryStatus,
@@ -69,7 +69,7 @@ pub enum MessageError {
     /// ([`RefusalCode::Busy`]).
     #[error("refused: {code}: {}", refusal_text(*code))]
     Refused {
-        /// The reason.
+        /// Why the message was refused.
         code: RefusalCode,
     },
     /// The handler's reply is longer than a message may be.
@@ -97,7 +97,7 @@ pub enum MessageError {
     /// The member is unreachable at its address.
     #[error("the member cannot be reached: {code}: {}", code.help().line())]
     Unreachable {
-        /// The reason.
+        /// Why the connection has failed.
         code: RefusalCode,
     },
 }
@@ -262,7 +262,7 @@ pub enum CloseCause {
 pub struct CloseReason {
     /// The code for callers and for the peer.
     pub code: RefusalCode,
-    /// The cause.
+    /// Why the connection has ended.
     pub cause: CloseCause,
 }
 

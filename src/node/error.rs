@@ -45,7 +45,7 @@ pub enum ConfigField {
     MemberId,
     /// The parameters of failure detection and gossip.
     Membership,
-    /// The metadata.
+    /// The metadata with which the node starts.
     Metadata,
     /// The longest message.
     MessageLenMax,
@@ -129,7 +129,7 @@ pub enum ConfigFieldError {
         "`{text}` is not host:port (an IPv6 address is written in brackets, as in [::1]:26502)"
     )]
     NotHostAndPort {
-        /// The text.
+        /// The text as it was configured.
         text: String,
     },
     /// The address is IPv4 and the node listens only on IPv6, or the reverse.
@@ -137,7 +137,7 @@ pub enum ConfigFieldError {
         "others cannot reach {ip}, because the node listens on {bound}. Set host to `::`, which is for both IPv4 and IPv6"
     )]
     AddressFamilyMismatch {
-        /// The address.
+        /// The address on whose family the node does not listen.
         ip: IpAddr,
         /// The address on which the node listens.
         bound: IpAddr,
@@ -159,7 +159,7 @@ pub enum ConfigFieldError {
     /// The value is too large.
     #[error("{value}, more than {max}")]
     TooLarge {
-        /// The value.
+        /// The value as it was configured.
         value: u64,
         /// The largest value.
         max: u64,
@@ -185,16 +185,16 @@ pub enum StartError {
     Entropy(io::Error),
     /// A setting is not valid.
     Invalid {
-        /// The setting.
+        /// The setting that must be corrected.
         field: ConfigField,
-        /// The reason.
+        /// What is wrong with its value.
         source: ConfigFieldError,
     },
     /// A host name has no address.
     Resolve {
         /// The setting with the name.
         field: ConfigField,
-        /// The name.
+        /// The host name that was looked up.
         host: String,
         /// The error of the resolver.
         source: io::Error,
@@ -325,7 +325,7 @@ pub enum StopReason {
     /// The cluster refused the node, the node does not trust the cluster, or a later generation of
     /// its member id is running.
     Refused {
-        /// The reason.
+        /// Why the node cannot be a member.
         code: RefusalCode,
         /// The other end of the last connection that was refused.
         addr: Option<SocketAddr>,

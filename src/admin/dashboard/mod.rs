@@ -38,7 +38,7 @@ static CSP_HEADER: LazyLock<HeaderValue> = LazyLock::new(|| {
     policy.parse().expect("a policy is ASCII")
 });
 
-/// The page.
+/// Responds with the HTML of the dashboard.
 pub(super) async fn page() -> Response {
     let headers = [
         (

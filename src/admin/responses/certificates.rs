@@ -53,7 +53,7 @@ pub struct NextCertificateView {
 pub struct DistrustingMemberView {
     /// The member id.
     pub member: String,
-    /// The reason.
+    /// The code with which the member would refuse the certificate.
     #[cfg_attr(test, schemars(with = "String"))]
     pub code: RefusalCode,
     /// An explanation.

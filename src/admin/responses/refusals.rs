@@ -13,12 +13,12 @@ use phalanx_time::UtcDateTime;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RefusalView {
-    /// The code.
+    /// The code that these refusals have in common.
     #[cfg_attr(test, schemars(with = "String"))]
     pub code: RefusalCode,
     /// The meaning of the code.
     pub meaning: String,
-    /// The remedy.
+    /// What an operator can do about it.
     pub remedy: String,
     /// The number of refusals since the start, by this node or by others.
     pub count: u64,
@@ -40,7 +40,7 @@ pub struct UntrustedMemberView {
     /// Its advertised address.
     #[cfg_attr(test, schemars(with = "String"))]
     pub address: SocketAddr,
-    /// The reason.
+    /// Why the responding node does not trust the member.
     #[cfg_attr(test, schemars(with = "String"))]
     pub code: RefusalCode,
 }

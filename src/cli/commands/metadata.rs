@@ -36,7 +36,7 @@ pub(crate) struct MetadataArgs {
 enum MetadataCommand {
     /// Remove a value from the metadata of the node.
     Remove {
-        /// The key.
+        /// The key of the value to remove.
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         key: String,
         #[command(flatten)]

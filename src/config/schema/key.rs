@@ -53,7 +53,7 @@ pub struct SettingSpec {
 /// A key, its value, and the source of the value.
 #[derive(Clone, Debug)]
 pub struct Setting {
-    /// The key.
+    /// The definition of the key in the schema.
     pub key: &'static SettingKey,
     /// The value, or the elements of a list, each with its own source. It may be empty.
     pub values: Vec<(SettingValue, SettingSource)>,

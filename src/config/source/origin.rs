@@ -34,7 +34,7 @@ pub enum SettingSource {
 /// A position in a text file. Both numbers count from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FilePosition {
-    /// The line.
+    /// The number of the line in the file.
     pub line: usize,
     /// The column, in characters.
     pub column: usize,

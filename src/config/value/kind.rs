@@ -23,18 +23,18 @@ pub enum ValueKind {
     ContactPoint,
     /// A duration.
     Duration {
-        /// The shortest.
+        /// The shortest duration that is valid.
         min: Duration,
-        /// The longest.
+        /// The longest duration that is valid.
         max: Duration,
     },
     /// A DNS name or an IP address.
     Host,
     /// A whole number.
     Int {
-        /// The least.
+        /// The smallest number that is valid.
         min: i64,
-        /// The greatest.
+        /// The largest number that is valid.
         max: i64,
     },
     /// `key=value`. The value may be empty.

@@ -88,7 +88,7 @@ pub enum SwimAction {
     Validated(MemberId),
     /// A voter has acked the ping of [`super::Swim::ping_voter`].
     VoterAcked {
-        /// The voter.
+        /// The voter that has sent the ack.
         from: MemberId,
         /// When the ping was sent.
         sent_at: Timestamp,
@@ -98,15 +98,15 @@ pub enum SwimAction {
     Send {
         /// The recipient. Its address is in its record.
         to: MemberId,
-        /// The body.
+        /// The encoded message and its updates.
         body: Vec<u8>,
     },
     /// Send one body as a frame, because datagrams do not reach this member, or because it has just
     /// used a connection.
     SendFrame {
-        /// The recipient.
+        /// The member that gets the frame.
         to: MemberId,
-        /// The body.
+        /// The encoded message and its updates.
         body: Vec<u8>,
     },
 }

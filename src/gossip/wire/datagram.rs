@@ -64,9 +64,9 @@ pub struct DatagramHeader<'a> {
 /// The parts of a datagram. The tag is not verified yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Datagram<'a> {
-    /// The header.
+    /// The decoded fields that precede the body.
     pub header: DatagramHeader<'a>,
-    /// The body.
+    /// The message and its updates, still encoded.
     pub body: &'a [u8],
     /// All bytes that the tag covers.
     pub covered: &'a [u8],

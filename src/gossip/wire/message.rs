@@ -131,7 +131,7 @@ impl MessageKind {
 /// A decoded body, with the message and the updates.
 #[derive(Clone, Debug)]
 pub struct GossipBody<'a> {
-    /// The message.
+    /// The message on which the updates are piggybacked.
     pub message: GossipMessage<'a>,
     updates: &'a [u8],
 }

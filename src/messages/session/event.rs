@@ -38,7 +38,7 @@ ids! {
 pub enum SessionEvent {
     /// A call of this end has ended. There is one such event for each call that was not cancelled.
     CallCompleted {
-        /// The id.
+        /// The call that has ended.
         id: CallId,
         /// The reply, or an empty message if a one-way call was accepted.
         result: Result<EncodedPayload, MessageError>,
@@ -62,7 +62,7 @@ pub enum SessionEvent {
     /// A stream that this end opened was accepted or refused. There is one such event for each
     /// stream.
     StreamOpenCompleted {
-        /// The id.
+        /// The stream that was accepted or refused.
         id: StreamId,
         /// After an error, the stream does not exist any more.
         result: Result<(), MessageError>,
@@ -71,7 +71,7 @@ pub enum SessionEvent {
     /// [`MessageSession::accept_stream`](super::MessageSession::accept_stream) or
     /// [`MessageSession::reject_stream`](super::MessageSession::reject_stream).
     IncomingStream {
-        /// The id.
+        /// The stream that the peer opens.
         id: StreamId,
         /// The subject of its handler.
         subject: String,
@@ -83,7 +83,7 @@ pub enum SessionEvent {
 /// A call of the peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CallReceived {
-    /// The id.
+    /// The id to which the reply must refer.
     pub id: InboundCallId,
     /// The subject of its handler.
     pub subject: String,
@@ -91,6 +91,6 @@ pub struct CallReceived {
     pub wants_reply: bool,
     /// The time until which the caller waits.
     pub deadline: Timestamp,
-    /// The payload.
+    /// The payload in the form that it has on the wire.
     pub message: EncodedPayload,
 }

@@ -85,7 +85,7 @@ pub struct MessageSession {
 pub struct NewCall<'a> {
     /// The subject of its handler.
     pub subject: &'a str,
-    /// The payload.
+    /// The payload in the form that it has on the wire.
     pub message: EncodedPayload,
     /// True if the caller waits for a reply, and not only until a handler accepts the message.
     pub wants_reply: bool,

@@ -32,7 +32,7 @@ pub struct Metric {
     pub help: &'static str,
     /// The names and values of the labels, which distinguish the values of one metric.
     pub labels: Vec<(&'static str, String)>,
-    /// The value.
+    /// The value at the time at which the metric was read.
     pub value: MetricValue,
 }
 

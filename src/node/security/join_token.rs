@@ -59,7 +59,7 @@ pub enum TokenLoadError {
     /// The file cannot be read.
     #[error("cannot read the token's file {}", file.display())]
     Read {
-        /// The file.
+        /// The path of the file.
         file: PathBuf,
         /// The I/O error.
         source: io::Error,
@@ -69,7 +69,7 @@ pub enum TokenLoadError {
     Unusable {
         /// The file, if the token comes from one.
         file: Option<PathBuf>,
-        /// The reason.
+        /// What is wrong with the text.
         source: TokenError,
     },
 }

@@ -95,7 +95,7 @@ async fn accept_protocol(
 /// The address and the settings of a new connection.
 #[derive(Clone, Debug)]
 pub struct DialTarget {
-    /// The address.
+    /// The address to dial.
     pub addr: SocketAddr,
     /// The host names that resolve to it. See
     /// [`TlsContext::client_config`](phalanx_trust::TlsContext::client_config).

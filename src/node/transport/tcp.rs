@@ -96,7 +96,7 @@ pub struct ClusterListener {
 /// One accepted connection.
 #[derive(Debug)]
 pub struct AcceptedTcp {
-    /// The connection.
+    /// The stream, before any handshake.
     pub stream: BoxedTcpStream,
     /// The address of the client.
     pub peer: SocketAddr,

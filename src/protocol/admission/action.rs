@@ -26,7 +26,7 @@ pub enum AdmissionAction {
     Accept {
         /// The id of the join.
         join: JoinId,
-        /// The joiner.
+        /// The node that wants to join.
         peer: PeerInfo,
         /// Its record.
         record: MemberRecord,
@@ -62,19 +62,19 @@ pub enum AdmissionAction {
     /// A dial by [`super::Admission::dial_member`] or [`super::Admission::dial_for_messages`] has
     /// failed. After [`RefusalCode::JoinFirst`], the parent should join at that address.
     DialFailed {
-        /// The connection.
+        /// The id that the failed dial had.
         link: LinkId,
         /// The dialed member.
         id: MemberId,
         /// Its address.
         addr: SocketAddr,
-        /// The reason.
+        /// Why the connection has failed.
         code: RefusalCode,
     },
     /// Both ends of a message connection are authenticated. Admission no longer sends or handles
     /// frames on it, and only tracks when it closes.
     HandOver {
-        /// The connection.
+        /// The connection that the driver takes over.
         link: AuthenticatedLink,
         /// The other end.
         peer: PeerInfo,
@@ -88,7 +88,7 @@ pub enum AdmissionAction {
     JoinEnded {
         /// The dialed address.
         addr: SocketAddr,
-        /// The result.
+        /// Whether this node was accepted, and if not, why.
         outcome: JoinOutcome,
         /// The correlation id of the connection, if known.
         correlation: Option<CorrelationId>,
@@ -108,7 +108,7 @@ pub enum AdmissionAction {
     AuthorizeJoin {
         /// The id of the join.
         join: JoinId,
-        /// The joiner.
+        /// The node that wants to join.
         peer: PeerInfo,
         /// Its record.
         record: MemberRecord,
@@ -117,9 +117,9 @@ pub enum AdmissionAction {
     /// be allowed, and the peer must fit the purpose. This node has sent no secret yet. The parent
     /// responds with [`super::Admission::handle_listener_verdict`].
     AuthorizeListener {
-        /// The connection.
+        /// The connection that waits for the decision.
         link: LinkId,
-        /// The peer.
+        /// The node at the other end.
         peer: PeerInfo,
         /// The purpose, which is never [`LinkPurpose::DialBack`].
         purpose: LinkPurpose,
@@ -128,9 +128,9 @@ pub enum AdmissionAction {
     /// peer in this generation, and not as left. The peer must also fit the purpose. The parent
     /// responds with [`super::Admission::handle_member_verdict`].
     AuthorizeMember {
-        /// The connection.
+        /// The connection that waits for the decision.
         link: LinkId,
-        /// The peer.
+        /// The node at the other end.
         peer: PeerInfo,
         /// The purpose, which is [`LinkPurpose::Member`] or [`LinkPurpose::Messages`].
         purpose: LinkPurpose,
@@ -147,7 +147,7 @@ pub enum AdmissionAction {
     /// Both ends are authenticated. Only from now on may both send all other kinds of frames. If
     /// the key ids of the two ends differ, the parent sends `Keys` first.
     Authenticated {
-        /// The connection.
+        /// The connection that now carries frames.
         link: AuthenticatedLink,
         /// The other end.
         peer: PeerInfo,
@@ -166,7 +166,7 @@ pub enum AdmissionAction {
     Verify {
         /// The id of the verification.
         id: VerificationId,
-        /// The identity.
+        /// The claims and the signature to verify.
         signed_identity: SignedIdentity,
     },
 }
@@ -225,7 +225,7 @@ pub enum JoinOutcome {
     OwnAddress,
     /// The contact point refuses this node.
     Refused {
-        /// The reason.
+        /// Why the contact point refuses the join.
         code: RefusalCode,
         /// The reason why the contact point could not dial back.
         cause: Option<RefusalCode>,
@@ -252,7 +252,7 @@ pub enum JoinOutcome {
     },
     /// No node responds at the address, or it stopped answering.
     Unreachable {
-        /// The reason.
+        /// Why the connection has failed.
         code: RefusalCode,
     },
 }
@@ -267,7 +267,7 @@ pub enum JoinVerdict {
     /// A later generation of this id may be alive at another address. Admission connects to that
     /// address first. If that generation authenticates there, the joiner must not replace it.
     CheckLaterGeneration {
-        /// The address.
+        /// Where that generation may be alive.
         check: OldAddressCheck,
         /// The generation with which the joiner must retry if no node responds.
         min: Generation,
@@ -288,7 +288,7 @@ pub enum JoinVerdict {
 /// An address at which another generation of the joiner's id may be alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OldAddressCheck {
-    /// The address.
+    /// The address that admission connects to.
     pub addr: SocketAddr,
     /// The timeout for a reply.
     pub timeout: Duration,
@@ -300,7 +300,7 @@ pub struct OldAddressCheck {
 /// A refusal, for the log and the metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LinkRefusal {
-    /// The connection.
+    /// The connection that was refused.
     pub link: LinkId,
     /// The address of the peer.
     pub peer: SocketAddr,
@@ -308,7 +308,7 @@ pub struct LinkRefusal {
     pub id: Option<MemberId>,
     /// The purpose of the connection, if it is known.
     pub purpose: Option<LinkPurpose>,
-    /// The reason.
+    /// Why the connection was refused.
     pub code: RefusalCode,
     /// The reason why the contact point could not dial back.
     pub cause: Option<RefusalCode>,

@@ -102,7 +102,7 @@ use phalanx_trust::VerifiedIdentitySignature;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("unexpected {frame} frame: {code}")]
 pub struct FrameError {
-    /// The frame.
+    /// The name of the frame that was not allowed.
     pub frame: &'static str,
     /// The code in the refusal.
     pub code: RefusalCode,

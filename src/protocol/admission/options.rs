@@ -49,7 +49,7 @@ pub enum DialBackPolicy {
 /// The identity of a node in one generation.
 #[derive(Clone, Debug)]
 pub struct NodeIdentity {
-    /// The generation.
+    /// Distinguishes this run of the node from others with the same id.
     pub generation: Generation,
     /// The encoded record for join requests.
     pub record: Vec<u8>,

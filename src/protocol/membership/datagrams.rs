@@ -49,7 +49,7 @@ pub enum DatagramError {
     /// It is for another member.
     #[error("meant for {recipient}")]
     OtherRecipient {
-        /// The recipient.
+        /// The member id that the datagram names as its recipient.
         recipient: String,
     },
     /// It is a duplicate, or older than the replay window.

@@ -34,9 +34,9 @@ pub enum MembershipOutput {
     /// A connection of [`super::Membership::connect`] has failed. Tell the callers that wait for
     /// it.
     ConnectFailed {
-        /// The connection.
+        /// The id that the failed dial had.
         link: LinkId,
-        /// The reason.
+        /// Why the connection has failed.
         code: RefusalCode,
     },
     /// Pass the event to the application.
@@ -48,7 +48,7 @@ pub enum MembershipOutput {
     /// [`super::Membership::disconnect`], or report [`super::LinkChange::Closed`] if it was lost.
     /// End it if [`MembershipOutput::Close`] names it.
     HandOver {
-        /// The connection.
+        /// The connection that the driver takes over.
         link: LinkId,
         /// The member at the other end.
         peer: PeerInfo,
@@ -62,14 +62,14 @@ pub enum MembershipOutput {
     VerifyChain {
         /// The id for the reply.
         id: ChainVerificationId,
-        /// The certificates.
+        /// The certificate chain to verify.
         chain: ChainToVerify,
     },
     /// Dial a peer, and pass the result to [`super::Membership::handle_link`].
     Open {
         /// The id of the connection.
         link: LinkId,
-        /// The address.
+        /// The address to dial.
         addr: SocketAddr,
         /// The possible transports.
         transport: TransportChoice,
@@ -88,7 +88,7 @@ pub enum MembershipOutput {
     Transmit {
         /// The address in the record of a member.
         to: SocketAddr,
-        /// The bytes.
+        /// The whole datagram, ready for the socket.
         payload: Vec<u8>,
     },
     /// An event that the application need not know. It is about a flapping member, or
@@ -99,7 +99,7 @@ pub enum MembershipOutput {
     VerifyIdentity {
         /// The id for the reply.
         id: VerificationId,
-        /// The identity.
+        /// The claims and the signature to verify.
         signed_identity: SignedIdentity,
     },
     /// There is nothing more to do. Call [`super::Membership::handle_timeout`] at this time, if
@@ -120,7 +120,7 @@ pub enum TransportChoice {
 /// The time of the next call, and the reason for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NextWakeup {
-    /// The time.
+    /// When the state machine must be called again.
     pub at: Timestamp,
     /// The reason, for logs and tests.
     pub timer: MembershipTimer,

@@ -94,9 +94,9 @@ pub enum LinkSet {
     Into(NodeSet),
     /// The paths from each node of one set to each node of another.
     OneWay {
-        /// The senders.
+        /// The nodes at which the paths begin.
         from: NodeSet,
-        /// The recipients.
+        /// The nodes at which the paths end.
         to: NodeSet,
     },
     /// The paths from these nodes to all other nodes.

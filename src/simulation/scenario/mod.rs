@@ -92,7 +92,7 @@ pub enum ScenarioError {
     Invalid {
         /// The path of the file.
         file: PathBuf,
-        /// The line.
+        /// The number of the line with the mistake.
         line: u64,
         /// The mistake, and the correction.
         message: String,
@@ -104,7 +104,7 @@ pub enum ScenarioError {
 pub struct LoadedScenario {
     /// The path of its file.
     pub file: PathBuf,
-    /// The scenario.
+    /// The content of the file.
     pub scenario: Scenario,
     node_table: NodeTable,
 }
@@ -114,9 +114,9 @@ pub struct LoadedScenario {
 pub struct ScenarioCase {
     /// The path of the scenario's file.
     pub file: PathBuf,
-    /// The scenario.
+    /// The cluster, its faults and the expectations.
     pub scenario: Scenario,
-    /// The seed.
+    /// The seed from which all random choices of the run follow.
     pub seed: u64,
     /// The steps of the run.
     pub plan: RunPlan,

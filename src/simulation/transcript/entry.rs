@@ -25,7 +25,7 @@ pub enum TranscriptEntry {
     Change(ObservedChange),
     /// A node reported an event that changes no view.
     Event {
-        /// The time.
+        /// The virtual time at which it happened.
         at: Timestamp,
         /// The node that reported the event.
         node: NodeId,
@@ -34,7 +34,7 @@ pub enum TranscriptEntry {
     },
     /// A fault begins or ends.
     Fault {
-        /// The time.
+        /// The virtual time at which it happened.
         at: Timestamp,
         /// The rule. It is the same at the begin and at the end.
         fault: RuleId,
@@ -44,7 +44,7 @@ pub enum TranscriptEntry {
     /// A program in a [`Testbed`](crate::Testbed) wrote a log line. The trace hash does not cover
     /// it.
     Log {
-        /// The time.
+        /// The virtual time at which it happened.
         at: Timestamp,
         /// The node in whose process the program runs, or `None` for the test itself.
         node: Option<NodeId>,
@@ -53,18 +53,18 @@ pub enum TranscriptEntry {
     },
     /// A node in a [`Testbed`](crate::Testbed) has a new quorum status.
     Quorum {
-        /// The time.
+        /// The virtual time at which it happened.
         at: Timestamp,
-        /// The node.
+        /// The node whose status has changed.
         node: NodeId,
-        /// The status.
+        /// The status that it has from now on.
         status: QuorumStatus,
     },
     /// A node was started, stopped or changed.
     Node {
-        /// The time.
+        /// The virtual time at which it happened.
         at: Timestamp,
-        /// The node.
+        /// The node to which it happened.
         node: NodeId,
         /// The new activity of the node, if it has changed.
         activity: Option<ProcessState>,
@@ -77,7 +77,7 @@ pub enum TranscriptEntry {
     Refusal(RefusalEntry),
     /// An invariant was violated. The run ended here.
     Violation {
-        /// The time.
+        /// The virtual time at which it happened.
         at: Timestamp,
         /// The invariant, the node and the member concerned.
         violation: Box<InvariantViolation>,
@@ -101,7 +101,7 @@ pub enum TranscriptDetail {
 /// A change of one member's state in the view of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ObservedChange {
-    /// The time.
+    /// The virtual time at which it happened.
     pub at: Timestamp,
     /// The node whose view has changed.
     pub observer: NodeId,
@@ -171,11 +171,11 @@ pub enum FaultPhase {
 /// A packet that was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SentPacket {
-    /// The time.
+    /// The virtual time at which it was sent.
     pub at: Timestamp,
-    /// The sender.
+    /// The node that has sent it.
     pub from: NodeId,
-    /// The recipient.
+    /// The node to which it is addressed.
     pub to: NodeId,
     /// The kind of the packet.
     pub kind: PacketKind,
@@ -201,7 +201,7 @@ pub enum PacketOutcome {
 /// A node refused another node, or was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RefusalEntry {
-    /// The time.
+    /// The virtual time at which it happened.
     pub at: Timestamp,
     /// The node that reports the refusal.
     pub node: NodeId,
@@ -209,7 +209,7 @@ pub struct RefusalEntry {
     pub peer: Option<NodeId>,
     /// The address of the other node.
     pub addr: SocketAddr,
-    /// The reason.
+    /// Why the connection was refused.
     pub code: RefusalCode,
     /// The reason of a failed dial-back.
     pub cause: Option<RefusalCode>,

@@ -35,9 +35,9 @@ pub enum IssueError {
     /// A file is not a usable certificate signing request.
     #[error("{} cannot be signed: {detail}. Make a new request", .file.display())]
     BadRequest {
-        /// The file.
+        /// The path of the file.
         file: PathBuf,
-        /// The fault.
+        /// What is wrong with the request.
         detail: String,
     },
     /// A file already exists where a new one should be written.
@@ -55,7 +55,7 @@ pub enum IssueError {
     /// A name is not possible in a certificate.
     #[error("a certificate cannot have `{name}` as its {kind}")]
     Name {
-        /// The name.
+        /// The name as it was given.
         name: String,
         /// The part of the certificate.
         kind: &'static str,
@@ -65,11 +65,11 @@ pub enum IssueError {
         "{file} cannot issue certificates, because {subject} is not a CA: {cause}. Use the certificate of a CA, or make one with `phalanx certs ca new-ca`"
     )]
     NotCa {
-        /// The file.
+        /// The file that has the certificate.
         file: String,
         /// The subject of the certificate.
         subject: String,
-        /// The reason.
+        /// Why it may not sign other certificates.
         cause: NotCaReason,
     },
     /// A certificate signing request asks for the identity of another member.
@@ -95,7 +95,7 @@ pub enum IssueError {
     Refused {
         /// The subject of the CA.
         authority: String,
-        /// The reason.
+        /// The error that a node would report.
         cause: Box<VerifyError>,
     },
     /// A file or directory could not be written.

@@ -21,7 +21,7 @@ pub struct CertLoadError {
     pub cert_source: CertSource,
     /// Its file as an absolute path, or `None` for bytes in memory.
     pub file: Option<PathBuf>,
-    /// The problem.
+    /// What is wrong with the input.
     pub kind: CertLoadErrorKind,
 }
 
@@ -79,7 +79,7 @@ pub enum CertLoadErrorKind {
         position: usize,
         /// The line of its `BEGIN`, from 1.
         line: usize,
-        /// The problem.
+        /// Why it cannot be parsed.
         problem: CertificateError,
     },
     /// The file is not PEM.
@@ -104,9 +104,9 @@ pub enum CertLoadErrorKind {
     /// An identity rule cannot be used.
     #[error("`{rule}` cannot be used: {cause}")]
     BadRule {
-        /// The rule.
+        /// The rule as it was configured.
         rule: String,
-        /// The problem.
+        /// What is wrong with the rule.
         cause: IdentityRuleError,
     },
     /// The private key is encrypted, and there is no passphrase.
@@ -117,7 +117,7 @@ pub enum CertLoadErrorKind {
     /// Others may read the file of a private key, and the settings do not permit that.
     #[error("others can read or change it (mode {mode:o}). {}", PERMISSIONS_HINT)]
     ExposedKey {
-        /// The permissions.
+        /// The Unix permission bits of the file.
         mode: u32,
     },
     /// The path belongs to a directory.

@@ -20,7 +20,7 @@ const FILE_LEN_MAX: u64 = 64 << 10;
 /// A file that has the private key of a CA.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExposedCaKey {
-    /// The file.
+    /// The path of the file.
     pub file: PathBuf,
     /// The subject of the CA.
     pub subject: String,

@@ -30,7 +30,7 @@ pub enum TlsWarning {
          stays trusted. To refuse it and all its certificates, add the line {key}"
     )]
     CaNotRevoked {
-        /// The CA.
+        /// The subject of the CA's certificate.
         subject: String,
         /// The SHA-256 of its public key.
         key: Fingerprint,
@@ -41,7 +41,7 @@ pub enum TlsWarning {
         PERMISSIONS_HINT
     )]
     ExposedKey {
-        /// The file.
+        /// The path of the file.
         file: String,
         /// Its permissions.
         mode: u32,
@@ -77,7 +77,7 @@ pub enum TlsWarning {
         "the pattern `{pattern}` in peerIdentity.commonName has a dot that matches any character. Write \\. for a dot"
     )]
     UnescapedDot {
-        /// The pattern.
+        /// The regular expression as it was configured.
         pattern: String,
     },
     /// The revocation file has no entry.
@@ -85,7 +85,7 @@ pub enum TlsWarning {
         "{file} revokes nothing, because it is empty. `phalanx certs revoke node.pem` prints a line for it"
     )]
     NothingRevoked {
-        /// The file.
+        /// The path of the file.
         file: String,
     },
     /// The node's own certificate, or a CA on its path, is revoked.
@@ -128,7 +128,7 @@ pub enum TlsWarning {
     /// The node should trust the system's roots, but cannot.
     #[error("the node does not trust the system's CAs: {cause}")]
     SystemRootsSkipped {
-        /// The reason.
+        /// Why they cannot be used.
         cause: String,
     },
     /// The node trusts the system's roots.

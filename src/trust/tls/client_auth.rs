@@ -126,7 +126,7 @@ impl ClientCertVerifier for RevocationVerifier {
 pub struct ClientHandshakeFailure {
     /// The client's error.
     pub cause: &'static str,
-    /// The remedy.
+    /// What an operator can do about it.
     pub remedy: &'static str,
 }
 

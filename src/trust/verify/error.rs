@@ -22,7 +22,7 @@ pub enum VerifyError {
     BadCertificate {
         /// Its position among the sent certificates, counted from 1. The peer's own is the first.
         position: usize,
-        /// The problem.
+        /// Why it cannot be parsed.
         problem: CertificateError,
     },
     /// A signature is not valid, although the issuer's name is right.
@@ -66,7 +66,7 @@ pub enum VerifyError {
         subject: String,
         /// The names in the certificate.
         names: String,
-        /// The rules.
+        /// The rules that were tried.
         rules: String,
     },
     /// A CA on the path may not sign one of the names, or its constraints cannot be checked.
@@ -96,9 +96,9 @@ pub enum VerifyError {
     NotCa {
         /// The subject of the certificate.
         subject: String,
-        /// The issuer.
+        /// The name of the certificate that has signed.
         issuer: String,
-        /// The reason.
+        /// Why it may not sign other certificates.
         cause: NotCaReason,
     },
     /// The key usage does not have `digitalSignature`, which RFC 8446 §4.4.2.2 requires.
@@ -143,7 +143,7 @@ pub enum VerifyError {
     TooComplex {
         /// The subject of the peer's own certificate.
         subject: String,
-        /// The limit.
+        /// The most signature checks that are permitted.
         checks_max: usize,
     },
     /// The peer sent more certificates than this node reads.
@@ -151,7 +151,7 @@ pub enum VerifyError {
     TooManyCertificates {
         /// The number of certificates.
         count: usize,
-        /// The limit.
+        /// The most certificates that this node reads.
         count_max: usize,
     },
     /// A certificate has an unknown critical extension.
@@ -159,7 +159,7 @@ pub enum VerifyError {
     UnknownCriticalExtension {
         /// The subject of the certificate.
         subject: String,
-        /// The extension.
+        /// The object identifier of the extension.
         oid: String,
     },
     /// Neither the trusted certificates nor the sent ones have a CA with the issuer's name.

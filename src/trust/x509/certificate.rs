@@ -112,7 +112,7 @@ pub enum CertificateError {
     /// A known extension cannot be parsed, or more bytes follow it.
     #[error("its extension {oid} is malformed")]
     BadExtension {
-        /// The extension.
+        /// The object identifier of the extension.
         oid: String,
     },
     /// A version 1 certificate has extensions.
@@ -121,7 +121,7 @@ pub enum CertificateError {
     /// The same extension is there twice.
     #[error("its extension {oid} is repeated")]
     RepeatedExtension {
-        /// The extension.
+        /// The object identifier of the extension.
         oid: String,
     },
     /// More bytes follow the certificate.

@@ -136,7 +136,7 @@ pub enum Frame {
     JoinRefused {
         /// The id of the join.
         join: JoinId,
-        /// The reason.
+        /// Why the contact point refuses the join.
         code: RefusalCode,
         /// The reason why the contact point could not connect back.
         cause: Option<RefusalCode>,
@@ -163,7 +163,7 @@ pub enum Frame {
     Keys(WireKeyring),
     /// Members that the receiver's view lacks. It is sent in a join, in a sync, or as a correction.
     Page {
-        /// The members.
+        /// One entry for each of these members.
         entries: Vec<SyncPageEntry>,
         /// True if this is the last page from this side.
         last: bool,
@@ -172,7 +172,7 @@ pub enum Frame {
     Ready,
     /// The sender refuses the other end. The connection ends.
     Refused {
-        /// The reason.
+        /// Why the connection was refused.
         code: RefusalCode,
         /// The time until another attempt makes sense, in milliseconds. It is 0 for most codes.
         after_ms: u32,
@@ -218,7 +218,7 @@ pub enum Frame {
         id: u64,
         /// True if no further part follows.
         last: bool,
-        /// The content.
+        /// The content of this part, whose kind must fit the request.
         reply: Reply,
     },
     /// A frame of a later version. It is skipped after the handshake. This variant must stay the

@@ -71,7 +71,7 @@ impl From<AccusationKind> for WireAccusationKind {
 pub struct WireKey {
     /// The epoch of the key.
     pub epoch: u64,
-    /// The secret.
+    /// The key material with which datagrams are authenticated.
     pub secret: [u8; 32],
 }
 

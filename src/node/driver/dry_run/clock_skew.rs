@@ -19,7 +19,7 @@ use phalanx_trust::VerifyError;
 pub struct ClockSkew {
     /// True if the clock of this node is ahead.
     pub ours_is_ahead: bool,
-    /// The difference.
+    /// How far the two clocks are apart.
     pub amount: Duration,
     /// True if the value is exact, because the contact point has sent its time. Otherwise it is the
     /// least difference, if the clocks are the cause and not a different certificate of a CA.

@@ -30,7 +30,7 @@ const RECHECK_DELAY: Duration = Duration::from_secs(1);
 /// A certificate that a node should present as soon as the members would trust it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateOffer {
-    /// The certificate.
+    /// The certificate that replaces the present one.
     pub certificate: LocalCertificate,
     /// The certificate and the CAs above it, in DER.
     pub chain: Vec<Vec<u8>>,

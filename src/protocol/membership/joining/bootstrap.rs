@@ -52,7 +52,7 @@ pub(super) enum ContactOutcome {
     OwnAddress,
     /// The contact point refused this node.
     Refused {
-        /// The reason.
+        /// Why the contact point refuses the join.
         code: RefusalCode,
         /// True if another attempt is useless without a change of the configuration.
         is_permanent: bool,

@@ -15,7 +15,7 @@ use phalanx_time::Timestamp;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RefusalStats {
-    /// The reason.
+    /// The code that these refusals have in common.
     pub code: RefusalCode,
     /// The number since the start.
     pub count: u64,
@@ -32,7 +32,7 @@ pub struct RefusalStats {
 pub struct FailedHandshake {
     /// The peer's address.
     pub peer: SocketAddr,
-    /// The reason.
+    /// Why the handshake has failed.
     pub code: RefusalCode,
     /// True if this node refused, false if the peer did.
     pub by_us: bool,

@@ -121,7 +121,7 @@ impl fmt::Display for QuorumCount {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct VoterMismatch {
-    /// The member.
+    /// The member whose voters differ.
     pub member: MemberId,
     /// Its voters, in the order of their ids.
     pub voters: Vec<MemberId>,

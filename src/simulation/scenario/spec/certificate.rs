@@ -54,7 +54,7 @@ impl Default for CertificateSpec {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CertificateChange {
-    /// The nodes.
+    /// The nodes whose certificates change.
     pub nodes: NodeSelector,
     /// The new certificates.
     #[serde(default)]

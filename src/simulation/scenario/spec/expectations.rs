@@ -146,7 +146,7 @@ pub enum ExpectedViews {
 pub struct ExpectedState {
     /// The nodes that are seen.
     pub who: NodeSelector,
-    /// The state.
+    /// The state that the observers must see.
     #[serde(rename = "as")]
     pub state: ObservedState,
     /// The nodes that see them (default: all running ones).
@@ -158,7 +158,7 @@ pub struct ExpectedState {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ExpectedQuorum {
-    /// The nodes.
+    /// The nodes that must have this status.
     pub who: NodeSelector,
     /// `majority`, `minority`, or `unknown` if they had no time to query the voters.
     #[serde(rename = "as")]
@@ -173,7 +173,7 @@ pub struct ExpectedQuorum {
 pub struct ExpectedMetadata {
     /// The nodes that have the metadata.
     pub who: NodeSelector,
-    /// The key.
+    /// The key under which the value is expected.
     pub key: String,
     /// The value. Without it, the key has no value.
     pub value: Option<String>,

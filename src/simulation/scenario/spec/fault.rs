@@ -84,7 +84,7 @@ pub enum FaultSpec {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct SetMetadata {
-    /// The nodes.
+    /// The nodes whose metadata changes.
     pub nodes: NodeSelector,
     /// The key, of 1 to 128 bytes.
     pub key: String,
@@ -123,7 +123,7 @@ pub struct LinkDirection {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ClockFault {
-    /// The nodes.
+    /// The nodes whose clocks are wrong.
     pub nodes: NodeSelector,
     /// The clocks that change (default: `wall`).
     pub which: Option<ClockSelection>,
@@ -158,7 +158,7 @@ const fn default_count() -> u32 {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ReaddressSpec {
-    /// The node.
+    /// The node that moves.
     pub node: NodeSelector,
     /// The node that has the address.
     pub to: NodeSelector,
@@ -169,7 +169,7 @@ pub struct ReaddressSpec {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RestartSpec {
-    /// The nodes.
+    /// The nodes that restart.
     pub nodes: NodeSelector,
     /// The time between the end and the start.
     #[serde(default)]
@@ -196,7 +196,7 @@ pub struct RollingRestartSpec {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct SlowdownSpec {
-    /// The nodes.
+    /// The nodes that become slow.
     pub nodes: NodeSelector,
     /// The factor by which the time grows.
     pub factor: u32,
@@ -207,7 +207,7 @@ pub struct SlowdownSpec {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct LateStartSpec {
-    /// The nodes.
+    /// The nodes that start at this time.
     pub nodes: NodeSelector,
     /// The longest random delay of a start.
     #[serde(default)]

@@ -34,7 +34,7 @@ pub struct Scenario {
     /// longer if an expectation needs that).
     #[serde(default, skip_serializing_if = "DurationSpec::is_zero")]
     pub duration: DurationSpec,
-    /// The nodes.
+    /// The nodes of which the cluster consists.
     pub nodes: NodesSpec,
     /// The network between the nodes.
     #[serde(default)]

@@ -18,7 +18,7 @@ pub struct TimedEntry<When, What> {
     /// The line on which it begins.
     #[serde(skip)]
     pub line: u64,
-    /// The times.
+    /// When the fault happens, or when the condition must hold.
     #[serde(flatten)]
     pub when: When,
     /// The fault or the condition.
