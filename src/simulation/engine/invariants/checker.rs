@@ -266,6 +266,13 @@ impl InvariantChecker {
             process,
             history: self.history_mut(observer),
         });
+        let member = process.membership.swim().member(record.id.as_str());
+        let unvalidated = &mut self.history_mut(observer).unvalidated_suspects;
+        if state == MemberState::Suspect && member.is_some_and(|it| !it.is_validated()) {
+            unvalidated.insert(subject);
+        } else {
+            unvalidated.remove(&subject);
+        }
         for failure in failure {
             self.record_result(context, observer, Err(failure.about(subject)));
         }

@@ -29,6 +29,8 @@ pub(super) struct NodeHistory {
     pub(super) refused: BTreeSet<NodeId>,
     /// The last time at which datagrams between the node and a member began or stopped to pass.
     pub(super) udp_changed: BTreeMap<NodeId, Timestamp>,
+    /// The suspects whose addresses were not validated when their suspicions began.
+    pub(super) unvalidated_suspects: BTreeSet<NodeId>,
     /// The members whose tombstones it has dropped since they were last members.
     pub(super) forgotten: BTreeSet<NodeId>,
     /// The members that it has reported to its application as flapping.

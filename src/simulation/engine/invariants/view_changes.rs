@@ -207,10 +207,19 @@ fn deaths_follow_final_check(change: &ViewChange<'_>) -> Result<(), InvariantFai
             .count_spaced(change.subject, change.local_time, params.probe_timeout);
     let is_one_of_many = change.history.many_suspects_at >= Some(previous.since);
     let required = if is_one_of_many { 1 } else { FINAL_CHECK_PINGS };
-    invariant.require(pings >= required || is_late || !uses_udp, || {
-        let expected = format!("{required} pings, {:?} apart", params.probe_timeout);
-        (expected, pings.to_string())
-    })
+    // Datagrams to an unvalidated address are rate-limited, and the validation may have come only
+    // after the pings.
+    let was_limited = change
+        .history
+        .unvalidated_suspects
+        .contains(&change.subject);
+    invariant.require(
+        pings >= required || is_late || was_limited || !uses_udp,
+        || {
+            let expected = format!("{required} pings, {:?} apart", params.probe_timeout);
+            (expected, pings.to_string())
+        },
+    )
 }
 
 /// Returns the longest suspicion among this many nodes. It exceeds `failure_timeout` only if the
