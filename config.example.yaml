@@ -13,7 +13,7 @@ zeebe:
     cluster:
       # The number of this broker, counted from 0. Each broker needs its own.
       nodeId: 0
-      # The number of brokers. With it, each node knows whether it reaches a majority of them.
+      # The number of brokers. With it, each node knows whether it reaches a majority of the first seven.
       # clusterSize: 3
       # The nodes through which this one joins. All brokers can have the same list.
       # initialContactPoints: [node0.example.org:26502, node1.example.org:26502]
@@ -28,6 +28,7 @@ zeebe:
         # The time to wait for an ack. Raise it if a round trip between nodes can take longer.
         probeTimeout: 100ms
         # The longest time for which a silent member is suspect before it is declared dead.
+        # If many fail together, it can be a quarter more.
         failureTimeout: 10s
 
     network:

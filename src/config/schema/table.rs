@@ -118,7 +118,7 @@ const SECURITY: &[SettingSpec] = &[
         .writes(|to, it| to.trust.trusted_certificates = Some(it.path())),
     row("revokedCertificatesPath", ValueKind::Path, "", "File with revoked certificates: lines of `phalanx certs revoke`, or PEM.")
         .writes(|to, it| to.trust.revoked_certificates = Some(it.path())),
-    row("systemRoots", ValueKind::Choice(&["auto", "true", "false"]), "auto", "Trust the system's CAs. auto does it if they signed a listed certificate and none is self-signed.")
+    row("systemRoots", ValueKind::Choice(&["auto", "true", "false"]), "auto", "Trust the system's CAs. Without a listed root, auto does it for a lone leaf or a chain they signed.")
         .writes(|to, it| to.trust.system_roots = it.one_of([SystemRoots::Auto, SystemRoots::On, SystemRoots::Off])),
     row("reloadInterval", RELOAD, "10s", "Interval at which changed certificate files are found and loaded.")
         .writes(|to, it| to.node.reload_interval = it.duration()),

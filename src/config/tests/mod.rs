@@ -643,7 +643,7 @@ fn camunda(key: &SettingKey) -> String {
 fn tables() -> String {
     const GATEWAY: &str = "ZEEBE_GATEWAY_CLUSTER_";
     let mut text =
-        "\n`yes` means that Camunda has the same name with another beginning:\n\n".to_owned();
+        "\n`yes` means that Phalanx also reads the name with Camunda's newer prefix, even if Camunda itself lacks the setting:\n\n".to_owned();
     for [ours, theirs] in PREFIXES {
         writeln!(text, "* `{theirs}` for `{ours}`").unwrap();
     }

@@ -58,8 +58,7 @@ impl NodeHistory {
         self.wakeups.1
     }
 
-    /// Records the state of the node at the end of a step. A node that cannot send counts as late,
-    /// because its final check of a suspect is delayed.
+    /// Records the state of the node at the end of a step.
     pub(super) fn end_step(&mut self, process: &SimProcess, has_probed: bool, now: Timestamp) {
         let membership = &process.membership;
         let swim = membership.swim();

@@ -242,8 +242,8 @@ fn certificate_without_advertised_name_warns() {
             "node0.example",
         ])
         .current_dir(fixture.directory())
-        .status();
-    assert!(created.unwrap().success());
+        .output();
+    assert!(created.unwrap().status.success());
     let security = BrokerSecurity::Tls(NodeCertFiles {
         chain: fixture.directory().join("nodes/node0.pem"),
         key: fixture.directory().join("nodes/node0.key"),
