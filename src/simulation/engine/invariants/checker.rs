@@ -269,9 +269,9 @@ impl InvariantChecker {
         let member = process.membership.swim().member(record.id.as_str());
         let unvalidated = &mut self.history_mut(observer).unvalidated_suspects;
         if state == MemberState::Suspect && member.is_some_and(|it| !it.is_validated()) {
-            unvalidated.insert(subject);
+            unvalidated.insert(record.id.clone(), since);
         } else {
-            unvalidated.remove(&subject);
+            unvalidated.remove(&record.id);
         }
         for failure in failure {
             self.record_result(context, observer, Err(failure.about(subject)));

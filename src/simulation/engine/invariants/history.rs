@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::engine::process::SimProcess;
 use crate::model::nodes::NodeId;
-use phalanx_gossip::member::{Generation, Incarnation};
+use phalanx_gossip::member::{Generation, Incarnation, MemberId};
 use phalanx_time::Timestamp;
 
 /// The state that the checks keep for one process between its steps.
@@ -29,8 +29,9 @@ pub(super) struct NodeHistory {
     pub(super) refused: BTreeSet<NodeId>,
     /// The last time at which datagrams between the node and a member began or stopped to pass.
     pub(super) udp_changed: BTreeMap<NodeId, Timestamp>,
-    /// The suspects whose addresses were not validated when their suspicions began.
-    pub(super) unvalidated_suspects: BTreeSet<NodeId>,
+    /// The suspects whose addresses were not validated when their suspicions began, each with the
+    /// last time at which that was still so.
+    pub(super) unvalidated_suspects: BTreeMap<MemberId, Timestamp>,
     /// The members whose tombstones it has dropped since they were last members.
     pub(super) forgotten: BTreeSet<NodeId>,
     /// The members that it has reported to its application as flapping.
@@ -68,6 +69,14 @@ impl NodeHistory {
         self.probes_started = stats.probes_started;
         self.probes_failed = stats.probes_failed;
         self.local_version = Some((version.generation, version.incarnation));
+        for (id, at) in &mut self.unvalidated_suspects {
+            if swim
+                .member(id.as_str())
+                .is_some_and(|it| !it.is_validated())
+            {
+                *at = now;
+            }
+        }
         if has_probed {
             self.last_probe = Some((now, swim.prober().awareness()));
         }

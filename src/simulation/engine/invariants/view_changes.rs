@@ -209,10 +209,8 @@ fn deaths_follow_final_check(change: &ViewChange<'_>) -> Result<(), InvariantFai
     let required = if is_one_of_many { 1 } else { FINAL_CHECK_PINGS };
     // Datagrams to an unvalidated address are rate-limited, and the validation may have come only
     // after the pings.
-    let was_limited = change
-        .history
-        .unvalidated_suspects
-        .contains(&change.subject);
+    let unvalidated_at = change.history.unvalidated_suspects.get(&change.record.id);
+    let was_limited = unvalidated_at.is_some_and(|at| *at + check >= change.local_time);
     invariant.require(
         pings >= required || is_late || was_limited || !uses_udp,
         || {
