@@ -234,11 +234,7 @@ impl MessagingState {
     /// Logs that a broadcast has failed for a member, because most senders read no outcomes.
     fn warn_of_broadcast(&self, member: &MemberId, subject: &str, error: &MessageError) {
         let now = self.pool.now();
-        let mut warnings = self.warnings.lock();
-        // This only ends old windows. The counters have the number of failures.
-        warnings.take_suppressed(now);
-        let is_first = warnings.is_first(now, error.name());
-        drop(warnings);
+        let is_first = self.warnings.lock().is_first(now, error.name());
         if is_first {
             tracing::warn!(
                 %member,
