@@ -159,7 +159,7 @@ pub enum ConfigFieldError {
     /// The value is too large.
     #[error("{value}, more than {max}")]
     TooLarge {
-        /// The value as it was configured.
+        /// The configured number, or the length of the configured list.
         value: u64,
         /// The largest value.
         max: u64,

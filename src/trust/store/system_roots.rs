@@ -1,8 +1,8 @@
 //! The CAs of the system.
 //!
 //! Anybody can get a certificate from a public CA. Therefore the node trusts these CAs only if no
-//! file has a trusted CA, or if they are switched on. Even then, a peer must match an identity rule
-//! or have the host of a contact point ([`crate::verify::path`]).
+//! file has a self-signed certificate, or if they are switched on. Even then, a peer must match an
+//! identity rule or have the host of a contact point ([`crate::verify::path`]).
 
 use std::path::PathBuf;
 
@@ -22,7 +22,7 @@ use crate::x509::signature;
 #[non_exhaustive]
 pub enum SystemRoots {
     /// The node trusts them only if its files have no self-signed certificate, and either a CA of
-    /// the system has signed one of them or the chain file has only the node's own certificate.
+    /// the system has signed one of them or the files have only the node's own certificate.
     /// Otherwise, nodes with certificates from different intermediates of one public CA would
     /// refuse each other.
     #[default]

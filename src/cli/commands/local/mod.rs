@@ -272,7 +272,7 @@ impl LocalCluster<'_> {
             let admin = self.plan.nodes[0].admin;
             format!("Open a dashboard in a browser, or run: phalanx members --admin {admin}\n")
         } else {
-            String::new()
+            "The logs are kept only after an error, or with --keep.\n".to_owned()
         };
         format!(
             "{}\n\n{hint}Logs: {}\n",

@@ -297,11 +297,13 @@ impl PeerTable {
         for (link, open) in self.open.iter().filter(|(_, open)| is_marked(&open.peer)) {
             if matches!(open.purpose, LinkUsage::Member { last_used } if last_used + STALL_TIMEOUT <= now)
             {
-                trace!(peer = %open.peer, %link, "an idle connection counts as stalled");
-                self.checks.entry(*link).or_insert_with(|| LivenessCheck {
-                    deadline: until,
-                    is_stalled: true,
-                    ..LivenessCheck::default()
+                self.checks.entry(*link).or_insert_with(|| {
+                    trace!(peer = %open.peer, %link, "an idle connection counts as stalled");
+                    LivenessCheck {
+                        deadline: until,
+                        is_stalled: true,
+                        ..LivenessCheck::default()
+                    }
                 });
             }
         }
