@@ -187,7 +187,7 @@ pub enum StartError {
     Invalid {
         /// The setting that must be corrected.
         field: ConfigField,
-        /// What is wrong with its value.
+        /// The problem with its value.
         source: ConfigFieldError,
     },
     /// A host name has no address.

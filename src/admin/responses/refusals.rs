@@ -18,7 +18,7 @@ pub struct RefusalView {
     pub code: RefusalCode,
     /// The meaning of the code.
     pub meaning: String,
-    /// What an operator can do about it.
+    /// The action with which an operator can fix it.
     pub remedy: String,
     /// The number of refusals since the start, by this node or by others.
     pub count: u64,

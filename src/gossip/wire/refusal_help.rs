@@ -10,7 +10,7 @@ use super::refusal::RefusalCode;
 pub struct RefusalHelp {
     /// The cause as the end of a sentence, such as `a certificate has expired`.
     pub meaning: &'static str,
-    /// What an operator can do about it.
+    /// The action with which an operator can fix it.
     pub remedy: &'static str,
     /// A command that shows the cause.
     command: Option<&'static str>,

@@ -69,7 +69,7 @@ pub enum TokenLoadError {
     Unusable {
         /// The file, if the token comes from one.
         file: Option<PathBuf>,
-        /// What is wrong with the text.
+        /// The problem with the text.
         source: TokenError,
     },
 }

@@ -23,7 +23,7 @@ pub struct ConnectionInfo {
     pub is_dialed: bool,
     /// The encryption, or `None` without TLS.
     pub session: Option<TlsParameters>,
-    /// Whether the connection uses TCP or QUIC.
+    /// The protocol of the connection: TCP or QUIC.
     pub transport: Transport,
     /// True if it carries messages and byte streams.
     pub has_messages: bool,

@@ -88,7 +88,7 @@ pub enum AdmissionAction {
     JoinEnded {
         /// The dialed address.
         addr: SocketAddr,
-        /// Whether this node was accepted, and if not, why.
+        /// The acceptance of this node, or the reason for the failure.
         outcome: JoinOutcome,
         /// The correlation id of the connection, if known.
         correlation: Option<CorrelationId>,

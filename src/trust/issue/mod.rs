@@ -37,7 +37,7 @@ pub enum IssueError {
     BadRequest {
         /// The path of the file.
         file: PathBuf,
-        /// What is wrong with the request.
+        /// The problem with the request.
         detail: String,
     },
     /// A file already exists where a new one should be written.

@@ -21,7 +21,7 @@ pub struct CertLoadError {
     pub cert_source: CertSource,
     /// Its file as an absolute path, or `None` for bytes in memory.
     pub file: Option<PathBuf>,
-    /// What is wrong with the input.
+    /// The problem with the input.
     pub kind: CertLoadErrorKind,
 }
 
@@ -106,7 +106,7 @@ pub enum CertLoadErrorKind {
     BadRule {
         /// The rule as it was configured.
         rule: String,
-        /// What is wrong with the rule.
+        /// The problem with the rule.
         cause: IdentityRuleError,
     },
     /// The private key is encrypted, and there is no passphrase.

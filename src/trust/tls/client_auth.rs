@@ -126,7 +126,7 @@ impl ClientCertVerifier for RevocationVerifier {
 pub struct ClientHandshakeFailure {
     /// The client's error.
     pub cause: &'static str,
-    /// What an operator can do about it.
+    /// The action with which an operator can fix it.
     pub remedy: &'static str,
 }
 

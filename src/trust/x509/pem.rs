@@ -93,7 +93,7 @@ impl PemBlock<'_> {
 pub struct PemError {
     /// The line of the fault, counted from 1.
     pub line: usize,
-    /// What is wrong with the text.
+    /// The problem with the text.
     pub fault: &'static str,
 }
 

@@ -37,7 +37,7 @@ pub struct PlanStep {
     pub at: Duration,
     /// The entry of the timeline that it is part of, or `None` for the start of a node.
     pub entry: Option<usize>,
-    /// What happens to the cluster in this step.
+    /// The change that this step makes to the cluster.
     pub action: FaultAction,
 }
 
