@@ -87,9 +87,9 @@ impl Swim {
         if has_refuted {
             self.prober.record_refutation(now, &self.context.config);
             self.publish(self.context.config.broadcast_disputes);
-        } else if self.view.local.is_outdated(update)
-            && !self.dissemination.queue.contains(MemberIndex::LOCAL)
-        {
+        } else if self.view.local.is_outdated(update) {
+            // The record is queued anew even if it still waits, because an ack omits the updates
+            // that were sent often, and this ack may answer a final check.
             self.publish(false);
         }
         has_refuted

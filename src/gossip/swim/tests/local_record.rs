@@ -70,6 +70,30 @@ fn ack_to_accusing_ping_carries_refutation() {
     assert!(matches!(first, UpdateRef::Record(sent) if sent.incarnation.get() == 1));
 }
 
+/// After a pause, a node acks many pings at once, and only then those of a final check. Seed 1 of
+/// the verdict `pause-20-of-100` ended in a false death that way.
+#[test]
+fn repeated_accusations_each_get_the_refutation() {
+    let mut swim = swim_with_members(SwimConfig::lan(), &[record("a", 1, 0)]);
+    for probe in 0..20 {
+        let ping = GossipMessage::Ping {
+            probe,
+            view: 0,
+            origin: None,
+        };
+        let accused_update = accusation("me", (1, 0), AccusationKind::Suspect, "a");
+        receive(&mut swim, START, "a", &ping, &[accused_update]);
+        let refutation = encode_record(&record("me", 1, 1), &[]);
+        let actions = drain(&mut swim);
+        let has_refutation =
+            |body: &[u8]| body.windows(refutation.len()).any(|it| *it == *refutation);
+        assert!(
+            sends(&actions).iter().any(|(_, body)| has_refutation(body)),
+            "ping {probe}"
+        );
+    }
+}
+
 #[test]
 fn refutation_raises_version_only_for_current_accusations() {
     const MAX: u32 = u32::MAX;
