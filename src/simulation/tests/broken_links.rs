@@ -116,5 +116,8 @@ network: {default: {latency: 10ms..15ms}}
 timeline: [{at: 20s, cut: {a: n1..n8, b: n9..n16}, for: 90s}]
 expect: {always: [{never: {who: all, as: dead}}]}
 ";
-    assert_passes(scenario, seeds(1..=10));
+    // With the first five seeds, gossip did not carry a suspicion or its refutation across the broken
+    // link, and both relays of the final check were in the accuser's own site.
+    let failed = [25, 40, 118, 123, 944];
+    assert_passes(scenario, seeds(failed.into_iter().chain(1..=10)));
 }

@@ -23,6 +23,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use rand::RngExt;
+use rand::seq::IteratorRandom;
 
 use super::awareness::LocalHealth;
 use super::burst::ProbeBurst;
@@ -535,11 +536,10 @@ impl ProbeHandler<'_> {
             (member.state(), member.is_udp_unreachable())
         });
         let responder = self.responders(target).next();
-        // A relay that reaches one member behind a broken link probably reaches the others too.
-        let others = self.prober.known_relays.keys().filter(|_| !is_validated);
-        let known = std::iter::once(&target)
-            .chain(others)
-            .find_map(|member| self.known_relay(*member).filter(|relay| *relay != target));
+        let known = match self.known_relay(target) {
+            None if !is_validated => self.sample_known_relay(target),
+            known => known,
+        };
         for preferred in known.into_iter().chain(responder) {
             relays.retain(|relay| *relay != preferred);
             relays.insert(0, preferred);
@@ -599,6 +599,16 @@ impl ProbeHandler<'_> {
         relay.filter(|relay| self.sender.view.members.version(*relay).state.is_live())
     }
 
+    /// Returns a random one of the live relays that have reached other members. A relay that
+    /// reaches one member behind a broken link probably reaches the target too.
+    fn sample_known_relay(&mut self, target: MemberIndex) -> Option<MemberIndex> {
+        let members = &self.sender.view.members;
+        let relays = self.prober.known_relays.values().copied();
+        relays
+            .filter(|relay| *relay != target && members.version(*relay).state.is_live())
+            .choose(&mut self.sender.context.rng)
+    }
+
     /// Notifies a suspect through a relay, because the path from this node may be broken. It is the
     /// relay that has last reached the suspect, or else a random one.
     pub(crate) fn notify_through_relay(&mut self, suspect: MemberIndex) {
@@ -618,10 +628,12 @@ impl ProbeHandler<'_> {
             // The direct path is broken, so even a short check needs the relay.
             Some(relay) => Some(relay),
             None if is_short => return,
-            // A random relay may be behind the same broken link as the suspect.
+            // A random relay may be behind the same broken link as the suspect. A responder is not,
+            // but it may have no path to the suspect either.
             None => {
-                let responder = self.responders(suspect).nth(ping as usize - 1);
-                responder.or_else(|| self.sample_alive(suspect))
+                let known = self.sample_known_relay(suspect).into_iter();
+                let relay = known.chain(self.responders(suspect)).nth(ping as usize - 1);
+                relay.or_else(|| self.sample_alive(suspect))
             }
         };
         let nonce = self.nonce(suspect, PingPurpose::Check);
