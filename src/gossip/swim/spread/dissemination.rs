@@ -309,14 +309,13 @@ impl PacketBuilder<'_> {
         is_left_over
     }
 
-    /// Notifies a suspect at once or with the next gossip tick. This depends on
-    /// [`SwimConfig`](crate::swim::SwimConfig).
+    /// Notifies a suspect with the next gossip tick, and also at once if
+    /// [`SwimConfig`](crate::swim::SwimConfig) asks for that.
     pub(crate) fn notify_suspect(&mut self, index: MemberIndex) {
         if self.context.config.notify_suspect {
             self.send(index, &GossipMessage::Gossip);
-        } else {
-            self.notify_on_next_tick(index);
         }
+        self.notify_on_next_tick(index);
     }
 
     /// Makes the next gossip tick notify a member of its accusation first. Does nothing if this

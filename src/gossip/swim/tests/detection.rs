@@ -437,6 +437,26 @@ fn suspected_member_is_notified_before_other_members() {
 }
 
 #[test]
+fn private_suspicion_is_sent_through_relay() {
+    for notify_suspect in [false, true] {
+        let config = SwimConfig {
+            notify_suspect,
+            ..SwimConfig::lan()
+        };
+        // No relay responds, so the suspicion stays private.
+        let (mut swim, start, _, _) = start_probe(config);
+        requested_relays(&mut swim, start + Duration::from_millis(100));
+        swim.handle_timeout(start + SECOND);
+        let actions = drain(&mut swim);
+        let is_relayed = sends(&actions).into_iter().any(|(_, body)| {
+            let message = GossipBody::decode(body).unwrap().message;
+            matches!(message, GossipMessage::PingReq { suspected, .. } if suspected.is_some())
+        });
+        assert!(is_relayed, "notify_suspect {notify_suspect}: {actions:?}");
+    }
+}
+
+#[test]
 fn unknown_sender_or_generation_is_ignored() {
     let mut swim = swim_with_members(SwimConfig::lan(), &[record("a", 5, 0)]);
     let bytes = body(
