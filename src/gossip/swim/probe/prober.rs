@@ -599,7 +599,7 @@ impl ProbeHandler<'_> {
         relay.filter(|relay| self.sender.view.members.version(*relay).state.is_live())
     }
 
-    /// Returns a random one of the live relays that have reached other members. A relay that
+    /// Returns the live relay of a random member that direct pings do not reach. A relay that
     /// reaches one member behind a broken link probably reaches the target too.
     fn sample_known_relay(&mut self, target: MemberIndex) -> Option<MemberIndex> {
         let members = &self.sender.view.members;
@@ -624,16 +624,16 @@ impl ProbeHandler<'_> {
     /// Sends the next ping of a final check. `ping` counts from 0.
     pub(crate) fn check_suspect(&mut self, suspect: MemberIndex, ping: u32, is_short: bool) {
         let relay = match self.known_relay(suspect) {
-            _ if ping == 0 => None,
+            _ if ping == 0 && is_short => None,
+            // This relay is only a guess, so it must not replace those of the later pings.
+            _ if ping == 0 => self.sample_known_relay(suspect),
             // The direct path is broken, so even a short check needs the relay.
             Some(relay) => Some(relay),
             None if is_short => return,
-            // A random relay may be behind the same broken link as the suspect. A responder is not,
-            // but it may have no path to the suspect either.
+            // A random relay may be behind the same broken link as the suspect.
             None => {
-                let known = self.sample_known_relay(suspect).into_iter();
-                let relay = known.chain(self.responders(suspect)).nth(ping as usize - 1);
-                relay.or_else(|| self.sample_alive(suspect))
+                let responder = self.responders(suspect).nth(ping as usize - 1);
+                responder.or_else(|| self.sample_alive(suspect))
             }
         };
         let nonce = self.nonce(suspect, PingPurpose::Check);
