@@ -121,3 +121,20 @@ expect: {always: [{never: {who: all, as: dead}}]}
     let failed = [25, 40, 118, 123, 944];
     assert_passes(scenario, seeds(failed.into_iter().chain(1..=10)));
 }
+
+/// The relays that have reached members behind the first cut are behind the second one.
+#[test]
+fn moving_broken_link_kills_nobody() {
+    let scenario = "
+duration: 28s
+nodes: {count: 10, contacts: all}
+network: {default: {latency: 10ms..15ms}}
+timeline:
+  - {at: 3s, cut: {a: n1..n2, b: n3..n7}, for: 10s}
+  - {at: 13s, cut: {a: n1..n2, b: n4..n10}}
+expect: {always: [{never: {who: all, as: dead}}]}
+";
+    // These seeds fail if such a relay replaces a responder in the final check. About one in 100
+    // others fails anyway, because only one member still has a path to both sides.
+    assert_passes(scenario, seeds([24, 44, 67, 141, 172]));
+}
