@@ -121,9 +121,18 @@ impl<Arrival> NetworkFabric<Arrival> {
             rng: SimRng::new(self.seed, &format!("rule {}", id.0)),
             flows: HashMap::default(),
             held: Vec::new(),
+            ends_at: Timestamp::MAX,
         };
         self.rules.insert(id, rule);
         id
+    }
+
+    /// Records when an active rule will be removed. All retransmissions of a segment are drawn when
+    /// it is first sent, and the rule must not lose those that follow its end.
+    pub(crate) fn set_rule_end(&mut self, rule: RuleId, at: Timestamp) {
+        if let Some(rule) = self.rules.get_mut(&rule) {
+            rule.ends_at = at;
+        }
     }
 
     /// Ends a rule. Returns its effect, and the datagrams that it held back with the rest of their
@@ -153,10 +162,17 @@ impl<Arrival> NetworkFabric<Arrival> {
 impl<Arrival> NetworkFabric<Arrival> {
     /// Sends a packet.
     pub(crate) fn send(&mut self, now: Timestamp, packet: &Packet) -> PacketDelivery {
+        self.transmit(now, Duration::ZERO, packet)
+    }
+
+    /// Draws the fate of a packet, or of its retransmission after the time `late`. The times of
+    /// arrival do not include `late`.
+    fn transmit(&mut self, now: Timestamp, late: Duration, packet: &Packet) -> PacketDelivery {
         let mut state = PacketState::new(packet, now);
         let mut held_by = None;
         for (id, rule) in &mut self.rules {
-            if rule.apply_rule(packet, &mut state) {
+            let is_active = late.is_zero() || now + late < rule.ends_at;
+            if is_active && rule.apply_rule(packet, &mut state) {
                 held_by.get_or_insert(*id);
             }
         }
@@ -250,7 +266,7 @@ impl<Arrival> NetworkFabric<Arrival> {
                 if late >= timeout {
                     return None;
                 }
-                let outcome = self.send(now, &packet);
+                let outcome = self.transmit(now, late, &packet);
                 if let [Some(at), _] = outcome.arrivals {
                     break at + late;
                 }
@@ -324,6 +340,8 @@ struct ActiveFaultRule<Arrival> {
     rng: SimRng,
     flows: HashMap<(NodeId, NodeId), LinkFlowState>,
     held: Vec<(Duration, Arrival)>,
+    /// The time of its planned removal, or [`Timestamp::MAX`] if that is not known.
+    ends_at: Timestamp,
 }
 
 impl<Arrival> ActiveFaultRule<Arrival> {

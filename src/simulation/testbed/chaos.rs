@@ -369,12 +369,16 @@ impl Chaos {
         let testbed = &self.testbed;
         let mut rules = BTreeMap::new();
         let mut exits = BTreeMap::new();
-        for step in plan.steps.into_iter().filter(|step| step.entry.is_some()) {
+        for step in plan.steps.iter().filter(|step| step.entry.is_some()) {
             sleep(step.at.saturating_sub(testbed.elapsed())).await;
             let names = |nodes: Vec<NodeId>| nodes.into_iter().map(name);
-            match step.action {
+            match step.action.clone() {
                 FaultAction::AddRule(number, rule) => {
-                    rules.insert(number, testbed.add_rule(rule));
+                    let rule = testbed.add_rule(rule);
+                    if let Some(duration) = plan.rule_duration(number) {
+                        testbed.network.lock().set_rule_duration(rule, duration);
+                    }
+                    rules.insert(number, rule);
                 }
                 FaultAction::RemoveRule(number) => testbed.remove_rule(rules[&number]),
                 FaultAction::Blackhole(nodes) => {

@@ -275,6 +275,11 @@ impl SimNet {
         self.fabric.add_rule(now, rule, &mut self.transcript)
     }
 
+    /// Records that a rule will be removed after this time from now.
+    pub(super) fn set_rule_duration(&mut self, rule: RuleId, duration: Duration) {
+        self.fabric.set_rule_end(rule, self.now() + duration);
+    }
+
     #[cfg(test)]
     pub(super) fn set_link(&mut self, from: NodeId, to: NodeId, link: LinkConfig) {
         self.fabric.set_link(from, to, link);

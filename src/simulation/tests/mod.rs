@@ -20,6 +20,7 @@ mod network;
 mod performance;
 mod quorum;
 mod quorum_availability;
+mod retransmission;
 mod slow_links;
 mod suspension;
 mod testbed;

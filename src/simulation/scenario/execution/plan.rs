@@ -142,6 +142,16 @@ impl RunPlan {
         self.spans.push(span);
     }
 
+    /// Returns how long the rule with this number is active, or `None` if no step removes it.
+    pub(crate) fn rule_duration(&self, number: usize) -> Option<Duration> {
+        let mut steps = self.steps.iter();
+        let added =
+            steps.find(|it| matches!(it.action, FaultAction::AddRule(n, _) if n == number))?;
+        let removed =
+            steps.find(|it| matches!(it.action, FaultAction::RemoveRule(n) if n == number))?;
+        Some(removed.at - added.at)
+    }
+
     /// Adds the steps of a fault that happens once.
     fn add_fault(
         &mut self,

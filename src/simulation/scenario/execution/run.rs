@@ -36,7 +36,7 @@ fn execute_plan(
         while let Some(step) = steps.next_if(|step| step.at <= now) {
             evaluator.before_step(step);
             let before = runner.trace_hash();
-            runner.apply(&step.action);
+            runner.apply(&step.action, &case.plan);
             evaluator.after_step(step, runner.trace_hash() != before);
         }
         evaluator.evaluate(now, runner)?;

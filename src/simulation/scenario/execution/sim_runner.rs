@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::action::FaultAction;
 use super::plan::PlanStep;
+use super::plan::RunPlan;
 use crate::model::rng::SimRng;
 use crate::scenario::spec::certificate::{CaRegistry, CertificateSpec};
 use crate::scenario::spec::selector::{NodeSelector, NodeSpec, NodeTable, node_number};
@@ -259,8 +260,8 @@ impl SimRunner {
 
 // Called by the run and by the evaluation. Times are since the start of the run.
 impl SimRunner {
-    /// Applies an action now.
-    pub(super) fn apply(&mut self, action: &FaultAction) {
+    /// Applies an action of a plan now.
+    pub(super) fn apply(&mut self, action: &FaultAction, plan: &RunPlan) {
         let network = &mut self.network;
         match action {
             FaultAction::Blackhole(nodes) => {
@@ -277,7 +278,12 @@ impl SimRunner {
             }
             FaultAction::Crash(nodes) => each(nodes, |node| network.crash(node)),
             FaultAction::AddRule(handle, rule) => {
-                self.rules.insert(*handle, network.add_rule(rule.clone()));
+                let rule = network.add_rule(rule.clone());
+                if let Some(duration) = plan.rule_duration(*handle) {
+                    let end = network.now() + duration;
+                    network.world.fabric.set_rule_end(rule, end);
+                }
+                self.rules.insert(*handle, rule);
             }
             FaultAction::Inject(nodes, forgery, count) => each(nodes, |node| {
                 (0..*count).for_each(|_| network.send_forged(node, *forgery));

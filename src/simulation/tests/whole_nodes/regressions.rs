@@ -50,6 +50,13 @@ const SEEDS: &[(u64, &str)] = &[
           {at: 14s 47ms, for: 3s 458ms, oneway: {from: n3}}, \
           {at: 16s 410ms, for: 1s 723ms, cut: {a: [n2, n3, n5, n6], b: n4}}]",
     ),
+    // The simulator lost retransmissions to a fault that had already ended.
+    (
+        1690,
+        "[{at: 4s 213ms, for: 15s 541ms, link: {loss: 29%}}, \
+          {at: 9s 447ms, for: 17s 883ms, link: {loss: 31%}}, \
+          {at: 15s 433ms, for: 15s 177ms, link: {loss: 50%}}]",
+    ),
     // A request waited for a dial that had used up its hedges while the member was dead.
     (
         2743,
