@@ -1,6 +1,7 @@
 //! Contact points that change, refuse a node, or are silent.
 
 use super::*;
+use crate::FaultRule;
 use phalanx_gossip::member::ContactPoint;
 
 fn set_contact_points(network: &mut Network, node: NodeId, numbers: &[u32]) {
@@ -172,4 +173,28 @@ fn silent_contact_points_delay_no_retry() {
 fn node_with_silent_contact_points_becomes_ready_alone() {
     let (mut network, nodes) = with_stale_contact_points(1);
     start_and_wait(&mut network, &nodes[..1], 1, secs(20));
+}
+
+/// No member knows the node, so only its own dials can connect it, and they have backed off.
+#[test]
+fn lone_node_joins_after_long_cut() {
+    for seed in seeds(1..=100) {
+        let options = NetworkOptions {
+            // The default of a real node.
+            connect_timeout: secs(15),
+            ..NetworkOptions::default()
+        };
+        let mut network = Network::new(options, seed);
+        let member = network.add_node(plain_options(0), None, Vec::new());
+        let contact = plain_options(0).local.advertised.into();
+        let node = network.add_node(plain_options(1), None, vec![contact]);
+        let cut = network.add_rule(FaultRule::partition(&[&[member], &[node]]));
+        network.start_all();
+        // The cut ends at any point of a dial, or of the pause between two dials.
+        network.run_for(secs(200 + seed % 30)).unwrap();
+        assert_eq!(network.live_members_seen_by(node), 1, "seed {seed}");
+        network.remove_rule(cut);
+        let joined = network.run_until(secs(22), TEN_MS, |it| it.live_members_seen_by(node) == 2);
+        assert!(joined.unwrap().is_some(), "seed {seed}");
+    }
 }
