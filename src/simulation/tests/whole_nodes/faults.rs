@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use crate::scenario::{FaultAction, PlanStep};
-use crate::{FaultEffect, FaultRule, LossModel, NodeId, Probability};
+use crate::{FaultRule, NodeId};
 
 /// A time span, counted from the start of the run.
 pub(super) type Window = RangeInclusive<Duration>;
@@ -81,16 +81,6 @@ impl Faults {
     pub(super) fn is_blackholed(&self, node: NodeId, window: &Window) -> bool {
         let mut blackholes = self.blackholes.iter();
         blackholes.any(|(span, hit)| *hit == node && overlaps(span, window))
-    }
-
-    /// Returns whether a loss of more than `share` that lasted longer than `len` has touched the
-    /// window.
-    pub(super) fn has_loss(&self, share: Probability, len: Duration, window: &Window) -> bool {
-        self.rules.iter().any(|(span, rule)| {
-            matches!(rule.effect, FaultEffect::Lose(LossModel::Uniform(lost)) if lost > share)
-                && *span.end() - *span.start() > len
-                && overlaps(span, window)
-        })
     }
 
     /// Returns whether one rule has dropped all packets in this direction throughout the window.

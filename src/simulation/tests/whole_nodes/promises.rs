@@ -10,7 +10,7 @@ use super::faults::{Faults, Window, before};
 use super::history::{History, Leave, Life};
 use super::setup::{Activity, Setup};
 use super::{name, secs};
-use crate::{NodeId, PacketOutcome, Probability, Transcript, TranscriptEntry};
+use crate::{NodeId, PacketOutcome, Transcript, TranscriptEntry};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_messages::{DeliveryStatus, MessageError};
 use phalanx_protocol::membership::QuorumStatus;
@@ -26,10 +26,6 @@ const PATH_TIME: Duration = secs(5);
 /// The time in which a node notices that a firewall has forgotten an idle connection. That takes a
 /// heartbeat interval and a stall timeout.
 const STALL_TIME: Duration = secs(7);
-/// A loss that can stall so many connections that two members have no room for another one.
-const HEAVY_LOSS: Probability = Probability::percent(20);
-/// The time that [`HEAVY_LOSS`] needs for that.
-const HEAVY_LOSS_TIME: Duration = secs(10);
 /// The longest time for a request over a working path, including a dial.
 const REQUEST_TIME: Duration = secs(2);
 /// The longest time for which a node may say `Majority` after it was cut off.
@@ -262,9 +258,6 @@ impl Run<'_> {
                         .faults
                         .is_blackholed(sender.id.member, &since(STALL_TIME))
                     && !self.faults.is_blackholed(*to, &since(STALL_TIME))
-                    && !self
-                        .faults
-                        .has_loss(HEAVY_LOSS, HEAVY_LOSS_TIME, &since(SETTLE_TIME))
             }) else {
                 continue;
             };

@@ -89,7 +89,7 @@ const SEEDS: &[(u64, &str)] = &[
     ),
     // A check blamed a leave for a request that preceded the view of its recipient.
     (6064, "[{at: 1s 118ms, for: 290ms, leave: n1}]"),
-    // A limit: heavy loss left a stalled connection, and no room for another one.
+    // A request waited for a connection that was still stalled 6 s after heavy loss.
     (6630, "[{at: 1s 930ms, for: 24s 351ms, link: {loss: 38%}}]"),
     // A fetch of metadata had no ping, and its connection had been forgotten during a join.
     (
