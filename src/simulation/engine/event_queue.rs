@@ -60,6 +60,12 @@ impl<T> EventQueue<T> {
         self.now
     }
 
+    /// Returns the number of events that were ever added.
+    #[cfg(test)]
+    pub(crate) const fn pushed(&self) -> u64 {
+        self.pushed
+    }
+
     /// Adds an event that happens at this time.
     pub(crate) fn push(&mut self, at: Timestamp, event: T) {
         let free = self.free.pop().unwrap_or_else(|| {

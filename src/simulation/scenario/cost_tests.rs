@@ -1,43 +1,42 @@
-//! Checks that scenarios of `cost: quick` are quick. This needs a release build: `cargo test
-//! --release -p phalanx-simulation --lib scenario::cost -- --ignored`.
-
-use std::fs;
-use std::time::Duration;
+//! Checks that scenarios of `cost: quick` are quick.
+//!
+//! The cost of a run is the number of events that the simulator schedules. That number predicts
+//! CPU time only roughly, because events cost more with TLS and in large clusters. But it does not
+//! depend on the machine or its load.
 
 use super::docs_tests::scenarios;
 use super::{LoadedScenario, ScenarioCost, SimRunner, run};
 
-/// The most CPU time that a seed of a quick scenario takes.
-const QUICK_MAX: Duration = Duration::from_millis(250);
-const SEEDS: u32 = 3;
+/// The most events of a quick scenario, as the mean of its seeds. An event takes about 1 to 12 µs
+/// in a release build.
+const QUICK_MAX_EVENTS: u64 = 140_000;
+const SEEDS: u64 = 3;
 
-/// Returns the CPU time of this thread, or `None` if the system does not report it.
-fn cpu_time() -> Option<Duration> {
-    let times = fs::read_to_string("/proc/thread-self/schedstat").ok()?;
-    let nanos = times.split_whitespace().next()?.parse().ok()?;
-    Some(Duration::from_nanos(nanos))
+fn count_events(loaded: &LoadedScenario, seed: u64) -> u64 {
+    let case = loaded.case(seed);
+    let mut runner = SimRunner::new(&case);
+    assert_eq!(run(&case, &mut runner).failure, None);
+    runner.network().world.queue.pushed()
 }
 
 #[test]
-#[ignore = "means nothing without --release"]
-fn quick_scenarios_stay_within_cpu_budget() {
-    let mut slow = Vec::new();
+#[ignore = "takes a minute without --release"]
+fn quick_scenarios_stay_within_event_budget() {
+    let mut large = Vec::new();
     for file in scenarios() {
         let loaded = LoadedScenario::load(&file).unwrap();
-        let name = &loaded.scenario.name;
-        let Some(before) = cpu_time().filter(|_| loaded.scenario.cost == ScenarioCost::Quick)
-        else {
+        if loaded.scenario.cost != ScenarioCost::Quick {
             continue;
-        };
-        for seed in 1..=SEEDS {
-            let case = loaded.case(seed.into());
-            assert_eq!(run(&case, &mut SimRunner::new(&case)).failure, None);
         }
-        let each = (cpu_time().unwrap() - before) / SEEDS;
-        println!("{name}: {each:?}");
-        if each > QUICK_MAX {
-            slow.push(format!("{name} takes {each:?} a seed"));
+        let total: u64 = (1..=SEEDS).map(|seed| count_events(&loaded, seed)).sum();
+        let mean = total / SEEDS;
+        if mean > QUICK_MAX_EVENTS {
+            large.push((loaded.scenario.name.clone(), mean));
         }
     }
-    assert_eq!(slow, Vec::<String>::new());
+    assert!(
+        large.is_empty(),
+        "more than {QUICK_MAX_EVENTS} events with seeds 1 to {SEEDS}: {large:?}; \
+         make these scenarios smaller, or give them `cost: large`"
+    );
 }

@@ -63,10 +63,10 @@ const fn default_version() -> u32 {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ScenarioCost {
-    /// At most 0.25 s.
+    /// A fraction of a second.
     #[default]
     Quick,
-    /// More than 0.25 s. Without `--large`, only the first seed runs.
+    /// Often seconds or more. Without `--large`, only the first seed runs.
     Large,
 }
 
