@@ -150,6 +150,29 @@ impl ProxiedCluster {
         }
     }
 
+    /// Waits until the restart of the last node can cause no more events.
+    ///
+    /// A probe that began during the restart loses its ping, and gets an ack over TCP seconds
+    /// later. The member then counts as unreachable by UDP until it acks another ping.
+    pub(super) async fn settle(&self) {
+        let probes = |node| {
+            AdminHandle::new(node)
+                .stats()
+                .membership
+                .swim
+                .probes_started
+        };
+        let before: Vec<_> = self.nodes.iter().map(probes).collect();
+        for (node, before) in self.nodes.iter().zip(before) {
+            // A probe may end just after the next one has begun, so this waits for two.
+            let is_settled = || {
+                probes(node) >= before + 2 && !node.members().iter().any(Member::is_udp_unreachable)
+            };
+            let describe = || format!("{:?}", node.members());
+            wait_until("the probes of the restart have ended", is_settled, describe).await;
+        }
+    }
+
     /// Returns the view of each node.
     pub(super) fn views(&self) -> Vec<MemberRecords> {
         let view = |node: &Node| {
