@@ -97,10 +97,8 @@ impl ProxiedCluster {
             proxies: Vec::new(),
             options,
         };
-        for host in 10..10 + SIZE {
-            cluster
-                .proxies
-                .push(CapturingProxy::open(u8::try_from(host).unwrap()).await);
+        for _ in 0..SIZE {
+            cluster.proxies.push(CapturingProxy::open().await);
         }
         for index in 0..SIZE {
             let node = cluster.start(index).await;

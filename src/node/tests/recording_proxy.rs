@@ -3,6 +3,7 @@
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -32,9 +33,16 @@ struct CapturedTraffic {
 }
 
 impl CapturingProxy {
-    /// Listens at 127.0.`host`.1 for a node at 127.0.`host`.2.
-    pub(super) async fn open(host: u8) -> Arc<Self> {
-        let ip = Ipv4Addr::new(127, 0, host, 1);
+    /// Listens at 127.x.y.1 for a node at 127.x.y.2.
+    ///
+    /// Nodes dial from the address at which they listen. If tests shared that address, the dials of
+    /// one could take the port that another is about to bind, so x depends on the process, and y
+    /// counts its proxies. Attackers use the odd values of x.
+    pub(super) async fn open() -> Arc<Self> {
+        static OPENED: AtomicU8 = AtomicU8::new(0);
+        let x = u8::try_from(std::process::id() % 127 + 1).unwrap() * 2;
+        let y = OPENED.fetch_add(1, Ordering::Relaxed);
+        let ip = Ipv4Addr::new(127, x, y, 1);
         let (tcp, udp) = loop {
             let tcp = TcpListener::bind((ip, 0)).await.unwrap();
             // Another program may have the same port for UDP.
@@ -45,7 +53,7 @@ impl CapturingProxy {
         let addr = tcp.local_addr().unwrap();
         let proxy = Arc::new(Self {
             addr,
-            node_addr: (Ipv4Addr::new(127, 0, host, 2), addr.port()).into(),
+            node_addr: (Ipv4Addr::new(127, x, y, 2), addr.port()).into(),
             udp,
             captured: Mutex::default(),
         });
