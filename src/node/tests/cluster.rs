@@ -153,6 +153,12 @@ impl ProxiedCluster {
     /// A probe that began during the restart loses its ping, and gets an ack over TCP seconds
     /// later. The member then counts as unreachable by UDP until it acks another ping.
     pub(super) async fn settle(&self) {
+        // If the restart has lost the pings of an address validation, its probe is yet to come.
+        for node in &self.nodes {
+            let is_validated = || node.members()[1..].iter().all(Member::is_validated);
+            let describe = || format!("{:?}", node.members());
+            wait_until("all addresses are validated", is_validated, describe).await;
+        }
         let probes = |node| {
             AdminHandle::new(node)
                 .stats()

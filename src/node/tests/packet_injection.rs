@@ -64,7 +64,7 @@ async fn forged_traffic_flood_is_dropped() {
                 .core()
                 .inject_fault(FaultSwitch::RejectedUpdatesApplied);
         }
-        let mut monitor = ViewMonitor::begin(&broken).await;
+        let mut monitor = ViewMonitor::begin(&broken);
         let mut injector = TrafficInjector::new(&broken).await;
         match protocol {
             "UDP" => injector.send(2_000).await,
@@ -80,7 +80,8 @@ async fn forged_traffic_flood_is_dropped() {
     }
 
     let cluster = ProxiedCluster::form().await;
-    let mut monitor = ViewMonitor::begin(&cluster).await;
+    cluster.settle().await;
+    let mut monitor = ViewMonitor::begin(&cluster);
     let mut injector = TrafficInjector::new(&cluster).await;
     injector.send(WARM_UP).await;
     injector.connect().await;
@@ -110,8 +111,7 @@ struct ViewMonitor {
 }
 
 impl ViewMonitor {
-    async fn begin(cluster: &ProxiedCluster) -> Self {
-        cluster.settle().await;
+    fn begin(cluster: &ProxiedCluster) -> Self {
         Self {
             views: cluster.views(),
             events: cluster.nodes.iter().map(Node::events).collect(),
