@@ -148,10 +148,10 @@ impl ProxiedCluster {
         }
     }
 
-    /// Waits until the restart of the last node can cause no more events.
+    /// Waits until the probes that began during the restart of the last node have ended.
     ///
-    /// A probe that began during the restart loses its ping, and gets an ack over TCP seconds
-    /// later. The member then counts as unreachable by UDP until it acks another ping.
+    /// Such a probe loses its ping, and gets an ack over TCP seconds later. The member then
+    /// counts as unreachable by UDP until it acks a later probe by datagram.
     pub(super) async fn settle(&self) {
         // If the restart has lost the pings of an address validation, its probe is yet to come.
         for node in &self.nodes {
@@ -168,7 +168,7 @@ impl ProxiedCluster {
         };
         let before: Vec<_> = self.nodes.iter().map(probes).collect();
         for (node, before) in self.nodes.iter().zip(before) {
-            // A probe may end just after the next one has begun, so this waits for two.
+            // A probe with a pending fallback lasts two intervals.
             let is_settled = || {
                 probes(node) >= before + 2 && !node.members().iter().any(Member::is_udp_unreachable)
             };

@@ -59,6 +59,7 @@ async fn forged_traffic_flood_is_dropped() {
     println!("seed {SEED}");
     for protocol in ["UDP", "TCP"] {
         let broken = ProxiedCluster::form().await;
+        broken.settle().await;
         for node in &broken.nodes {
             node.shared
                 .core()
