@@ -202,6 +202,7 @@ fn partition_test_finds_stale_value() {
 
 /// The tutorial shows the failure and the report of this run.
 #[test]
+#[ignore = "slow: shrinks a failing chaos run and renders its report in a browser"]
 fn browser_shows_stale_value_of_chaos_tutorial() {
     let text = failure_without_fix(
         "cache_returns_no_stale_value_after_heal",

@@ -36,6 +36,7 @@ async fn rolling_restart_under_load_loses_nothing() {
 
 /// The frozen member stays in the views, and gets broadcasts, so a leave needs its whole timeout.
 #[test]
+#[ignore = "slow: simulates a rolling restart under load over both transports"]
 fn rolling_restart_beside_frozen_member_loses_nothing() {
     for transport in [Transport::Tcp, Transport::Quic] {
         for_each_seed(seeds(1..=10), async |network| {

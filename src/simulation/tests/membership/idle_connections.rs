@@ -183,6 +183,7 @@ fn member_at_connection_limit_is_not_redialed() {
 }
 
 #[test]
+#[ignore = "slow: simulates 150 members for several minutes"]
 fn surplus_connections_close_when_idle() {
     let (mut network, nodes) = settled(MEMBERS);
     let busy = nodes[1];

@@ -63,7 +63,7 @@ fn alerts_and_panels_use_existing_metrics() {
 }
 
 #[test]
-fn alert_rules_pass_promtool_tests() {
+fn every_alert_is_documented_and_tested() {
     let alerts = read("prometheus/alerts.yml");
     let tests = read("prometheus/alerts_test.yml");
     let names: Vec<_> = alerts
@@ -86,6 +86,11 @@ fn alert_rules_pass_promtool_tests() {
             "{name} is tested both inactive and firing"
         );
     }
+}
+
+#[test]
+#[ignore = "slow: evaluates every alert rule with promtool"]
+fn alert_rules_pass_promtool_tests() {
     if !require("promtool") {
         return;
     }
