@@ -14,19 +14,17 @@ concurrency:
 
 jobs:
   linux:
-    name: Linux (${{ matrix.steps }})
+    name: Linux (${{ matrix.steps || 'default' }})
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 90
     strategy:
       fail-fast: false
       matrix:
-        # `.ci/run --list` explains the steps.
+        # `.ci/run --list` describes the steps. The empty string selects the default run.
         steps:
-          - examples test full sockets
-          - processes fuzz bench
-          - lint doc package deny
-          - simulations verdicts deployment
-          - cross
+          - ""
+          - extended
+          - bench cross msrv
     steps:
       - uses: actions/checkout@v4
         with:

@@ -9,7 +9,7 @@ use std::env;
 /// | value | seeds |
 /// |---|---|
 /// | none | the first of `all`, which keeps `cargo test` quick |
-/// | `all` | all of `all`, as `.ci/run` does |
+/// | `all` | all of `all`, as `.ci/run extended` does |
 /// | `100` | 1 to 100 |
 /// | `7..9` | 7 to 9, with both ends |
 ///

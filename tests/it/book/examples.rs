@@ -99,7 +99,7 @@ fn http_and_grpc_work_on_simulated_network() {
     });
 }
 
-/// `.ci/run` tries 200 seeds. It also checks that the same test finds a known bug.
+/// `.ci/run extended` tries 200 seeds, and checks that the same test finds a known bug.
 #[test]
 fn shard_never_has_two_owners() {
     simulation::for_each_seed(seeds(1..=3), async |network| {
