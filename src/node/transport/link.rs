@@ -85,6 +85,8 @@ pub struct DetachedStream {
 
 #[derive(Debug, Default)]
 struct LinkShared {
+    /// Bytes in the queue and in the current burst. Each burst is subtracted once flushed, so
+    /// everything that enters it must have been added.
     queued: AtomicUsize,
     is_authenticated: AtomicBool,
     resume: Notify,
@@ -320,8 +322,13 @@ impl FrameWriter {
     /// Drops the queued frames, and adds a refusal after the frame that is being sent.
     fn refuse(&mut self, code: RefusalCode) {
         self.frames.close();
-        while self.frames.try_recv().is_ok() {}
-        self.burst.extend(Frame::encode_refusal(code));
+        let queued = &self.shared.queued;
+        while let Ok(frame) = self.frames.try_recv() {
+            queued.fetch_sub(frame.len(), Ordering::Relaxed);
+        }
+        let refusal = Frame::encode_refusal(code);
+        queued.fetch_add(refusal.len(), Ordering::Relaxed);
+        self.burst.extend(refusal);
     }
 
     /// Writes the rest, and shuts the sending half.

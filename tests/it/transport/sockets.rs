@@ -481,6 +481,19 @@ async fn oversized_frame_header_closes_connection() {
 }
 
 #[tokio::test]
+async fn send_after_protocol_violation_is_not_an_overflow() {
+    let (mut link, mut peer) = TestLink::with_raw_peer().await;
+    peer.write_all(b"garbage!").await.unwrap();
+    assert_eq!(link.closed().await.code, RefusalCode::ProtocolViolation);
+    with_timeout(peer.read_to_end(&mut Vec::new()))
+        .await
+        .unwrap();
+    for len in [0, 100] {
+        assert_eq!(link.handle.send(&Frame::Body(vec![0; len])), Ok(()));
+    }
+}
+
+#[tokio::test]
 async fn connection_limits_bytes_from_unauthenticated_peer() {
     let hello = Frame::Hello {
         hello: vec![0; HANDSHAKE_LEN_MAX - 2 * FRAME_HEADER_LEN],
