@@ -33,8 +33,10 @@ use phalanx_trust::{TlsConfig, TlsContext};
 pub(crate) const DEBOUNCE_DELAY: Duration = Duration::from_secs(1);
 /// The maximum number of requests that wait for the reloader.
 pub(crate) const REQUESTS_MAX: usize = 8;
-/// The inverse of the share of time that reviews of the previous anchors may use.
-const REVIEW_SHARE: u32 = 100;
+/// Minimum delay between reviews of the previous anchors, per member, which keeps them to about 1 %
+/// of a core. Scaling the measured duration instead would let one stall keep an old CA trusted for
+/// a hundred times as long.
+const REVIEW_DELAY_PER_MEMBER: Duration = Duration::from_millis(10);
 
 /// The interval between warnings about members that still need previous anchors.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(86_400);
@@ -83,8 +85,9 @@ impl CertReloader {
                                 remind_at = started + REMINDER_INTERVAL;
                             }
                             self.review(&results, is_reminder).await;
-                            let now = self.clock.now();
-                            review_at = now + now.saturating_since(started) * REVIEW_SHARE;
+                            let members = self.shared.core().members().count();
+                            let members = u32::try_from(members).unwrap_or(u32::MAX);
+                            review_at = started + REVIEW_DELAY_PER_MEMBER * members;
                         }
                         continue;
                     }

@@ -1,6 +1,7 @@
 //! Tests of the library's public API, with the nodes in the process of the test.
 
 mod cache_example;
+mod cert_rotation;
 mod cluster;
 mod embedded;
 mod live_view;

@@ -84,10 +84,11 @@ impl MountedSecret<'_> {
 fn wait_for_rotation(brokers: &[BrokerProcess]) {
     wait_until("the rotation is complete", TIMEOUT, || {
         brokers.iter().try_for_each(|broker| {
+            // Read the log first, because the status also looks complete before a rotation starts.
+            let is_shown = broker.process.stderr().contains("is_renewed=true");
             let seen = broker.get("/certificates")?;
             let is_complete =
                 seen["next"].is_null() && seen["previous_anchors"] == Value::Array(Vec::new());
-            let is_shown = broker.process.stderr().contains("is_renewed=true");
             if is_complete && is_shown {
                 Ok(())
             } else {
