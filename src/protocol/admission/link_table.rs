@@ -573,10 +573,12 @@ impl LinkEntry {
         cause: Option<RefusalCode>,
         by_us: bool,
     ) -> LinkRefusal {
+        let theirs = self.handshake.as_deref().and_then(LinkHandshake::theirs);
         LinkRefusal {
             link,
             peer: self.addr,
             id: self.claimed_id(),
+            generation: theirs.map(|hello| hello.generation),
             purpose: self.handshake.as_deref().and_then(LinkHandshake::purpose),
             code,
             cause,

@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use crate::admission::LinkRefusal;
 use crate::membership::context::MembershipContext;
 use crate::membership::output::{Event, MembershipOutput};
-use phalanx_gossip::member::MemberId;
+use phalanx_gossip::member::{Lifecycle, MemberId};
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
@@ -41,6 +42,34 @@ pub struct FailedHandshake {
 }
 
 impl FailedHandshake {
+    /// Converts a refusal from admission.
+    ///
+    /// A node joins through several contact points concurrently, so it can become a member, leave
+    /// and exit while one of them is still dialing it back. That says nothing about its address,
+    /// and is recorded as [`RefusalCode::Leaving`].
+    pub(in crate::membership) fn new(
+        context: &MembershipContext<'_>,
+        refusal: &LinkRefusal,
+    ) -> Self {
+        let member = refusal
+            .id
+            .as_ref()
+            .and_then(|id| context.swim.member(id.as_str()));
+        let is_leaving = member.is_some_and(|member| {
+            let record = member.record();
+            Some(record.generation) == refusal.generation && record.lifecycle != Lifecycle::Active
+        });
+        Self {
+            peer: refusal.peer,
+            code: match refusal.code {
+                RefusalCode::DialBackFailed if refusal.by_us && is_leaving => RefusalCode::Leaving,
+                code => code,
+            },
+            by_us: refusal.by_us,
+            correlation: refusal.correlation,
+        }
+    }
+
     /// Returns whether the refusal is a normal part of the protocol, so that it need not be
     /// reported. One node has closed a connection regularly, is leaving, or does not know the other
     /// yet, which then joins.

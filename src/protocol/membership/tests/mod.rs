@@ -5,6 +5,7 @@ mod attack;
 mod cluster_origin;
 mod host_changes;
 mod messages;
+mod refusals;
 mod syncs;
 
 use std::net::SocketAddr;

@@ -45,11 +45,7 @@ fn local_check_reports_join_and_leave_times() {
             // Before that, nodes may warn that they are alone, and that their certificates are for
             // development.
             let (_, end) = log.rsplit_once("member joined").unwrap();
-            // On a slow machine, the dial-back for a second join can arrive after that join has
-            // ended.
-            let is_unexpected =
-                |line: &str| line.contains(" WARN ") && !line.contains("code=NotPending");
-            assert!(!end.lines().any(is_unexpected), "{end}");
+            assert!(!end.contains(" WARN "), "{end}");
         }
         let keys = directory.join("certificates");
         assert!(!keys.exists(), "keys are not kept");
