@@ -2,7 +2,6 @@
 //! both sides report `SecurityMismatch`.
 
 use std::process::Command;
-use std::time::Duration;
 
 use phalanx_test_support::require;
 
@@ -40,9 +39,10 @@ fn tls_mode_mismatch_exits_with_4() {
     }
 }
 
-/// Expects exit code 4 within ten seconds, and one line with the remedy.
+/// Expects exit code 4 and one line with the remedy. The scenarios in `simulations/admission` check
+/// in virtual time that the node stops promptly.
 fn expect_refused(broker: &mut BrokerProcess) {
-    let status = broker.process.wait(Duration::from_secs(10));
+    let status = broker.wait();
     let log = broker.process.stderr();
     assert_eq!(status.code(), Some(4), "{log}");
     let line = log.lines().find(|line| line.starts_with("error: "));
