@@ -28,6 +28,18 @@ impl ConnectedNodes {
 
     /// Connects two members, and checks that they use the transport of the fixture.
     pub(super) async fn between(fixture: &NodeFixture, client: Node, server: Node) -> Self {
+        let pair = Self::try_between(fixture, client, server).await;
+        pair.expect("the client fell back from QUIC to TCP")
+    }
+
+    /// Like [`Self::between`], but stops both nodes and returns `None` if they fall back from QUIC
+    /// to TCP. On the real clock, that happens whenever the process stalls for longer than the QUIC
+    /// handshake timeout, and the nodes then keep using the TCP connection.
+    pub(super) async fn try_between(
+        fixture: &NodeFixture,
+        client: Node,
+        server: Node,
+    ) -> Option<Self> {
         wait_converged(&[&client, &server]).await;
         let (sender, accepted) = mpsc::unbounded_channel();
         let accept = move |stream: IncomingStream| {
@@ -43,12 +55,17 @@ impl ConnectedNodes {
         };
         pair.assert_echo().await;
         // On a busy machine, a hedged dial over TCP can be quicker. QUIC is preferred once it is open.
-        until(|| {
+        let uses_transport = || {
             let mut connections = pair.client.connections().into_iter();
             connections.any(|it| it.has_messages && it.transport == fixture.transport)
-        })
-        .await;
-        pair
+        };
+        until(|| uses_transport() || pair.client.quic_fallbacks() > 0).await;
+        if uses_transport() {
+            return Some(pair);
+        }
+        pair.client.abort().await;
+        pair.server.abort().await;
+        None
     }
 
     pub(super) fn server_id(&self) -> MemberId {

@@ -58,18 +58,30 @@ async fn truncated_stream_never_ends_cleanly(fixture: NodeFixture) {
     rounds.join_all().await;
 }
 
+/// Connects a writer on its own runtime to a reader, starting over if they fall back to TCP.
+async fn connect_writer(fixture: &NodeFixture, round: u64) -> (ConnectedNodes, DroppableRuntime) {
+    const ATTEMPTS: usize = 3;
+    for attempt in 0..ATTEMPTS {
+        let server = fixture
+            .start(&format!("reader-{round}-{attempt}"), None)
+            .await;
+        let name = format!("writer-{round}-{attempt}");
+        fixture.issue(&name);
+        let builder = fixture.builder(&name).contact_point(server.addr());
+        let runtime = DroppableRuntime::new();
+        let client = runtime.handle().spawn(builder.start()).await;
+        let client = client.unwrap().unwrap();
+        if let Some(pair) = ConnectedNodes::try_between(fixture, client, server).await {
+            return (pair, runtime);
+        }
+    }
+    panic!("round {round}: fell back from QUIC to TCP {ATTEMPTS} times");
+}
+
 async fn stop_writer(fixture: &NodeFixture, round: u64) {
     const UNFINISHED: usize = 8;
     const LEN: usize = 20_000;
-    let options = MessagingConfig::default();
-    let name = format!("reader-{round}");
-    let server = fixture.start_with(&name, None, options).await;
-    let name = format!("writer-{round}");
-    fixture.issue(&name);
-    let builder = fixture.builder(&name).contact_point(server.addr());
-    let runtime = DroppableRuntime::new();
-    let client = runtime.handle().spawn(builder.start()).await;
-    let mut pair = ConnectedNodes::between(fixture, client.unwrap().unwrap(), server).await;
+    let (mut pair, runtime) = connect_writer(fixture, round).await;
 
     let mut writers = Vec::new();
     let mut readers = Vec::new();
