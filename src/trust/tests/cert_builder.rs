@@ -178,6 +178,11 @@ pub(crate) fn not_ca_constraints() -> Vec<u8> {
     extension(&[0x55, 0x1d, 19], true, &sequence(&[]))
 }
 
+/// Returns a subjectKeyIdentifier, which OpenSSL 3.2 and later add to every certificate.
+pub(crate) fn key_identifier() -> Vec<u8> {
+    extension(&[0x55, 0x1d, 14], false, &tlv(0x04, &[7; 20]))
+}
+
 /// Returns a key usage. `bits` is the first byte of the bit string. digitalSignature is 0x80, and
 /// keyCertSign is 0x04.
 pub(crate) fn key_usage(bits: u8) -> Vec<u8> {

@@ -123,7 +123,7 @@ fn pinned_certificate_must_match_byte_for_byte() {
     let key = TestKey::new();
     for shared in [
         CertBuilder::v1("shared", "shared").with_issuer("other"),
-        CertBuilder::v3("shared", "shared"),
+        CertBuilder::v3("shared", "shared").with(not_ca_constraints()),
     ] {
         let verifier = node(&[&shared.self_signed(&key)], &key);
         let twin = shared.serial(2).self_signed(&key);
@@ -174,23 +174,67 @@ fn intermediate_without_root_can_be_anchor() {
     assert_accepted(&node(&[&own, &int], &own_key), &[&leaf]);
 }
 
+/// Returns both forms of certificate that `openssl x509 -req` creates, before and since OpenSSL 3.2.
+/// With the default answers, the CA and all nodes share one name.
+fn openssl_forms() -> [CertBuilder; 2] {
+    [
+        CertBuilder::v1("same", "same"),
+        CertBuilder::v3("same", "same").with(key_identifier()),
+    ]
+}
+
+#[test]
+fn listed_root_without_stated_purpose_may_sign() {
+    for root in openssl_forms() {
+        let pki = TestPki::new(&root);
+        for leaf in openssl_forms() {
+            let leaf = leaf.sign(&TestKey::new(), &pki.root_key);
+            let peer = assert_accepted(&pki.verifier(), &[&leaf, &pki.root]);
+            assert_eq!(peer.anchor().fingerprint, Fingerprint::of(&pki.root));
+        }
+    }
+}
+
+#[test]
+fn unlisted_root_without_stated_purpose_may_not_sign() {
+    for form in openssl_forms() {
+        let (ours, theirs) = (TestPki::new(&form), TestPki::new(&form));
+        let leaf = form.sign(&TestKey::new(), &theirs.root_key);
+        assert_refused(&ours.verifier(), &[&leaf, &theirs.root], "not-a-ca");
+    }
+}
+
+#[test]
+fn root_with_usages_or_alt_names_needs_ca_flag() {
+    for extension in [
+        key_usage(0x84),
+        extended_key_usage(&[1, 2]),
+        dns_name("node.test"),
+    ] {
+        let pki = TestPki::new(&CertBuilder::v3("root", "root").with(extension));
+        let leaf = CertBuilder::v3("peer", "root").sign(&TestKey::new(), &pki.root_key);
+        assert_refused(&pki.verifier(), &[&leaf], "not-a-ca");
+    }
+}
+
 /// Unlike in webpki, a trusted certificate may sign others only if it is a CA.
 #[test]
 fn certificate_signed_by_leaf_is_rejected() {
-    for version in [CertBuilder::v1, CertBuilder::v3] {
-        // In the certificates of common tutorials, the CA and all nodes have the same name.
-        let pki = TestPki::new(&CertBuilder::v1("same", "same"));
-        let own_key = TestKey::new();
-        let own = version("same", "same").sign(&own_key, &pki.root_key);
-        let minted = CertBuilder::v1("same", "same").sign(&TestKey::new(), &own_key);
-        let verifier = node(&[&own, &pki.root], &own_key);
-        assert_accepted(&verifier, &[&own, &pki.root]);
-        assert_refused(&verifier, &[&minted, &own, &pki.root], "not-a-ca");
-        // This is the same case with another node's certificate, which only the peer has.
-        let other_key = TestKey::new();
-        let other = version("same", "same").sign(&other_key, &pki.root_key);
-        let minted = CertBuilder::v3("same", "same").sign(&TestKey::new(), &other_key);
-        assert_refused(&verifier, &[&minted, &other, &pki.root], "not-a-ca");
+    for root in openssl_forms() {
+        let pki = TestPki::new(&root);
+        for form in openssl_forms() {
+            let own_key = TestKey::new();
+            let own = form.sign(&own_key, &pki.root_key);
+            let minted = form.sign(&TestKey::new(), &own_key);
+            let verifier = node(&[&own, &pki.root], &own_key);
+            assert_accepted(&verifier, &[&own, &pki.root]);
+            assert_refused(&verifier, &[&minted, &own, &pki.root], "not-a-ca");
+            // The same goes for another node's certificate, which the verifier doesn't list.
+            let other_key = TestKey::new();
+            let other = form.sign(&other_key, &pki.root_key);
+            let minted = form.sign(&TestKey::new(), &other_key);
+            assert_refused(&verifier, &[&minted, &other, &pki.root], "not-a-ca");
+        }
     }
 }
 
@@ -213,7 +257,6 @@ fn invalid_variants(valid: &CertBuilder) -> [(CertBuilder, &'static str); 4] {
 fn anchor_dates_and_extensions_are_enforced() {
     let valid = CertBuilder::ca("root", "root");
     let not_a_ca = [
-        CertBuilder::v3("root", "root"),
         CertBuilder::v3("root", "root").with(not_ca_constraints()),
         valid.clone().with(key_usage(0x80)),
     ];

@@ -87,8 +87,9 @@ fn identity_signature_fails_with_other_scheme_or_certificate() {
     assert_eq!(verdict.unwrap_err().reason(), "bad-signature");
     let verdict =
         other.verify_identity(b"fields", one.chain(), &signed, &PeerClaims::default(), NOW);
+    // The identity signature is valid here, but the certificate only shares the trusted one's name.
     assert!(
-        matches!(verdict, Err(VerifyError::UnknownIssuer { .. })),
+        matches!(verdict, Err(VerifyError::BadSignature { .. })),
         "{verdict:?}"
     );
 }

@@ -275,9 +275,9 @@ pub enum NotCaReason {
     /// The certificate has a key usage without `keyCertSign`.
     #[error("its key usage lacks keyCertSign")]
     NoKeyCertSign,
-    /// The certificate has version 1 and is trusted, but is not self-signed. Therefore it belongs
-    /// to a node, and not to a CA.
-    #[error("it is of version 1 and not self-signed")]
+    /// The certificate is trusted but has no basicConstraints, so it could only be a CA if it were
+    /// self-signed.
+    #[error("it has no basicConstraints and is not self-signed")]
     NotSelfSigned,
     /// The certificate has version 1, and comes from the peer. With version 1, only a trusted
     /// certificate can be a CA.

@@ -13,7 +13,7 @@ use super::error::{NotCaReason, VerifyError};
 use super::identity::IdentityRules;
 use super::revocation::RevokedKeys;
 use super::signature_cache::SignatureCache;
-use crate::x509::certificate::{CertVersion, ParsedCertificate};
+use crate::x509::certificate::ParsedCertificate;
 use crate::x509::distinguished_name::DistinguishedName;
 use crate::x509::names::CertNames;
 use crate::x509::signature;
@@ -228,14 +228,17 @@ pub(crate) fn check_v3_ca(certificate: &ParsedCertificate) -> Result<(), NotCaRe
 
 /// Returns whether a trusted certificate may sign others.
 ///
-/// Version 1 has no field for that. Therefore such a certificate must be self-signed, and its
-/// signature must prove that. If all names in a cluster are the same, each node's certificate seems
-/// to be self-signed. Only the signature distinguishes the CA from its nodes.
+/// `openssl x509 -req -signkey` creates roots that don't state their purpose: version 1 up to
+/// OpenSSL 3.1, and version 3 with only a key identifier since 3.2. These may sign if they are
+/// self-signed. Comparing names isn't enough to establish that, since accepting OpenSSL's default
+/// answers gives the CA and all of its nodes the same name.
 pub(crate) fn check_anchor_ca(certificate: &ParsedCertificate) -> Result<(), NotCaReason> {
-    match certificate.version() {
-        CertVersion::V3 => check_v3_ca(certificate),
-        CertVersion::V1 if is_self_signed(certificate) => Ok(()),
-        CertVersion::V1 => Err(NotCaReason::NotSelfSigned),
+    if certificate.extensions().states_purpose() {
+        check_v3_ca(certificate)
+    } else if is_self_signed(certificate) {
+        Ok(())
+    } else {
+        Err(NotCaReason::NotSelfSigned)
     }
 }
 

@@ -70,6 +70,8 @@ pub(crate) struct CertExtensions {
     pub(crate) basic_constraints: Option<BasicConstraints>,
     pub(crate) key_usage: Option<KeyUsage>,
     pub(crate) extended_key_usage: Option<ExtendedKeyUsage>,
+    /// True if there is a subjectAltName extension, whose contents [`super::names`] reads.
+    has_alt_names: bool,
     /// True if there are name constraints. Other code checks them.
     pub(crate) has_name_constraints: bool,
     /// True if one of its policies belongs to the CA/Browser Forum. Every certificate that browsers
@@ -293,6 +295,15 @@ impl ExtendedKeyUsage {
 }
 
 impl CertExtensions {
+    /// Returns whether any extension indicates what the certificate is for. Alternative names
+    /// count, as they suggest an end entity.
+    pub(crate) const fn states_purpose(&self) -> bool {
+        self.basic_constraints.is_some()
+            || self.key_usage.is_some()
+            || self.extended_key_usage.is_some()
+            || self.has_alt_names
+    }
+
     fn read(list: &[X509Extension<'_>]) -> Result<Self, CertificateError> {
         let mut read = Self::default();
         let mut seen = BTreeSet::new();
@@ -327,6 +338,8 @@ impl CertExtensions {
                 server_auth: value.server_auth,
                 client_auth: value.client_auth,
             });
+        } else if extension.oid == SUBJECT_ALT_NAME {
+            self.has_alt_names = true;
         } else if extension.oid == NAME_CONSTRAINTS {
             self.has_name_constraints = true;
         } else if extension.oid == CERTIFICATE_POLICIES {
@@ -404,11 +417,11 @@ const KEY_USAGE: Oid<'static> = oid!(2.5.29.15);
 const CERTIFICATE_POLICIES: Oid<'static> = oid!(2.5.29.32);
 /// 2.23.140.1, which is the beginning of all policies of the CA/Browser Forum.
 const PUBLIC_POLICIES: &[u8] = &[0x67, 0x81, 0x0c, 0x01];
-/// Known extensions that do not affect the decision, even if they are critical. [`super::names`]
-/// reads the subjectAltName. policyMappings and inhibitAnyPolicy have no meaning for a verifier
-/// that needs no policy (RFC 5280 §6.1). policyConstraints are not in this list, because they
-/// demand a policy of the whole path.
-const IGNORED_EXTENSIONS: [Oid<'static>; 3] = [oid!(2.5.29.17), oid!(2.5.29.33), oid!(2.5.29.54)];
+/// policyMappings and inhibitAnyPolicy, which mean nothing to a verifier that requires no policy
+/// (RFC 5280 §6.1) and can be ignored even if critical. policyConstraints can't, since it may
+/// require a policy for the whole path.
+const IGNORED_EXTENSIONS: [Oid<'static>; 2] = [oid!(2.5.29.33), oid!(2.5.29.54)];
+const SUBJECT_ALT_NAME: Oid<'static> = oid!(2.5.29.17);
 const BASIC_CONSTRAINTS: Oid<'static> = oid!(2.5.29.19);
 const NAME_CONSTRAINTS: Oid<'static> = oid!(2.5.29.30);
 const EXTENDED_KEY_USAGE: Oid<'static> = oid!(2.5.29.37);
