@@ -1,6 +1,6 @@
 //! Tests of certificate verification and TLS handshakes.
 
-// A script makes these certificates with OpenSSL 3 and the GNU tools.
+// The handshake helpers rely on how Linux reports a closed connection.
 #[cfg(target_os = "linux")]
 mod certificates;
 mod handshake_sizes;

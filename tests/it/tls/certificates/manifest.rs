@@ -1,25 +1,39 @@
-//! The manifest of `tests/certs/generate.sh`. The header of that file describes the fields.
+//! The corpus manifest, whose fields are documented in `tests/certs/generate.sh`.
 
 use std::fs;
 use std::io::Write;
 use std::path::PathBuf;
-use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
 
-use phalanx_test_support::{repository, require};
-use phalanx_trust::{PeerIdentityConfig, PeerRole};
+use phalanx_test_support::repository;
+use phalanx_time::Timestamp;
+use phalanx_trust::{CertLoadError, PeerIdentityConfig, PeerRole, TlsConfig, TlsContext};
+use rustls::pki_types::UnixTime;
+use rustls::time_provider::TimeProvider;
 use serde::Deserialize;
-use tempfile::{NamedTempFile, TempDir};
+use tempfile::NamedTempFile;
 
-/// All certificates and keys, newly created, and the cases that use them.
+/// The checked-in certificates and keys, and the cases that use them.
 pub(crate) struct CertCorpus {
-    directory: TempDir,
+    directory: PathBuf,
     manifest: CorpusManifest,
 }
 
 #[derive(Deserialize)]
 struct CorpusManifest {
     format: u32,
+    now: u64,
     cases: Vec<CertCase>,
+}
+
+#[derive(Debug)]
+struct FixedClock(UnixTime);
+
+impl TimeProvider for FixedClock {
+    fn current_time(&self) -> Option<UnixTime> {
+        Some(self.0)
+    }
 }
 
 #[derive(Deserialize)]
@@ -71,31 +85,31 @@ pub(crate) enum ExpectedResult {
 }
 
 impl CertCorpus {
-    /// Runs the generator. Returns `None` if openssl is not installed.
-    pub(crate) fn generate() -> Option<Self> {
-        if !require("openssl") || !require("bash") {
-            return None;
-        }
-        let directory = tempfile::tempdir().unwrap();
-        let script = repository().join("tests/certs/generate.sh");
-        let output = Command::new("bash")
-            .arg(script)
-            .arg(directory.path())
-            .output()
-            .unwrap();
-        assert!(
-            output.status.success(),
-            "{}",
-            String::from_utf8_lossy(&output.stderr)
-        );
+    pub(crate) fn open() -> Self {
+        let directory = repository().join("tests/certs/corpus");
         let manifest: CorpusManifest =
-            serde_json::from_slice(&fs::read(directory.path().join("manifest.json")).unwrap())
-                .unwrap();
+            serde_json::from_slice(&fs::read(directory.join("manifest.json")).unwrap()).unwrap();
         assert_eq!(manifest.format, 1);
-        Some(Self {
+        Self {
             directory,
             manifest,
-        })
+        }
+    }
+
+    /// Returns the fixed time at which cases are verified.
+    pub(crate) const fn now(&self) -> Timestamp {
+        Timestamp::from_secs(self.manifest.now)
+    }
+
+    /// Loads a node whose clock is stopped at [`Self::now`].
+    pub(crate) fn load(&self, config: &TlsConfig) -> Result<TlsContext, CertLoadError> {
+        let (context, _) = TlsContext::load(config, self.now())?;
+        Ok(self.with_fixed_clock(&context))
+    }
+
+    pub(crate) fn with_fixed_clock(&self, context: &TlsContext) -> TlsContext {
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(self.manifest.now));
+        context.with_runtime(Arc::new(FixedClock(now)), None)
     }
 
     pub(crate) fn cases(&self) -> &[CertCase] {
@@ -103,7 +117,7 @@ impl CertCorpus {
     }
 
     pub(crate) fn path(&self, file: &str) -> PathBuf {
-        self.directory.path().join(file)
+        self.directory.join(file)
     }
 
     pub(crate) fn read(&self, file: &str) -> Vec<u8> {
@@ -119,7 +133,7 @@ impl CertCorpus {
         if files.is_empty() {
             return None;
         }
-        let mut joined = NamedTempFile::new_in(self.directory.path()).unwrap();
+        let mut joined = NamedTempFile::new().unwrap();
         joined.write_all(&self.read_all(files)).unwrap();
         Some(joined)
     }
@@ -151,6 +165,12 @@ impl CertCase {
             rules.common_name = vec!["node[A-C]".to_owned()];
         }
         rules
+    }
+
+    /// Returns whether the case is about validity dates. Certificates in all other cases never
+    /// expire.
+    pub(crate) fn depends_on_time(&self) -> bool {
+        self.group == "dates" || ["expired", "not-yet-valid"].contains(&self.reason.as_str())
     }
 
     pub(crate) fn has_identity(&self) -> bool {

@@ -1,5 +1,4 @@
-//! The certificate corpus. openssl creates every case of `tests/certs/generate.sh` again, and the
-//! real code verifies it.
+//! Runs the certificate corpus in `tests/certs/corpus` against the real loader and verifier.
 //!
 //! * `handshake` cases run over TLS 1.3 on loopback sockets, with the real handshake code. First
 //!   the dialer verifies a server that sends its file unchanged. Then the listener verifies a
@@ -7,7 +6,8 @@
 //!   that the other end uses.
 //! * `load` cases test the loader, and `verify` cases only the verifier, at the time in the case.
 //!
-//! The corpus runs on the real clock, because openssl dates its certificates by that clock.
+//! Cases are verified at the fixed time in the manifest, so the files never expire. To add a case,
+//! edit and run `tests/certs/generate.sh`.
 
 pub(crate) mod handshake;
 mod manifest;
@@ -26,14 +26,13 @@ use rustls::pki_types::CertificateDer;
 use tempfile::NamedTempFile;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
+use crate::support::now;
 use handshake::{CertPresenter, HandshakeOutcome, handshake};
 use manifest::{CertCase, CertCaseKind, CertCorpus, ExpectedResult};
 
 #[tokio::test]
 async fn certificate_corpus_matches_expected_results() {
-    let Some(corpus) = CertCorpus::generate() else {
-        return;
-    };
+    let corpus = CertCorpus::open();
     let mut counts = CertCaseCounts::default();
     let mut wrong = Vec::new();
     for case in corpus.cases() {
@@ -129,8 +128,7 @@ async fn run_handshake(
         case.own_chain.as_ref().expect("own_chain"),
     ));
     files.trusted_certificates = verifier_chain.as_ref().map(|file| file.path().to_owned());
-    let node = TlsContext::load(&files, now()).ok();
-    let node = node.map(|(node, _)| CertPresenter::Node(node));
+    let node = corpus.load(&files).ok().map(CertPresenter::Node);
     let files = || CertPresenter::from_files(&corpus.read(case.chain()), &corpus.read(case.key()));
     // A server sends its file unchanged. A client is a node, which sends the path that it has
     // verified.
@@ -141,10 +139,12 @@ async fn run_handshake(
         counts.refusals += usize::from(outcome.refused.is_some());
         check_outcome(case, &outcome).map_err(|found| format!("as {role}: {found}"))?;
     }
-    // A process costs much more than a single check, so only some cases use the command.
+    // A process costs much more than a single check, so only some cases use the command. It
+    // reads the real clock, which rules out the cases about dates.
     let is_plain = case.trust.len() == 1
         && case.system_roots.is_none()
         && !case.has_identity()
+        && !case.depends_on_time()
         && case.roles().contains(&PeerRole::Server)
         && case.name != STOLEN_CERT_CASE;
     if is_plain && counts.handshakes.is_multiple_of(COMMAND_EVERY) {
@@ -200,35 +200,35 @@ fn check_outcome(case: &CertCase, outcome: &HandshakeOutcome) -> Result<(), Stri
 /// these files.
 fn load_verifier(corpus: &CertCorpus, case: &CertCase) -> Result<TlsContext, String> {
     let (options, _extra) = verifier_files(corpus, case);
-    match TlsContext::load(&options, now()) {
-        Ok((trust, _)) => Ok(trust),
+    match corpus.load(&options) {
+        Ok(trust) => Ok(trust),
         Err(error)
             if case.expect == ExpectedResult::Reject
                 && case.own_chain.as_deref() == Some(case.chain()) =>
         {
             check(case, Some(error.reason()))
                 .map_err(|found| format!("the verifier's own start: {found}"))?;
-            Ok(verifier_trusting(&corpus.read_all(&case.trust)))
+            Ok(verifier_trusting(corpus, &case.trust))
         }
         Err(error) => Err(format!("the verifier does not start: {error}")),
     }
 }
 
 /// Returns a node with certificates that do not belong to the case. It trusts `anchors`.
-fn verifier_trusting(anchors: &[u8]) -> TlsContext {
+fn verifier_trusting(corpus: &CertCorpus, anchors: &[String]) -> TlsContext {
     let directory = tempfile::tempdir().unwrap();
-    let files = DevCertificates::new(now())
+    let files = DevCertificates::new(corpus.now())
         .unwrap()
         .write_node(directory.path(), "bystander")
         .unwrap();
     let pem = TlsPem {
         certificate_chain: &fs::read(files.certificate_chain).unwrap(),
         private_key: &fs::read(files.private_key).unwrap(),
-        trusted_certificates: Some(anchors),
+        trusted_certificates: Some(&corpus.read_all(anchors)),
         client_auth: ClientAuth::Required,
         ..TlsPem::default()
     };
-    TlsContext::from_pem(&pem, now()).unwrap().0
+    corpus.with_fixed_clock(&TlsContext::from_pem(&pem, corpus.now()).unwrap().0)
 }
 
 /// Returns two nodes of one cluster.
@@ -268,7 +268,7 @@ fn run_load(
     let mut files = own_files(corpus, chain, case.key());
     let passphrase = case.passphrase.as_deref();
     files.passphrase = passphrase.map(|text| Passphrase::Literal(text.into()));
-    let loaded = TlsContext::load(&files, now());
+    let loaded = corpus.load(&files);
     if let Err(error) = &loaded {
         check_load_error_text(error)?;
     }
@@ -295,10 +295,10 @@ fn run_verify(
     counts: &mut CertCaseCounts,
 ) -> Result<(), String> {
     counts.verified_alone += 1;
-    let verifier = verifier_trusting(&corpus.read_all(&case.trust));
+    let verifier = verifier_trusting(corpus, &case.trust);
     let chain: Vec<CertificateDer<'_>> =
         certificates_from_pem(&corpus.read(case.chain())).map_err(|error| error.to_string())?;
-    let at = case.at.map_or_else(now, Timestamp::from_secs);
+    let at = case.at.map_or_else(|| corpus.now(), Timestamp::from_secs);
     let verdict = verifier.verify_peer(&chain, PeerRole::Server, at);
     check(case, verdict.err().map(|error| error.reason()))
 }
@@ -348,17 +348,6 @@ fn own_files(corpus: &CertCorpus, chain: &str, key: &str) -> TlsConfig {
         system_roots: SystemRoots::Off,
         ..TlsConfig::default()
     }
-}
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "openssl dates certificates by the real clock"
-)]
-fn now() -> Timestamp {
-    let since_epoch = std::time::SystemTime::now()
-        .duration_since(std::time::UNIX_EPOCH)
-        .unwrap();
-    Timestamp::from_secs(since_epoch.as_secs())
 }
 
 /// One of this number of handshakes is also checked with the command.
