@@ -1,8 +1,7 @@
-//! Two published openssl recipes. A cluster must form with the resulting files.
+//! The OpenSSL recipes published by Zeebe and Cribl, run with the installed `openssl`.
 //!
-//! Questions are answered as a person would do it, with Enter or with a common name. The files are
-//! unusual. The certificates have version 1, no names to check, one common subject and one serial
-//! number. One CA has another PEM label.
+//! Every prompt is answered with Enter, which yields unusual files: no host names, the same subject
+//! and serial number throughout, and a CA with a different PEM label.
 
 use std::fs;
 use std::io::Write;
@@ -10,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use phalanx_test_support::require;
-use phalanx_trust::{AnchorOrigin, PeerRole, TlsConfig, TlsContext};
+use phalanx_trust::{AnchorOrigin, PeerRole, TlsConfig, TlsContext, certificates_from_pem};
 use tempfile::TempDir;
 
 use crate::support::now;
@@ -35,6 +34,27 @@ pub(crate) struct NodeCertFiles {
 
 /// The answers to openssl's questions for names. With them, every certificate has the same subject.
 const ENTER: &str = "\n\n\n\n\n\n\n\n\n";
+
+/// The kind of certificate that `openssl x509 -req` writes when given no extensions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CertForm {
+    /// Version 1, written up to OpenSSL 3.1.
+    V1,
+    /// Version 3 with only key identifiers, written since OpenSSL 3.2.
+    V3,
+}
+
+impl CertForm {
+    fn of(file: &Path) -> Self {
+        let chain = certificates_from_pem(&fs::read(file).unwrap()).unwrap();
+        // The optional `[0] version` field follows two SEQUENCE headers, each four bytes long in an
+        // RSA certificate.
+        match chain[0][8] {
+            0xa0 => Self::V3,
+            _ => Self::V1,
+        }
+    }
+}
 
 /// The location of the root certificate in Cribl's recipe.
 #[derive(Clone, Copy, Debug)]
@@ -62,6 +82,57 @@ impl OpensslRecipe {
             );
         }
         Some(recipe)
+    }
+
+    /// Like [`Self::chain_files`], but if the installed OpenSSL writes the other form, the
+    /// certificates are reissued in `form`.
+    pub(crate) fn chain_files_in(form: CertForm) -> Option<Self> {
+        let recipe = Self::chain_files()?;
+        if CertForm::of(&recipe.directory().join("ca.pem")) != form {
+            recipe.sign("ca", "ca", form);
+            recipe.run("openssl x509 -trustout -in ca.pem -out ca.pem", "");
+            for node in ["A", "B", "C"] {
+                recipe.sign(&format!("node{node}"), "ca", form);
+                let chain = format!("cat node{node}.pem ca.pem > chainNode{node}.pem");
+                recipe.run(&chain, "");
+            }
+        }
+        Some(recipe)
+    }
+
+    /// Uses node A's key to issue another certificate with the same name as all the others.
+    pub(crate) fn signed_by_node_a(&self, form: CertForm) -> NodeCertFiles {
+        let request = "openssl req -new -newkey rsa:2048 -nodes -out minted.csr -keyout minted.key";
+        self.run(request, ENTER);
+        self.sign("minted", "nodeA", form);
+        self.run("cat minted.pem chainNodeA.pem > chainMinted.pem", "");
+        NodeCertFiles {
+            chain: self.directory().join("chainMinted.pem"),
+            key: self.directory().join("minted.key"),
+            trusted: None,
+        }
+    }
+
+    /// Signs the request `{name}.csr` with the key of `issuer`, and writes `{name}.pem` in `form`.
+    fn sign(&self, name: &str, issuer: &str, form: CertForm) {
+        let signer = if name == issuer {
+            format!("-key {name}.key")
+        } else {
+            format!("-CA {issuer}.pem -CAkey {issuer}.key -set_serial 01")
+        };
+        let options = format!("-days 365 -in {name}.csr {signer} -out {name}.pem");
+        let file = self.directory().join(format!("{name}.pem"));
+        self.run(&format!("openssl x509 -req {options}"), "");
+        if CertForm::of(&file) != form {
+            let command = match form {
+                CertForm::V1 => "openssl req -x509v1 -config /dev/null",
+                CertForm::V3 => {
+                    "echo subjectKeyIdentifier=hash > ids && openssl x509 -req -extfile ids"
+                }
+            };
+            self.run(&format!("{command} {options}"), "");
+        }
+        assert_eq!(CertForm::of(&file), form, "{name}");
     }
 
     /// Creates a leader and a worker with one root certificate, as in Cribl's blog.

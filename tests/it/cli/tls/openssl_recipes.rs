@@ -1,17 +1,26 @@
 //! Clusters with the files of published openssl recipes. The brokers need nothing but these files
 //! and environment variables.
 
-use crate::cli::fixture::{BrokerFixture, BrokerSecurity};
-use crate::tls::openssl_recipes::{NodeCertFiles, OpensslRecipe, RootCertLocation};
+use crate::cli::fixture::{BrokerFixture, BrokerSecurity, alive, wait_for_view};
+use crate::tls::openssl_recipes::{CertForm, NodeCertFiles, OpensslRecipe, RootCertLocation};
 
-/// The commands are from Zeebe's documentation, and every question is answered with Enter. Paths
-/// are relative to the working directory.
 #[test]
-fn cluster_forms_with_zeebe_openssl_recipe() {
-    let Some(recipe) = OpensslRecipe::chain_files() else {
+fn zeebe_recipe_forms_cluster_with_v1_certificates() {
+    check_zeebe_recipe(CertForm::V1);
+}
+
+#[test]
+fn zeebe_recipe_forms_cluster_with_v3_certificates() {
+    check_zeebe_recipe(CertForm::V3);
+}
+
+/// Checks that the recipe's three nodes form a cluster, using relative paths as Zeebe's
+/// documentation does, and that a node's key can't admit a fourth.
+fn check_zeebe_recipe(form: CertForm) {
+    let Some(recipe) = OpensslRecipe::chain_files_in(form) else {
         return;
     };
-    let fixture = BrokerFixture::new(3);
+    let fixture = BrokerFixture::new(4);
     let relative = |files: &NodeCertFiles| {
         let here = |path: &std::path::Path| {
             let name = path.file_name().unwrap();
@@ -34,6 +43,15 @@ fn cluster_forms_with_zeebe_openssl_recipe() {
             .process
             .wait_for_stderr("authenticated, not encrypted");
     }
+    // Node A lists the signing certificate in its own chain file, whereas node B doesn't.
+    let minted = BrokerSecurity::Tls(recipe.signed_by_node_a(form));
+    for contact in &brokers[..2] {
+        let mut intruder = fixture.start_with(3, &minted, &[contact.id]);
+        let status = intruder.wait();
+        assert_eq!(status.code(), Some(4), "{}", intruder.process.stderr());
+        contact.wait_for_refusals("NotACa", 1);
+    }
+    wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
 }
 
 /// The commands are from Cribl's blog, for a leader and two workers that share a certificate.
