@@ -8,6 +8,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use phalanx_test_support::require;
+use phalanx_trust::{CertificateInfo, certificates_from_pem};
 use rcgen::KeyPair;
 use serde_json::Value;
 
@@ -53,10 +54,10 @@ fn assert_fails(directory: &Path, args: &str, words: &[&str]) {
     }
 }
 
-/// Returns the output of openssl, or `None` if it is not installed.
-fn openssl(directory: &Path, args: &str) -> Option<String> {
+/// Runs openssl and asserts that it succeeds. Returns `false` if it is not installed.
+fn openssl(directory: &Path, args: &str) -> bool {
     if !require("openssl") {
-        return None;
+        return false;
     }
     let mut command = Command::new("openssl");
     let output = command
@@ -66,7 +67,7 @@ fn openssl(directory: &Path, args: &str) -> Option<String> {
         .unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "openssl {args}: {errors}");
-    Some(String::from_utf8(output.stdout).unwrap())
+    true
 }
 
 /// One command creates files that work at once. A node that loads them warns that they are for
@@ -226,19 +227,18 @@ fn openssl_verifies_generated_certificates() {
             let verify = format!(
                 "verify -x509_strict -CAfile {kind}/ca.pem -purpose {purpose} -verify_ip 127.0.0.1"
             );
-            if openssl(dir, &format!("{verify} {kind}/node0.pem")).is_none() {
+            if !openssl(dir, &format!("{verify} {kind}/node0.pem")) {
                 return;
             }
         }
-        let text = openssl(dir, &format!("x509 -noout -text -in {kind}/node0.pem")).unwrap();
-        for words in [
-            "CN = node-0",
-            "DNS:a.example",
-            "IP Address:10.1.2.3",
-            "URI:spiffe://example.org/0",
-        ] {
-            assert!(text.contains(words), "{words}: {text}");
-        }
+        let node = format!("{kind}/node0.pem");
+        let names = "-verify_hostname a.example -verify_ip 10.1.2.3";
+        openssl(dir, &format!("verify -CAfile {kind}/ca.pem {names} {node}"));
+        // `openssl verify` has no option to check these two names.
+        let chain = certificates_from_pem(&fs::read(dir.join(node)).unwrap()).unwrap();
+        let info = CertificateInfo::of(&chain[0]).unwrap();
+        assert_eq!(info.subject, "CN=node-0");
+        assert_eq!(info.uris, ["spiffe://example.org/0"]);
     }
     // This CA was created with the commands in Zeebe's documentation.
     openssl(
@@ -365,21 +365,17 @@ zeebe.broker.network.security: {enabled: true, certificateChainPath: nodes/node0
         assert_fails(dir, args, &[words]);
     }
     let export = "pkcs12 -export -in nodes/node0.pem -inkey nodes/node0.key -out node0.p12 -passout pass:secret";
-    if openssl(dir, export).is_some() {
+    if openssl(dir, export) {
         let (stdout, _) = assert_succeeds(dir, "inspect node0.p12 --password-file password");
         assert!(
             stdout.starts_with("certificate 1\n  subject        CN=node-0\n"),
             "{stdout}"
         );
         assert_fails(dir, "inspect node0.p12", &["passphrase is wrong"]);
-        let text = openssl(dir, "x509 -noout -fingerprint -sha256 -in nodes/node0.pem").unwrap();
-        let fingerprint = text
-            .trim()
-            .rsplit('=')
-            .next()
-            .unwrap()
-            .replace(':', "")
-            .to_lowercase();
+        openssl(dir, "x509 -in nodes/node0.pem -outform DER -out node0.der");
+        openssl(dir, "dgst -sha256 -binary -out node0.sha256 node0.der");
+        let digest = fs::read(dir.join("node0.sha256")).unwrap();
+        let fingerprint: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
         assert!(stdout.contains(&fingerprint), "{stdout}");
     }
 }

@@ -39,11 +39,11 @@ impl Tcpdump {
             .arg(format!("portrange {}-{}", ports.start(), ports.end()));
         let mut process = ChildProcess::spawn("tcpdump", &mut command, directory.path());
         let is_listening = wait_until("tcpdump listens", TIMEOUT, || {
-            let text = process.stderr();
             match process.exit_status() {
-                _ if text.contains("listening on lo") => Ok(true),
                 Some(_) => Ok(false),
-                None => Err(text),
+                // With `-U`, the file header is flushed as soon as the filter is in place.
+                None if !process.stdout().is_empty() => Ok(true),
+                None => Err(process.stderr()),
             }
         });
         if !is_listening {
