@@ -29,12 +29,12 @@ const INGRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 7));
 #[derive(Debug, Default)]
 pub(super) struct AddressFaults {
     /// The hosts that also have a public address, with the default route.
-    public: Vec<NodeId>,
-    faults: Vec<(Window, NodeId, Kind)>,
+    pub(super) public: Vec<NodeId>,
+    pub(super) faults: Vec<(Window, NodeId, Kind)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+pub(super) enum Kind {
     /// The host gets a further address in the network of the cluster, and loses it again.
     ExtraAddress,
     /// The host loses its address in the network of the cluster, and regains it.

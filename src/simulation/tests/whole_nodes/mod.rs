@@ -13,7 +13,7 @@
 //! | `faults` | the true state of the network |
 //! | `promises` | the checks of the history |
 //! | `recovery` | the check that the cluster is whole after the faults |
-//! | `regressions` | the seeds that have found a bug |
+//! | `regressions` | runs that once exposed a bug |
 //!
 //! `PHALANX_SEEDS=1000 cargo test --lib whole_nodes` runs more seeds. With `-- --ignored`, it lists
 //! all promises that each seed breaks, and does not stop to shrink.
@@ -147,9 +147,9 @@ struct Report {
     verdicts: Verdicts,
 }
 
-/// Runs one seed. `faults` replace those that it draws.
-async fn run(network: Testbed, seed: u64, faults: Option<&str>) -> TestResult<Report> {
-    let setup = Setup::draw(seed);
+/// Runs a cluster under the given faults, or under random faults for `None`.
+async fn run(network: Testbed, setup: Setup, faults: Option<&str>) -> TestResult<Report> {
+    let seed = network.transcript().seed();
     println!("seed {seed}: {setup:?}");
     if setup.is_wan {
         set_wan_links(&network, &setup, seed);
@@ -237,7 +237,7 @@ fn run_seeds(transport: Transport) {
         let Some(seed) = Some(network.transcript().seed()).filter(is_ours) else {
             return Ok(());
         };
-        let report = run(network, seed, None).await?;
+        let report = run(network, Setup::draw(seed), None).await?;
         keeps_promises(&report)?;
         reports.lock().push(report);
         Ok(())
@@ -291,7 +291,8 @@ fn no_seed_breaks_any_promise() {
     let broken = Mutex::new(BTreeMap::<_, Vec<_>>::new());
     for_each_seed(all_seeds(), async |network| {
         let seed = network.transcript().seed();
-        for (promise, text) in run(network.clone(), seed, None).await?.verdicts.broken {
+        let report = run(network.clone(), Setup::draw(seed), None).await?;
+        for (promise, text) in report.verdicts.broken {
             println!("seed {seed} breaks {promise:?}: {text}");
             println!("  faults: [{}]", network.chaos_faults().join(", "));
             broken.lock().entry(promise).or_default().push(seed);

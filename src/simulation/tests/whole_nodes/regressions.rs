@@ -1,126 +1,577 @@
-//! The seeds that have found a bug, each with the shrunk faults that the bug needed.
+//! Runs that once exposed a bug. Each stores its cluster and shrunk faults in full, so that changes
+//! to the generator don't alter what it tests.
 
-use super::{Promise, keeps_promises, run};
-use crate::for_each_seed;
+use std::time::Duration;
+
+use super::addresses::AddressFaults;
+use super::addresses::Kind::{
+    ExtraAddress, LostAddress, MissingAnswer, StaleAnswer, WildcardAnswer,
+};
+use super::faults::Window;
+use super::setup::Activity::{
+    Broadcast, ContactPoints, DrainAndLeave, FastMetadata, Leave, Metadata, OneWayMessage, Renewal,
+    Request, SlowRequests, Stream,
+};
+use super::setup::Security::{OwnCertificates, Plaintext, SharedCertificate};
+use super::setup::Setup;
+use super::{Promise, keeps_promises, run, secs};
+use crate::scenario::FaultMix;
+use crate::{NodeId, for_each_seed};
+use phalanx_node::transport::Transport::{Quic, Tcp};
 
 const DEAF_SEED: u64 = 168;
 
-/// An empty list means that the workload or the faults of addresses were enough.
-const SEEDS: &[(u64, &str)] = &[
-    // A wildcard DNS record replaced an address that worked.
-    (7, "[]"),
-    // A host with two networks kept its public address after the private one had returned.
-    (19, "[]"),
-    // A leave dropped messages that waited for a dial.
-    (
-        20,
-        "[{at: 1s 724ms, for: 2s 708ms, leave: n3}, {at: 8s 412ms, for: 1s, leave: n1}]",
-    ),
-    // A leave dropped the last change of metadata.
-    (40, "[]"),
-    // One-way messages to a slow handler took the whole window of a connection.
-    (
-        43,
-        "[{at: 2s 869ms, for: 992ms, leave: n10}, {at: 7s 309ms, restart: {down: 0s, nodes: n10}}]",
-    ),
-    // A deaf member stayed alive by changing its metadata.
-    (
-        DEAF_SEED,
-        "[{at: 5s 136ms, for: 23s 143ms, oneway: {to: n2}}]",
-    ),
-    // A node that restarted behind a broken link declared the members of the other site dead.
-    (
-        238,
-        "[{at: 2s, for: 28s, cut: {a: [n1, n2, n3, n4, n5], b: [n6, n7, n8, n9, n10]}}]",
-    ),
-    // A fetch of metadata waited for a member that could not be dialed.
-    (
-        294,
-        "[{at: 5s 704ms, for: 4s 688ms, oneway: {to: n4}}, \
-          {at: 8s 724ms, for: 12s 236ms, oneway: {to: n4}}, \
-          {at: 12s 304ms, for: 13s 746ms, oneway: {to: n3}}, \
-          {at: 17s 5ms, for: 6s 223ms, oneway: {from: n6, to: n2}}]",
-    ),
-    // Quorum probes used up the limit for dials to a new member.
-    (313, "[{at: 7s 971ms, for: 22s 194ms, cut: {a: n4, b: n3}}]"),
-    // An idle node stayed in the live views while it left and refused requests.
-    (
-        406,
-        "[{at: 8s 470ms, restart: {down: 0s, nodes: n6}}, \
-          {at: 14s 47ms, for: 3s 458ms, oneway: {from: n3}}, \
-          {at: 16s 410ms, for: 1s 723ms, cut: {a: [n2, n3, n5, n6], b: n4}}]",
-    ),
-    // The simulator lost retransmissions to a fault that had already ended.
-    (
-        1690,
-        "[{at: 4s 213ms, for: 15s 541ms, link: {loss: 29%}}, \
-          {at: 9s 447ms, for: 17s 883ms, link: {loss: 31%}}, \
-          {at: 15s 433ms, for: 15s 177ms, link: {loss: 50%}}]",
-    ),
-    // A request waited for a dial that had used up its hedges while the member was dead.
-    (
-        2743,
-        "[{at: 8s 568ms, cut: {a: n1, b: n2}, for: 13s 132ms}, \
-          {at: 13s 389ms, for: 10s 495ms, pause: n1}, \
-          {at: 17s 834ms, cut: {a: [n1, n2], b: n3}, for: 12s 986ms}]",
-    ),
-    // A request had no ping, and its connection had been forgotten during a pause.
-    (
-        3633,
-        "[{at: 5s 947ms, blackhole: n3}, \
-          {at: 10s 774ms, for: 12s 323ms, pause: n2}, \
-          {at: 14s 645ms, for: 6s 586ms, pause: n3}, \
-          {at: 16s 157ms, for: 13s 661ms, pause: n1}, \
-          {at: 23s 69ms, for: 7s 88ms, pause: n3}, \
-          {at: 27s 366ms, blackhole: n2}]",
-    ),
-    // A limit: a host lost the address that its node advertised, under a wildcard DNS record.
-    (5035, "[]"),
-    (5425, "[]"),
-    // A request waited for a dial that backed off, although a hedged one had reached the member.
-    (
-        5550,
-        "[{at: 3s 393ms, for: 124ms, isolate: n1}, \
-          {at: 6s 184ms, for: 14s 274ms, link: {latency: 109ms..218ms}}, \
-          {at: 7s 23ms, for: 14s 251ms, oneway: {from: n7}}, \
-          {at: 24s 202ms, for: 3s 213ms, isolate: n12}, \
-          {at: 26s 644ms, cut: {a: n8, b: n3}, for: 1s 983ms}, \
-          {at: 26s 644ms, restart: {down: 0s, nodes: n8}}]",
-    ),
-    // A check blamed a leave for a request that preceded the view of its recipient.
-    (6064, "[{at: 1s 118ms, for: 290ms, leave: n1}]"),
-    // A request waited for a connection that was still stalled 6 s after heavy loss.
-    (6630, "[{at: 1s 930ms, for: 24s 351ms, link: {loss: 38%}}]"),
-    // A fetch of metadata had no ping, and its connection had been forgotten during a join.
-    (
-        7378,
-        "[{at: 2s 754ms, for: 12s 573ms, oneway: {to: n5}}, \
-          {at: 16s 743ms, for: 2s 945ms, pause: n1}, \
-          {at: 22s 198ms, for: 2s 204ms, link: {latency: 189ms..378ms}}, \
-          {at: 25s 666ms, for: 2s 327ms, link: {loss: 45%}}, \
-          {at: 30s 691ms, blackhole: n3}]",
-    ),
-    // A request waited for a dial to the address of an earlier generation.
-    (
-        8281,
-        "[{at: 4s 941ms, cut: {a: [n2, n4, n5], b: n1}, for: 20s 240ms}, \
-          {at: 6s 710ms, for: 19s 84ms, isolate: n5}]",
-    ),
-];
+struct Regression {
+    /// Seeds the network, the nodes and the timing of their work.
+    seed: u64,
+    setup: Setup,
+    /// A scenario timeline. It is empty if the workload or the address faults were enough.
+    faults: &'static str,
+}
+
+/// Returns the settings that the regressions have in common unless they say otherwise.
+fn base() -> Setup {
+    Setup {
+        transport: Tcp,
+        members: 3,
+        voters: 3,
+        security: Plaintext,
+        has_udp: true,
+        has_names: false,
+        is_wan: false,
+        operation_gap_max: Duration::from_millis(600),
+        workload: Vec::new(),
+        // These two are unused, since the faults are replayed.
+        faults: FaultMix::default(),
+        faults_at_once: 1,
+        addresses: AddressFaults::default(),
+        has_two_releases: false,
+    }
+}
+
+const fn micros(start: u64, end: u64) -> Window {
+    Duration::from_micros(start)..=Duration::from_micros(end)
+}
+
+fn regressions() -> Vec<Regression> {
+    vec![
+        // A wildcard DNS record replaced an address that worked.
+        Regression {
+            seed: 7,
+            setup: Setup {
+                transport: Quic,
+                members: 5,
+                voters: 3,
+                security: OwnCertificates,
+                has_names: true,
+                workload: vec![Broadcast, Leave, Metadata, OneWayMessage, Request, Stream],
+                addresses: AddressFaults {
+                    public: vec![NodeId(1), NodeId(2), NodeId(4)],
+                    faults: vec![
+                        (micros(0, 54_102_486), NodeId(2), ExtraAddress),
+                        (micros(0, 93_174_129), NodeId(4), LostAddress),
+                        (micros(0, 95_469_122), NodeId(2), MissingAnswer),
+                        (micros(7_454_485, 93_089_119), NodeId(4), WildcardAnswer),
+                    ],
+                },
+                has_two_releases: true,
+                ..base()
+            },
+            faults: "[]",
+        },
+        // A dual-homed host kept its public address after regaining the private one.
+        Regression {
+            seed: 19,
+            setup: Setup {
+                transport: Quic,
+                members: 3,
+                voters: 3,
+                security: SharedCertificate,
+                workload: vec![
+                    ContactPoints,
+                    DrainAndLeave,
+                    Leave,
+                    Metadata,
+                    Request,
+                    SlowRequests,
+                    Stream,
+                ],
+                addresses: AddressFaults {
+                    public: vec![NodeId(2)],
+                    faults: vec![
+                        (micros(0, 4_180_308), NodeId(2), ExtraAddress),
+                        (micros(17_617_168, 78_089_468), NodeId(2), LostAddress),
+                    ],
+                },
+                ..base()
+            },
+            faults: "[]",
+        },
+        // A leave dropped messages that were waiting for a dial.
+        Regression {
+            seed: 20,
+            setup: Setup {
+                transport: Quic,
+                members: 4,
+                voters: 4,
+                security: OwnCertificates,
+                operation_gap_max: secs(3),
+                workload: vec![Broadcast, DrainAndLeave, Leave, Metadata, Request, Stream],
+                ..base()
+            },
+            faults: "[{at: 1s 724ms, for: 2s 708ms, leave: n3}, {at: 8s 412ms, for: 1s, leave: n1}]",
+        },
+        // A leave dropped the last metadata change.
+        Regression {
+            seed: 40,
+            setup: Setup {
+                transport: Tcp,
+                members: 4,
+                voters: 4,
+                security: OwnCertificates,
+                has_udp: false,
+                workload: vec![
+                    ContactPoints,
+                    DrainAndLeave,
+                    Metadata,
+                    OneWayMessage,
+                    Renewal,
+                    Request,
+                    SlowRequests,
+                ],
+                ..base()
+            },
+            faults: "[]",
+        },
+        // One-way messages to a slow handler filled the connection's window.
+        Regression {
+            seed: 43,
+            setup: Setup {
+                transport: Tcp,
+                members: 12,
+                voters: 2,
+                security: OwnCertificates,
+                has_names: true,
+                workload: vec![
+                    Broadcast,
+                    DrainAndLeave,
+                    Metadata,
+                    Renewal,
+                    Request,
+                    SlowRequests,
+                ],
+                addresses: AddressFaults {
+                    public: vec![NodeId(0), NodeId(1), NodeId(4), NodeId(7), NodeId(10)],
+                    faults: vec![
+                        (micros(0, 79_143_151), NodeId(4), MissingAnswer),
+                        (micros(19_671_480, 23_474_338), NodeId(5), StaleAnswer),
+                    ],
+                },
+                has_two_releases: true,
+                ..base()
+            },
+            faults: "[{at: 2s 869ms, for: 992ms, leave: n10}, {at: 7s 309ms, restart: {down: 0s, nodes: n10}}]",
+        },
+        // A deaf member stayed alive by changing its metadata.
+        Regression {
+            seed: DEAF_SEED,
+            setup: Setup {
+                transport: Quic,
+                members: 5,
+                voters: 5,
+                security: SharedCertificate,
+                is_wan: true,
+                workload: vec![Broadcast, DrainAndLeave, Metadata, SlowRequests],
+                ..base()
+            },
+            faults: "[{at: 5s 136ms, for: 23s 143ms, oneway: {to: n2}}]",
+        },
+        // A node that restarted behind a broken link declared the members of the other site dead.
+        Regression {
+            seed: 238,
+            setup: Setup {
+                transport: Tcp,
+                members: 12,
+                voters: 7,
+                security: SharedCertificate,
+                has_udp: false,
+                is_wan: true,
+                operation_gap_max: secs(3),
+                workload: vec![
+                    ContactPoints,
+                    DrainAndLeave,
+                    OneWayMessage,
+                    Renewal,
+                    Request,
+                    SlowRequests,
+                    Stream,
+                ],
+                has_two_releases: true,
+                ..base()
+            },
+            faults: "[{at: 2s, for: 28s, cut: {a: [n1, n2, n3, n4, n5], b: [n6, n7, n8, n9, n10]}}]",
+        },
+        // A metadata fetch waited for a member that could not be dialed.
+        Regression {
+            seed: 294,
+            setup: Setup {
+                transport: Quic,
+                members: 6,
+                voters: 6,
+                security: SharedCertificate,
+                has_udp: false,
+                operation_gap_max: secs(3),
+                workload: vec![
+                    Broadcast,
+                    ContactPoints,
+                    FastMetadata,
+                    Leave,
+                    Renewal,
+                    Request,
+                    Stream,
+                ],
+                ..base()
+            },
+            faults: "[{at: 5s 704ms, for: 4s 688ms, oneway: {to: n4}}, \
+                      {at: 8s 724ms, for: 12s 236ms, oneway: {to: n4}}, \
+                      {at: 12s 304ms, for: 13s 746ms, oneway: {to: n3}}, \
+                      {at: 17s 5ms, for: 6s 223ms, oneway: {from: n6, to: n2}}]",
+        },
+        // Quorum probes used up the limit for dials to a new member.
+        Regression {
+            seed: 313,
+            setup: Setup {
+                transport: Quic,
+                members: 5,
+                voters: 5,
+                security: OwnCertificates,
+                has_names: true,
+                is_wan: true,
+                workload: vec![
+                    Broadcast,
+                    ContactPoints,
+                    DrainAndLeave,
+                    Leave,
+                    Metadata,
+                    OneWayMessage,
+                    Renewal,
+                    Request,
+                ],
+                addresses: AddressFaults {
+                    public: vec![NodeId(0), NodeId(1), NodeId(2), NodeId(3), NodeId(4)],
+                    faults: vec![
+                        (micros(0, 94_539_767), NodeId(4), ExtraAddress),
+                        (micros(0, 13_481_363), NodeId(3), LostAddress),
+                        (micros(12_118_811, 16_863_292), NodeId(4), StaleAnswer),
+                        (micros(16_576_527, 31_565_867), NodeId(0), WildcardAnswer),
+                    ],
+                },
+                has_two_releases: true,
+                ..base()
+            },
+            faults: "[{at: 7s 971ms, for: 22s 194ms, cut: {a: n4, b: n3}}]",
+        },
+        // An idle node stayed in the live views while it left and refused requests.
+        Regression {
+            seed: 406,
+            setup: Setup {
+                transport: Tcp,
+                members: 6,
+                voters: 6,
+                security: SharedCertificate,
+                has_names: true,
+                operation_gap_max: secs(3),
+                workload: vec![
+                    Broadcast,
+                    ContactPoints,
+                    FastMetadata,
+                    Leave,
+                    Renewal,
+                    Request,
+                ],
+                has_two_releases: true,
+                ..base()
+            },
+            faults: "[{at: 8s 470ms, restart: {down: 0s, nodes: n6}}, \
+                      {at: 14s 47ms, for: 3s 458ms, oneway: {from: n3}}, \
+                      {at: 16s 410ms, for: 1s 723ms, cut: {a: [n2, n3, n5, n6], b: n4}}]",
+        },
+        // The simulator lost retransmissions to a fault that had already ended.
+        Regression {
+            seed: 1690,
+            setup: Setup {
+                transport: Tcp,
+                members: 4,
+                voters: 4,
+                security: Plaintext,
+                has_names: true,
+                operation_gap_max: secs(3),
+                workload: vec![
+                    Broadcast,
+                    ContactPoints,
+                    DrainAndLeave,
+                    FastMetadata,
+                    OneWayMessage,
+                    Request,
+                ],
+                has_two_releases: true,
+                ..base()
+            },
+            faults: "[{at: 4s 213ms, for: 15s 541ms, link: {loss: 29%}}, \
+                      {at: 9s 447ms, for: 17s 883ms, link: {loss: 31%}}, \
+                      {at: 15s 433ms, for: 15s 177ms, link: {loss: 50%}}]",
+        },
+        // A request waited for a dial that had used up its hedges while the member was dead.
+        Regression {
+            seed: 2743,
+            setup: Setup {
+                transport: Quic,
+                members: 3,
+                voters: 2,
+                security: SharedCertificate,
+                has_names: true,
+                workload: vec![Broadcast, Metadata, Renewal, Request, Stream],
+                addresses: AddressFaults {
+                    public: vec![NodeId(1), NodeId(2)],
+                    faults: vec![
+                        (micros(19_813_598, 23_641_832), NodeId(2), ExtraAddress),
+                        (micros(0, 13_793_654), NodeId(2), StaleAnswer),
+                        (micros(15_028_543, 18_168_223), NodeId(0), WildcardAnswer),
+                    ],
+                },
+                has_two_releases: true,
+                ..base()
+            },
+            faults: "[{at: 8s 568ms, cut: {a: n1, b: n2}, for: 13s 132ms}, \
+                      {at: 13s 389ms, for: 10s 495ms, pause: n1}, \
+                      {at: 17s 834ms, cut: {a: [n1, n2], b: n3}, for: 12s 986ms}]",
+        },
+        // A request sent no ping on a connection that was blackholed during a pause.
+        Regression {
+            seed: 3633,
+            setup: Setup {
+                transport: Tcp,
+                members: 3,
+                voters: 3,
+                security: SharedCertificate,
+                is_wan: true,
+                operation_gap_max: secs(3),
+                workload: vec![
+                    Broadcast,
+                    ContactPoints,
+                    DrainAndLeave,
+                    FastMetadata,
+                    OneWayMessage,
+                    Request,
+                    Stream,
+                ],
+                has_two_releases: true,
+                ..base()
+            },
+            faults: "[{at: 5s 947ms, blackhole: n3}, \
+                      {at: 10s 774ms, for: 12s 323ms, pause: n2}, \
+                      {at: 14s 645ms, for: 6s 586ms, pause: n3}, \
+                      {at: 16s 157ms, for: 13s 661ms, pause: n1}, \
+                      {at: 23s 69ms, for: 7s 88ms, pause: n3}, \
+                      {at: 27s 366ms, blackhole: n2}]",
+        },
+        // A known limit: a host loses its advertised address under a wildcard DNS record.
+        Regression {
+            seed: 5035,
+            setup: Setup {
+                transport: Tcp,
+                members: 3,
+                voters: 1,
+                security: Plaintext,
+                has_names: true,
+                workload: vec![Broadcast, Metadata, OneWayMessage, Request, Stream],
+                addresses: AddressFaults {
+                    public: vec![NodeId(1), NodeId(2)],
+                    faults: vec![
+                        (micros(0, 3_391_194), NodeId(0), ExtraAddress),
+                        (micros(0, 3_100_285), NodeId(0), LostAddress),
+                        (micros(7_472_588, 22_858_614), NodeId(1), MissingAnswer),
+                        (micros(3_133_000, 72_652_515), NodeId(2), WildcardAnswer),
+                    ],
+                },
+                has_two_releases: true,
+                ..base()
+            },
+            faults: "[]",
+        },
+        // The same limit with a stale DNS answer as well.
+        Regression {
+            seed: 5425,
+            setup: Setup {
+                transport: Tcp,
+                members: 6,
+                voters: 5,
+                security: SharedCertificate,
+                has_names: true,
+                is_wan: true,
+                workload: vec![
+                    Broadcast,
+                    ContactPoints,
+                    FastMetadata,
+                    Leave,
+                    OneWayMessage,
+                    Renewal,
+                    Request,
+                    SlowRequests,
+                ],
+                addresses: AddressFaults {
+                    public: vec![NodeId(4)],
+                    faults: vec![
+                        (micros(0, 17_755_507), NodeId(2), ExtraAddress),
+                        (micros(0, 15_725_616), NodeId(2), LostAddress),
+                        (micros(16_719_867, 31_427_660), NodeId(4), MissingAnswer),
+                        (micros(8_860_284, 12_458_965), NodeId(2), StaleAnswer),
+                        (micros(9_082_387, 64_871_432), NodeId(2), WildcardAnswer),
+                    ],
+                },
+                ..base()
+            },
+            faults: "[]",
+        },
+        // A request waited for a dial that backed off, although a hedged one had reached the member.
+        Regression {
+            seed: 5550,
+            setup: Setup {
+                transport: Quic,
+                members: 12,
+                voters: 7,
+                security: OwnCertificates,
+                has_names: true,
+                workload: vec![Leave, OneWayMessage, Renewal, Request, SlowRequests, Stream],
+                ..base()
+            },
+            faults: "[{at: 3s 393ms, for: 124ms, isolate: n1}, \
+                      {at: 6s 184ms, for: 14s 274ms, link: {latency: 109ms..218ms}}, \
+                      {at: 7s 23ms, for: 14s 251ms, oneway: {from: n7}}, \
+                      {at: 24s 202ms, for: 3s 213ms, isolate: n12}, \
+                      {at: 26s 644ms, cut: {a: n8, b: n3}, for: 1s 983ms}, \
+                      {at: 26s 644ms, restart: {down: 0s, nodes: n8}}]",
+        },
+        // A check blamed a leave for a request that preceded the view of its recipient.
+        Regression {
+            seed: 6064,
+            setup: Setup {
+                transport: Quic,
+                members: 3,
+                voters: 3,
+                security: SharedCertificate,
+                workload: vec![
+                    Broadcast,
+                    ContactPoints,
+                    DrainAndLeave,
+                    Metadata,
+                    Renewal,
+                    Request,
+                ],
+                ..base()
+            },
+            faults: "[{at: 1s 118ms, for: 290ms, leave: n1}]",
+        },
+        // A request waited for a connection that was still stalled 6 s after heavy loss.
+        Regression {
+            seed: 6630,
+            setup: Setup {
+                transport: Tcp,
+                members: 5,
+                voters: 2,
+                security: SharedCertificate,
+                workload: vec![
+                    Broadcast,
+                    ContactPoints,
+                    DrainAndLeave,
+                    FastMetadata,
+                    Metadata,
+                    Request,
+                    Stream,
+                ],
+                ..base()
+            },
+            faults: "[{at: 1s 930ms, for: 24s 351ms, link: {loss: 38%}}]",
+        },
+        // A metadata fetch sent no ping on a connection that was blackholed during a join.
+        Regression {
+            seed: 7378,
+            setup: Setup {
+                transport: Quic,
+                members: 7,
+                voters: 2,
+                security: SharedCertificate,
+                has_names: true,
+                operation_gap_max: secs(3),
+                workload: vec![
+                    Broadcast,
+                    DrainAndLeave,
+                    Leave,
+                    Metadata,
+                    Renewal,
+                    Request,
+                    Stream,
+                ],
+                has_two_releases: true,
+                ..base()
+            },
+            faults: "[{at: 2s 754ms, for: 12s 573ms, oneway: {to: n5}}, \
+                      {at: 16s 743ms, for: 2s 945ms, pause: n1}, \
+                      {at: 22s 198ms, for: 2s 204ms, link: {latency: 189ms..378ms}}, \
+                      {at: 25s 666ms, for: 2s 327ms, link: {loss: 45%}}, \
+                      {at: 30s 691ms, blackhole: n3}]",
+        },
+        // A request waited for a dial to the address of an earlier generation.
+        Regression {
+            seed: 8281,
+            setup: Setup {
+                transport: Quic,
+                members: 5,
+                voters: 5,
+                security: OwnCertificates,
+                has_names: true,
+                is_wan: true,
+                operation_gap_max: secs(3),
+                workload: vec![
+                    ContactPoints,
+                    Leave,
+                    Metadata,
+                    OneWayMessage,
+                    Renewal,
+                    Request,
+                    SlowRequests,
+                    Stream,
+                ],
+                addresses: AddressFaults {
+                    public: vec![NodeId(0), NodeId(1), NodeId(2), NodeId(4)],
+                    faults: vec![
+                        (micros(15_907_211, 72_913_773), NodeId(3), MissingAnswer),
+                        (micros(0, 69_231_325), NodeId(3), StaleAnswer),
+                        (micros(0, 95_970_033), NodeId(3), WildcardAnswer),
+                    ],
+                },
+                has_two_releases: true,
+                ..base()
+            },
+            faults: "[{at: 4s 941ms, cut: {a: [n2, n4, n5], b: n1}, for: 20s 240ms}, \
+                      {at: 6s 710ms, for: 19s 84ms, isolate: n5}]",
+        },
+    ]
+}
 
 #[test]
 #[ignore = "many seeds"]
 fn seeds_that_found_bugs_keep_their_promises() {
-    for_each_seed(SEEDS.iter().map(|(seed, _)| *seed), async |network| {
+    for_each_seed(regressions().iter().map(|it| it.seed), async |network| {
         // `PHALANX_SEEDS` can name other seeds.
-        let chosen = network.transcript().seed();
-        let Some((seed, faults)) = SEEDS.iter().find(|(seed, _)| *seed == chosen) else {
+        let seed = network.transcript().seed();
+        let Some(regression) = regressions().into_iter().find(|it| it.seed == seed) else {
             return Ok(());
         };
-        let report = run(network, *seed, Some(faults)).await?;
+        let report = run(network, regression.setup, Some(regression.faults)).await?;
         // Random seeds rarely check this promise.
         let checked = &report.verdicts.checked;
-        assert!(*seed != DEAF_SEED || checked.contains_key(&Promise::DeafMemberIsRemoved));
+        assert!(seed != DEAF_SEED || checked.contains_key(&Promise::DeafMemberIsRemoved));
         keeps_promises(&report)
     });
 }

@@ -33,7 +33,7 @@ pub(super) struct Setup {
     pub(super) transport: Transport,
     pub(super) members: u32,
     /// The number of voters. They are the last members, and the contact points are the first.
-    voters: u32,
+    pub(super) voters: u32,
     pub(super) security: Security,
     pub(super) has_udp: bool,
     /// True if members advertise and contact each other by name.
