@@ -136,7 +136,7 @@ impl TlsContext {
         let read = NodeCredentials::read(&inputs.chain, &inputs.key, passphrase.as_ref(), now)?;
         let (credentials, chain) = read;
         if options.client_auth != ClientAuth::None {
-            let cause = path::check_end_entity(credentials.leaf(), PeerRole::Client, now);
+            let cause = path::check_end_entity(credentials.leaf(), PeerRole::Client, Some(now));
             cause.map_err(|cause| inputs.chain.error(CertLoadErrorKind::Unusable(cause)))?;
         }
         let trusted = inputs

@@ -34,7 +34,7 @@ impl CandidateChain {
         let leaf = chain
             .first()
             .expect("a chain file has yielded at least one certificate");
-        check_end_entity(leaf, PeerRole::Server, now)
+        check_end_entity(leaf, PeerRole::Server, Some(now))
             .map_err(|cause| input.error(CertLoadErrorKind::Unusable(cause)))?;
         Ok(Self {
             path: presented_chain(&chain),

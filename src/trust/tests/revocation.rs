@@ -174,3 +174,35 @@ fn pinned_certificate_can_be_revoked() {
     );
     assert_eq!(verdict.unwrap_err().reason(), "revoked");
 }
+
+/// Nodes keep a member whose certificate is merely outside its validity period, so that error must
+/// not take precedence over one that would expel the member.
+#[test]
+fn validity_period_hides_no_revoked_or_removed_ca() {
+    const PAST: &str = "251231235959Z";
+    const FUTURE: &str = "260101000001Z";
+    let node = RevocationFixture::new();
+    let (other_root, _) = RevocationFixture::new().load("").unwrap();
+    let (unrevoked, _) = node.load("").unwrap();
+    let ca_key = TestKey::new();
+    let (ca, leaf) = (
+        || CertBuilder::ca("team", "root"),
+        || CertBuilder::v3("peer", "team"),
+    );
+    for (ca, leaf, reason) in [
+        (ca(), leaf().valid_until(PAST), "expired"),
+        (ca().valid_until(PAST), leaf().valid_until(PAST), "expired"),
+        (ca().valid_until(PAST), leaf(), "expired"),
+        (ca(), leaf().valid_from(FUTURE), "not-yet-valid"),
+    ] {
+        let ca = ca.sign(&ca_key, &node.cluster.root_key);
+        let leaf = leaf.sign(&TestKey::new(), &ca_key);
+        assert_refused(&unrevoked, &[&leaf, &ca], reason);
+        for revoked in [&leaf, &ca, &node.cluster.root] {
+            let (context, _) = node.load(key_of(revoked).to_string()).unwrap();
+            assert_refused(&context, &[&leaf, &ca], "revoked");
+        }
+        // The other root has the same name, but another key.
+        assert_refused(&other_root, &[&leaf, &ca], "bad-signature");
+    }
+}

@@ -34,12 +34,30 @@ pub(crate) struct VerifiedLeaf {
 /// Verifies the certificates that a peer has presented. Its own must be the first, and the others
 /// may have any order. A path must lead to a trusted certificate, and the certificate must permit
 /// what the peer claims.
+///
+/// A validity period is reported as the error only if nothing else is wrong. Callers tolerate that
+/// error in existing members, so it must not hide a revoked or removed CA.
 pub(crate) fn verify(
     truststore: &Truststore,
     chain: &[CertificateDer<'_>],
     role: PeerRole,
     claims: &PeerClaims<'_>,
     now: Timestamp,
+) -> Result<VerifiedLeaf, VerifyError> {
+    let result = verify_at(truststore, chain, role, claims, Some(now));
+    if let Err(VerifyError::Expired { .. } | VerifyError::NotYetValid { .. }) = result {
+        verify_at(truststore, chain, role, claims, None)?;
+    }
+    result
+}
+
+/// Like [`verify`], but reports the first error found, and ignores validity periods without `now`.
+fn verify_at(
+    truststore: &Truststore,
+    chain: &[CertificateDer<'_>],
+    role: PeerRole,
+    claims: &PeerClaims<'_>,
+    now: Option<Timestamp>,
 ) -> Result<VerifiedLeaf, VerifyError> {
     let (first, others) = chain.split_first().ok_or(VerifyError::NoCertificate)?;
     if chain.len() > SENT_MAX {
@@ -102,7 +120,7 @@ pub(crate) fn check_issuer(
         sent: &[],
         leaf,
         role: PeerRole::Server,
-        now,
+        now: Some(now),
         path: Vec::new(),
         checks: 0,
         failure: None,
@@ -117,7 +135,7 @@ pub(crate) fn check_issuer(
 pub(crate) fn check_end_entity(
     leaf: &ParsedCertificate,
     role: PeerRole,
-    now: Timestamp,
+    now: Option<Timestamp>,
 ) -> Result<(), VerifyError> {
     check_common(leaf, role, now)?;
     let subject = || leaf.subject().to_string();
@@ -141,17 +159,17 @@ pub(crate) fn check_end_entity(
 fn check_common(
     certificate: &ParsedCertificate,
     role: PeerRole,
-    now: Timestamp,
+    now: Option<Timestamp>,
 ) -> Result<(), VerifyError> {
     let subject = || certificate.subject().to_string();
     let validity = certificate.validity();
-    if now < validity.not_before {
+    if now.is_some_and(|now| now < validity.not_before) {
         return Err(VerifyError::NotYetValid {
             subject: subject(),
             not_before: validity.not_before,
         });
     }
-    if now > validity.not_after {
+    if now.is_some_and(|now| now > validity.not_after) {
         return Err(VerifyError::Expired {
             subject: subject(),
             not_after: validity.not_after,
@@ -204,7 +222,8 @@ struct CertPathBuilder<'a> {
     sent: &'a [ParsedCertificate],
     leaf: &'a ParsedCertificate,
     role: PeerRole,
-    now: Timestamp,
+    /// The time to check validity periods against, or `None` to ignore them.
+    now: Option<Timestamp>,
     /// The intermediates of the current path, the issuer of the peer's certificate first.
     path: Vec<&'a ParsedCertificate>,
     /// The number of signature checks so far.
@@ -423,7 +442,8 @@ impl<'a> CertPathBuilder<'a> {
             PeerRole::Client => KeyUsage::client_auth(),
             PeerRole::Server => KeyUsage::server_auth(),
         };
-        let now = UnixTime::since_unix_epoch(Duration::from_secs(self.now.as_secs()));
+        let now = self.now.unwrap_or_else(|| self.leaf.validity().not_before);
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(now.as_secs()));
         let algorithms = signature::algorithms().all;
         constraints.permits(self.leaf.subject(), &CertNames::of(self.leaf.der()))
             && leaf
