@@ -60,7 +60,7 @@ impl MemberHost {
 
 /// An input of a host.
 enum HostInput {
-    Datagram(SocketAddr, Vec<u8>),
+    Datagram(Vec<u8>),
     Port(u64, PortState),
     Frame(LinkId, Frame),
     Link(LinkId, LinkChange),
@@ -94,7 +94,6 @@ impl EventLoop {
             params: SwimConfig::lan(),
             handshake_timeout: Duration::from_secs(15),
             dial_back: DialBackPolicy::Any,
-            key_rotation: None,
             join_retry_refused: false,
             ready_on_tls_mismatch: false,
             ready_members: 1,
@@ -136,7 +135,7 @@ impl EventLoop {
         match input {
             // A real program ignores a datagram that cannot be decoded, and closes a connection
             // after a frame that breaks the protocol.
-            HostInput::Datagram(from, payload) => drop(core.handle_datagram(now, from, &payload)),
+            HostInput::Datagram(payload) => drop(core.handle_datagram(now, &payload)),
             HostInput::Frame(link, frame) => drop(core.handle_frame(now, link, frame)),
             HostInput::Link(link, change) => core.handle_link(now, link, change),
             HostInput::Port(check, state) => core.handle_port(now, check, state),
@@ -177,10 +176,10 @@ impl EventLoop {
                 self.inputs.push_back((host, HostInput::Port(check, state)));
             }
             MembershipOutput::Event(event) => println!("{} member {host}: {event:?}", self.now),
-            // Flap damping hides these events from the application.
+            // These events are meant for debug logs, not for the application.
             MembershipOutput::SuppressedEvent(_) => {}
             MembershipOutput::Transmit { to, payload } => {
-                let input = HostInput::Datagram(self.hosts[host].addr, payload);
+                let input = HostInput::Datagram(payload);
                 self.inputs
                     .extend(self.host_at(to).map(|peer| (peer, input)));
             }

@@ -25,8 +25,8 @@
 //! 5. Call [`Node::leave`] last in `main`. It waits until the others know that this node has left.
 //!
 //! A member that does not ack a probe is first *suspect*. If it does not refute this in time, it is
-//! *dead*. A member that was only partitioned rejoins when the partition heals. A member that dies
-//! and returns repeatedly is also marked as *flapping*.
+//! *dead*. A member that was only partitioned rejoins when the partition heals. Every death and
+//! every return is reported as an event.
 //!
 //! # Metadata
 //!

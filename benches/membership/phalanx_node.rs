@@ -13,11 +13,11 @@ use phalanx_gossip::member::{
     Role,
 };
 use phalanx_gossip::swim;
-use phalanx_gossip::wire::datagram::{self, DatagramHeader, DatagramScope};
+use phalanx_gossip::wire::datagram::{self, DatagramHeader};
 use phalanx_gossip::wire::hash::cluster_hash;
 use phalanx_gossip::wire::message::{GossipBody, GossipMessage, encode_message};
 use phalanx_gossip::wire::update::encode_record;
-use phalanx_protocol::crypto::{GossipKeyPair, Keyring, RngSeed, SecretGenerator};
+use phalanx_protocol::crypto::GossipKeyPair;
 use phalanx_protocol::membership::{Membership, MembershipOutput, MembershipTimer, NextWakeup};
 use phalanx_simulation::{Network, NetworkOptions, plain_options};
 use phalanx_time::Timestamp;
@@ -62,7 +62,7 @@ impl PhalanxNode {
 
     /// Handles an incoming datagram like a driver.
     pub(crate) fn handle_datagram(&mut self, payload: &[u8]) {
-        let result = self.membership.handle_datagram(self.now, addr(1), payload);
+        let result = self.membership.handle_datagram(self.now, payload);
         result.expect("a valid datagram");
         self.drain();
     }
@@ -132,7 +132,7 @@ impl PhalanxNode {
     }
 
     fn ack_pings(&mut self) {
-        for (to, payload) in self.take_sent() {
+        for (_, payload) in self.take_sent() {
             let request = datagram::parse(&payload).expect("our own datagram");
             let body = GossipBody::decode(request.body).expect("our own body");
             if let GossipMessage::Ping { probe, view, .. } = body.message {
@@ -141,10 +141,9 @@ impl PhalanxNode {
                     probe,
                     generation,
                     view,
-                    mac: None,
                 };
                 let ack = seal(request.header.recipient, &ack, &[]);
-                let result = self.membership.handle_datagram(self.now, to, &ack);
+                let result = self.membership.handle_datagram(self.now, &ack);
                 result.expect("a valid datagram");
                 self.drain();
             }
@@ -188,15 +187,7 @@ pub(crate) fn gossip(subjects: &[usize], incarnation: u32) -> Vec<u8> {
 
 /// Returns a ping from member 1, which claims to have the view `view`.
 pub(crate) fn ping(view: u64) -> Vec<u8> {
-    seal(
-        "1",
-        &GossipMessage::Ping {
-            probe: 7,
-            view,
-            origin: None,
-        },
-        &[],
-    )
+    seal("1", &GossipMessage::Ping { probe: 7, view }, &[])
 }
 
 /// Returns the view digest in an ack.
@@ -217,16 +208,13 @@ pub(crate) fn print_mac_cost() {
         std::hint::black_box(own.agree(std::hint::black_box(&agreement)));
     });
     let pair = own.agree(&agreement).expect("both keys are valid");
-    let key = SecretGenerator::new(RngSeed::new([1; 32])).gossip_key();
-    let ring = Keyring::new(Timestamp::ZERO, key, Duration::from_secs(30));
     let datagram = vec![7; DATAGRAM_LEN_MAX];
-    let tag = ring.tag(&pair, &datagram);
+    let tag = pair.tag(&datagram);
     let sign_time = time(10_000, |_| {
-        std::hint::black_box(ring.tag(&pair, std::hint::black_box(&datagram)));
+        std::hint::black_box(pair.tag(std::hint::black_box(&datagram)));
     });
     let verify_time = time(10_000, |_| {
-        ring.verify(ring.newest(), &pair, std::hint::black_box(&datagram), &tag)
-            .expect("our own tag");
+        assert!(pair.verify(std::hint::black_box(&datagram), &tag));
     });
     println!("tag {DATAGRAM_LEN_MAX} bytes: made in {sign_time:.2?}, checked in {verify_time:.2?}");
     println!("pair secret: agreed on in {agreement_time:.2?}");
@@ -251,7 +239,8 @@ fn record(number: usize, incarnation: u32) -> MemberRecord {
 
 fn seal(sender: &str, message: &GossipMessage<'_>, updates: &[MemberRecord]) -> Vec<u8> {
     let header = DatagramHeader {
-        scope: DatagramScope::Plain(cluster_hash(&plain_options(0).cluster)),
+        cluster: cluster_hash(&plain_options(0).cluster),
+        is_tagged: false,
         sender,
         generation: generation(),
         recipient: "0",

@@ -17,8 +17,6 @@ use phalanx_simulation::{
     NodeId, ObservedChange, TrafficCount, plain_options,
 };
 
-use phalanx_protocol::membership::Event;
-
 use super::parallel;
 use super::scale::add_tls_nodes;
 
@@ -355,27 +353,6 @@ const BENCHMARKS: &[DetectionBenchmark] = &[
         runs: 6,
         measure: |seed| pause(100, 20, Duration::from_millis(7_900), seed),
         limit: Sum(0.0),
-    },
-    DetectionBenchmark {
-        name: "flap-20-20",
-        description: "a link is 20 s off and 20 s on for an hour: death and join events",
-        runs: 4,
-        measure: |seed| flap(20, 20, seed),
-        limit: Percent(100, 2.0),
-    },
-    DetectionBenchmark {
-        name: "flap-60-60",
-        description: "60 s off and 60 s on",
-        runs: 4,
-        measure: |seed| flap(60, 60, seed),
-        limit: Percent(100, 2.0),
-    },
-    DetectionBenchmark {
-        name: "flap-8-30",
-        description: "8 s off and 30 s on",
-        runs: 4,
-        measure: |seed| flap(8, 30, seed),
-        limit: Percent(100, 2.0),
     },
     DetectionBenchmark {
         name: "churn",
@@ -794,38 +771,6 @@ fn pause(
     network.run_for(20 * SECOND)?;
     let deaths = deaths(&network, start_index, &others, &paused).count();
     Ok(f64::from(u8::from(deaths > 0)))
-}
-
-/// Cuts one of 10 members off over and over. Returns the most death and join events about it that
-/// one other member emits.
-fn flap(off: u64, on: u64, seed: u64) -> Result<f64, InvariantViolation> {
-    let mut network = Network::new(NetworkOptions::default(), seed);
-    let nodes = network.add_plain_nodes(10);
-    form(&mut network, seed, 15 * SECOND)?;
-    let (bad, others) = split_nodes(&nodes, 1, seed);
-    for node in &others {
-        network.take_events(*node);
-    }
-    let end = network.now() + 3_600 * SECOND;
-    while network.now() < end {
-        let partition = network.add_rule(FaultRule::partition(&[&bad, &others]));
-        network.run_for(Duration::from_secs(off))?;
-        network.remove_rule(partition);
-        network.run_for(Duration::from_secs(on))?;
-    }
-    let id = network
-        .membership(bad[0])
-        .map(|node| node.local().id().clone())
-        .expect("it runs");
-    let events = others.iter().map(|node| {
-        let events = network.take_events(*node).into_iter();
-        let is_about = |event: &Event| match event {
-            Event::MemberDied { record, .. } | Event::MemberJoined(record) => record.id == id,
-            _ => false,
-        };
-        events.filter(|(_, event)| is_about(event)).count() as u32
-    });
-    Ok(events.max().unwrap_or(0).into())
 }
 
 /// 100 members die. A quarter of an hour later, a partition divides the 4 others.

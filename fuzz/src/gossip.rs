@@ -5,10 +5,10 @@ use phalanx_gossip::member::{
     MetadataDigest, MetadataVersion, ProtocolRange, Role,
 };
 use phalanx_gossip::wire::correlation_id::CorrelationId;
-use phalanx_gossip::wire::datagram::{self, DatagramHeader, DatagramScope, KeyId, TAG_LEN};
+use phalanx_gossip::wire::datagram::{self, DatagramHeader, TAG_LEN};
 use phalanx_gossip::wire::frame::{
     DigestEntry, FRAME_HEADER_LEN, Frame, FrameHeader, PeerCheck, PeerCheckFailure, Reply, Request,
-    SyncPageEntry, WireAccusationKind, WireKeyring,
+    SyncPageEntry, WireAccusationKind,
 };
 use phalanx_gossip::wire::hello::{
     Hello, IdentityClaims, IdentityHash, JoinId, LinkPurpose, SignedIdentity,
@@ -160,17 +160,11 @@ fn check_record(bytes: &[u8]) {
 /// Returns a plain and a tagged datagram with updates of each kind.
 #[must_use]
 pub fn datagram_seeds() -> Vec<Vec<u8>> {
-    let groups = [
-        DatagramScope::Plain(42),
-        DatagramScope::Tagged {
-            key: KeyId(1),
-            newest: KeyId(2),
-        },
-    ];
-    groups
-        .map(|scope| {
+    [false, true]
+        .map(|is_tagged| {
             let header = DatagramHeader {
-                scope,
+                cluster: 42,
+                is_tagged,
                 sender: "1",
                 generation: Generation::new(1_700_000_000_000),
                 recipient: "gateway",
@@ -179,7 +173,7 @@ pub fn datagram_seeds() -> Vec<Vec<u8>> {
             let mut bytes = Vec::new();
             datagram::encode_header(&header, &mut bytes);
             bytes.extend(sample_body());
-            if let DatagramScope::Tagged { .. } = scope {
+            if is_tagged {
                 bytes.extend([7; TAG_LEN]);
             }
             bytes
@@ -200,7 +194,6 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
         id: id.clone(),
         generation: Generation::new(1_700_000_000_000),
         identity: Some(IdentityHash([4; 32])),
-        key_ids: vec![5, 6],
         nonce: [7; 32],
         echo: Some([8; 32]),
         purpose: LinkPurpose::DialBack(join),
@@ -277,7 +270,6 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
         reply(Reply::Identities(vec![identity])),
         Frame::JoinAccept {
             join,
-            ring: WireKeyring::default(),
             token: Some([1; 32]),
             origin: ClusterOrigin([5; 16]),
         },
@@ -299,7 +291,6 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
             after_ms: 100,
         },
         request(Request::Sync {
-            key_ids: vec![1, 2],
             view: 3,
             origin: ClusterOrigin([5; 16]),
         }),

@@ -153,7 +153,6 @@ impl FuzzNode {
             params: SwimConfig::lan(),
             handshake_timeout: Duration::from_secs(15),
             dial_back: DialBackPolicy::Any,
-            key_rotation: None,
             join_retry_refused: false,
             ready_on_tls_mismatch: false,
             ready_members: 1,
@@ -177,8 +176,7 @@ impl FuzzNode {
         let core = &mut self.core;
         let now = self.now;
         match step {
-            // The sender is always the other node, whatever the datagram contains.
-            FuzzStep::Datagram(payload) => drop(core.handle_datagram(now, addr(1), payload)),
+            FuzzStep::Datagram(payload) => drop(core.handle_datagram(now, payload)),
             FuzzStep::Opened(number) => {
                 let link = LinkId(u64::from(*number));
                 let (side, peer) = match self.dialing.remove(&link) {

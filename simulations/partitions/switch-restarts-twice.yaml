@@ -1,8 +1,8 @@
 version: 1
 name: switch-restarts-twice
 about: >
-  A switch fails twice within five minutes, for a minute each time. All members are then marked as flapping.
-  They still count as alive as soon as they reach each other.
+  A switch fails twice within five minutes, for a minute each time. Both times, members count as alive
+  as soon as they reach each other again.
 cost: quick
 duration: 320s
 nodes: {count: 5}
@@ -12,6 +12,5 @@ timeline:
 expect:
   eventually:
     - {within: 30s, of: second.end, views: truth}
-    - {within: 30s, of: second.end, flapping: all}
   finally:
     - {after: 30s, views: truth}

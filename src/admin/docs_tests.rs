@@ -16,13 +16,7 @@ use phalanx_test_support::assert_doc_table;
 fn openapi_document_matches_routes_and_types() {
     type Responses = (
         (CertificatesView, ConnectionView, ErrorView, EventView),
-        (
-            RecentEventsView,
-            PeerCheckView,
-            GossipKeysView,
-            MemberView,
-            MetadataView,
-        ),
+        (RecentEventsView, PeerCheckView, MemberView, MetadataView),
         (LaggedView, RefusalView, ReloadView, SettingView),
         (SnapshotView, TopologyView, UntrustedMemberView),
     );

@@ -260,7 +260,7 @@ mod tests {
                 "enabled" | "certificateChain" | "privateKey" => continue,
                 name if name.starts_with("keyStore.") => continue,
                 "clientAuth" => "required",
-                "dialBack" => "sameHost",
+                "dialBack" => "off",
                 "filePermissions" => "refuse",
                 "hostnameVerification" => "require",
                 "onCertificateExpiry" => "evict",
@@ -269,7 +269,7 @@ mod tests {
                 "privateKeyPasswordFile" => "/other",
                 "requirePostQuantum" | "systemRoots" => "true",
                 "handshakeTimeout" | "reloadInterval" => "20s",
-                "keyRotationInterval" | "trustAgeMax" | "trustOverlap" => "2h",
+                "trustAgeMax" | "trustOverlap" => "2h",
                 _ => "other",
             };
             let after = options(&[(&key.variable, value)]);

@@ -105,9 +105,6 @@ pub(super) fn build_config(
     validator.quic_port(&node);
     node.cluster_size = node.cluster_size.max(node.ready_members);
     node.explicit_plaintext = !switch.bool() && !switch.source.is_default();
-    if validator.setting(".dialBack").source.is_default() {
-        node.dial_back = None;
-    }
     // The management port refuses the same certificates as the nodes.
     let revoked_certificates = trust.revoked_certificates.clone();
     admin_tls.trust.revoked_certificates = revoked_certificates;

@@ -25,9 +25,8 @@ macro_rules! events {
         ///
         /// The events of one member follow each other as `MemberJoined (MemberSuspected
         /// MemberRefuted)* (MemberLeft | MemberDied) MemberJoined …`. `MemberUpdated` and the two
-        /// events about UDP may stand anywhere between `MemberJoined` and the end. After
-        /// `MemberFlapping`, none of them follows until `MemberStable`, `MemberLeft` or
-        /// `MemberDied`. So do not count members by events. Ask the node for its live members.
+        /// events about UDP may appear at any point while the member is live. Every death and every
+        /// return is reported, so applying the events in order reproduces the node's view.
         ///
         /// # Examples
         ///
@@ -113,10 +112,6 @@ events! {
         /// later generation replaced it.
         by: MemberId,
     },
-    /// A member died less than ten minutes after its last death, although its process goes on.
-    /// Further deaths and returns are not reported, but all lists and counts of members follow
-    /// them.
-    MemberFlapping(MemberRecord),
     /// The tombstone of a member was removed, because its time was over or an operator removed it.
     MemberForgotten(MemberId),
     /// A member joined, or this node learned of it for the first time. If it has metadata, it is in
@@ -126,8 +121,6 @@ events! {
     MemberLeft(MemberRecord),
     /// A suspected member responded. It is alive.
     MemberRefuted(MemberRecord),
-    /// A flapping member has responded for ten minutes without a break.
-    MemberStable(MemberRecord),
     /// A member missed a probe. It is declared dead unless it refutes the suspicion in time.
     MemberSuspected {
         /// Its record.
@@ -274,7 +267,7 @@ impl Event {
             ),
             Self::CertificateExpired(record) => texts(
                 Warning,
-                "a member's certificate has expired; it gets no connection and no gossip key until it has a new one",
+                "a member's certificate has expired; refusing its connections until it is renewed",
                 format!("member {} has an expired certificate; it gets no connection", record.id),
             )
             .with_record(record),
@@ -327,12 +320,6 @@ impl Event {
                 ..texts(Warning, "member died", format!("member {} is dead, says member {by}", record.id))
                     .with_record(record)
             },
-            Self::MemberFlapping(record) => texts(
-                Warning,
-                "member flapping, because it dies and returns repeatedly; check its network",
-                format!("member {} is flapping: it dies and returns repeatedly", record.id),
-            )
-            .with_record(record),
             Self::MemberForgotten(id) => {
                 texts(Info, "member forgotten", format!("member {id} is forgotten")).with_member(id)
             }
@@ -346,12 +333,6 @@ impl Event {
                 Info,
                 "member refuted the suspicion",
                 format!("member {} refuted the suspicion", record.id),
-            )
-            .with_record(record),
-            Self::MemberStable(record) => texts(
-                Info,
-                "member stable again",
-                format!("member {} is stable again", record.id),
             )
             .with_record(record),
             Self::MemberSuspected { record, by } => EventDetails {

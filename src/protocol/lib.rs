@@ -1,10 +1,10 @@
-//! The membership protocol of Phalanx. It decides which nodes may join a cluster, manages the keys
-//! that authenticate datagrams, and has the state machine that a node runs. It reads no clock, no
-//! socket and no source of randomness.
+//! The membership protocol of Phalanx. It decides which nodes may join a cluster, authenticates
+//! their records and datagrams, and provides the state machine that a node runs. It never touches a
+//! clock, a socket or a source of randomness.
 //!
 //! | layer | module | owns |
 //! |---|---|---|
-//! | 1 | [`crypto`] | the gossip keys, the tag of a datagram, replay windows |
+//! | 1 | [`crypto`] | key pairs, datagram tags, replay windows |
 //! | 2 | [`admission`] | the handshake that authenticates both ends of a connection, and joins |
 //! | 3 | [`membership`] | the state machine, with failure detection from `phalanx-gossip` |
 //!
@@ -20,7 +20,7 @@
 //!
 //! # Invariants
 //!
-//! * Keys, pages of the view and metadata are sent only over authenticated connections.
+//! * Pages of the view and metadata are sent only over authenticated connections.
 //! * If an input returns an error, nothing has changed, except for what the error says.
 //! * Every table has a limit, and every wait has a deadline.
 //!

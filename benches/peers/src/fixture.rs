@@ -1,6 +1,7 @@
 //! [`BenchFixture`]: one CA, and the certificates and cipher suite that both sides of a comparison
 //! use.
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -86,6 +87,8 @@ impl BenchFixture {
         let messaging = MessagingConfig {
             // This is longer than any benchmark.
             idle_timeout: Duration::from_secs(3_600),
+            // The slow-streams benchmark opens more streams than the default allows.
+            streams_max: NonZeroU32::new(32).expect("not zero"),
             ..MessagingConfig::default()
         };
         let mut nodes: Vec<Node> = Vec::new();

@@ -33,16 +33,6 @@ groups:
           summary: "{{ $value }} members of {{ $labels.job }} are dead"
           description: "They do not respond, and they have not left."
           action: "phalanx members shows which. Start them again. If a member will not come back, run phalanx forget ID."
-      - alert: PhalanxMemberFlapping
-        expr: >-
-          max by (job) (phalanx_members_flapping) > 0
-        for: 1m
-        labels:
-          severity: warning
-        annotations:
-          summary: "{{ $value }} members of {{ $labels.job }} are flapping"
-          description: "They have died and returned repeatedly, although their processes kept running. Each counts as alive while it responds."
-          action: "phalanx members shows which. Look for packet loss and bad links to them, and for processes that hang."
       - alert: PhalanxMembersMissing
         expr: >-
           max by (job) (phalanx_cluster_size) > max by (job) (phalanx_live_members{role="broker"})

@@ -62,25 +62,6 @@ tests:
               summary: "2 members of phalanx are dead"
               description: "They do not respond, and they have not left."
               action: "phalanx members shows which. Start them again. If a member will not come back, run phalanx forget ID."
-  - name: PhalanxMemberFlapping
-    interval: 1m
-    input_series:
-      - series: 'phalanx_members_flapping{job="phalanx", instance="a:9600"}'
-        values: '0 0 0 1x20'
-    alert_rule_test:
-      - alertname: PhalanxMemberFlapping
-        eval_time: 2m
-        exp_alerts: []
-      - alertname: PhalanxMemberFlapping
-        eval_time: 6m
-        exp_alerts:
-          - exp_labels:
-              severity: warning
-              job: "phalanx"
-            exp_annotations:
-              summary: "1 members of phalanx are flapping"
-              description: "They have died and returned repeatedly, although their processes kept running. Each counts as alive while it responds."
-              action: "phalanx members shows which. Look for packet loss and bad links to them, and for processes that hang."
   - name: PhalanxMembersMissing
     interval: 1m
     input_series:

@@ -7,8 +7,8 @@ const TIMELINE_MAX = 300;
 const RANK = { dead: 0, suspect: 1, alive: 2, left: 3 };
 const LEVEL = {
   MemberDied: "act", Stopped: "act", CertificateExpired: "act",
-  MemberSuspected: "watch", MemberFlapping: "watch", UdpUnreachable: "watch", AddressTaken: "watch", ClustersMerged: "watch", Refused: "watch", JoinRefused: "watch", Alone: "watch", Lagged: "watch",
-  MemberJoined: "good", MemberRefuted: "good", MemberStable: "good", UdpReachable: "good", Ready: "good",
+  MemberSuspected: "watch", UdpUnreachable: "watch", AddressTaken: "watch", ClustersMerged: "watch", Refused: "watch", JoinRefused: "watch", Alone: "watch", Lagged: "watch",
+  MemberJoined: "good", MemberRefuted: "good", UdpReachable: "good", Ready: "good",
 };
 
 // The last round trips of each member since the page was opened.
@@ -52,7 +52,7 @@ function cells(member, link, certificates) {
   const trip = probes?.round_trip_micros == null ? [] : [el("b", {}, roundTrip(probes.round_trip_micros)), spark(history.get(member.id)?.trips ?? [])];
   const found = [
     cell("Member", null, el("b", {}, member.id), " ", el("small", {}, member.self ? `${member.role}, this node` : member.role)),
-    cell("State", null, el("span", { class: "state" }, sign(member.state), el("b", {}, member.state), el("small", {}, lasting(member.since), member.flapping ? ", flapping" : null))),
+    cell("State", null, el("span", { class: "state" }, sign(member.state), el("b", {}, member.state), el("small", {}, lasting(member.since)))),
     cell("Round trip", null, ...trip),
     cell("Probes lost", lost > 0.2 ? "bad" : lost > 0.02 ? "poor" : null, ...(probes?.probes ? [el("b", {}, percent(probes.lost, probes.probes)), " ", el("small", {}, `${probes.lost} of ${probes.probes}`)] : [])),
     cell("Connection", null, ...(connections.length ? [el("small", { title: tls?.cipher_suite }, tls ? `TLS 1.3, ${tls.key_exchange}` : "plaintext")] : [])),

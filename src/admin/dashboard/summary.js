@@ -36,10 +36,9 @@ function problems(view) {
   // A node that has met no other has lost nothing. The line about missing brokers is for it.
   if (topology.quorum?.status === "minority" && topology.cluster.origin) found.push(["act", "The other nodes may go on without this one.", "Check its network. The nodes join again by themselves."]);
   if (!ready) found.push(["act", "This node has not joined its cluster.", "The refusals below have the reason. On the machine of the node, phalanx doctor tests each step."]);
-  for (const { id, state, since, flapping, udp_unreachable } of topology.members) {
+  for (const { id, state, since, udp_unreachable } of topology.members) {
     const advice = Date.now() - new Date(since) < LONG_DEAD ? "Check its process and its network. It joins again by itself." : `If it will not return, remove it: phalanx forget ${id}`;
     if (state === "dead") found.push(["act", `Member ${id} has been dead since ${clock(since)}.`, advice]);
-    if (flapping) found.push(["watch", `Member ${id} is flapping.`, "It dies and returns repeatedly. Check its network."]);
     if (udp_unreachable) found.push(["watch", `Member ${id} responds over TCP but not over UDP.`, "Check for a firewall between the two nodes."]);
   }
   const missing = missingBrokers(topology);

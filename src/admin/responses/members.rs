@@ -29,10 +29,6 @@ pub struct MemberView {
     /// The state of the member: `alive`, `suspect`, `dead` or `left`.
     #[cfg_attr(test, schemars(with = "String"))]
     pub state: MemberState,
-    /// True if the member is flapping: it is repeatedly declared dead, although its process keeps
-    /// running.
-    #[serde(default)]
-    pub flapping: bool,
     /// The time since which it has this state, in UTC (RFC 3339).
     pub since: String,
     /// Its advertised address, host and port.
@@ -191,7 +187,6 @@ impl MemberView {
             is_self,
             role: record.role,
             state: member.state(),
-            flapping: member.is_flapping(),
             since: UtcDateTime(since).to_string(),
             address: record.addr,
             generation: record.generation.get(),

@@ -23,8 +23,7 @@ pub(crate) fn run(ForgetArgs { id, target }: &ForgetArgs) -> ExitStatus {
     client::run(async {
         let path = format!("/members/{}/forget", percent_encode(id.as_str()));
         client::probe(&target.admin, Method::POST, &path).await?;
-        let human =
-            format!("the node tells all others to remove member {id}, and then removes it too");
+        let human = format!("removed member {id}; the other nodes will remove it too");
         let json = json!({ "forgotten": id.as_str() });
         Ok(print_result(target.format, &json, |_| human))
     })

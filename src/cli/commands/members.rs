@@ -308,7 +308,6 @@ fn note(topology: &TopologyView, member: &MemberView) -> String {
     }
     let note = match member {
         MemberView { is_self: true, .. } => "this node",
-        MemberView { flapping: true, .. } => "flapping",
         MemberView {
             udp_unreachable: true,
             ..

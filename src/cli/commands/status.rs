@@ -96,7 +96,6 @@ fn members(topology: &TopologyView) -> StatusCheck {
         .filter(|member| member.state != MemberState::Left);
     let problems = current.clone().filter_map(|member| {
         let problem = match member.state {
-            MemberState::Alive if member.flapping => "flapping",
             MemberState::Alive if member.udp_unreachable => "not reachable over UDP",
             MemberState::Alive => return None,
             state => state.as_str(),

@@ -109,7 +109,7 @@ mod tests {
             ),
             ("PEERIDENTITY_URI", KEY, "accepted"),
             ("PEERIDENTITY_DNS", BASE64, "accepted"),
-            ("DIALBACK", BASE64, "any, sameHost"),
+            ("DIALBACK", BASE64, "any, off"),
         ] {
             let error = load_with(&format!("{SECURITY}{name}"), value)
                 .unwrap_err()

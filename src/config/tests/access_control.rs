@@ -37,7 +37,6 @@ fn names() -> Vec<(Role, &'static SettingKey, &'static str)> {
         ".onCertificateExpiry",
         ".trustAgeMax",
         ".trustOverlap",
-        ".keyRotationInterval",
         ".handshakeTimeout",
         ".reloadInterval",
     ];

@@ -440,7 +440,7 @@ fn gateway_role_reads_zeebe_gateway_cluster_settings() {
         ZEEBE_GATEWAY_CLUSTER_REQUESTTIMEOUT=3s ZEEBE_GATEWAY_CLUSTER_SECURITY_ENABLED=true \
         ZEEBE_GATEWAY_CLUSTER_SECURITY_CERTIFICATECHAINPATH=a.pem \
         ZEEBE_GATEWAY_CLUSTER_SECURITY_PRIVATEKEYPATH=a.key \
-        ZEEBE_GATEWAY_CLUSTER_SECURITY_DIALBACK=same-host \
+        ZEEBE_GATEWAY_CLUSTER_SECURITY_DIALBACK=off \
         ZEEBE_GATEWAY_CLUSTER_MEMBERSHIP_SUSPECTPROBES=5 MANAGEMENT_SERVER_PORT=-1";
     let loaded = load_with(Role::Gateway, variables).unwrap();
     let node = loaded.node;
@@ -449,7 +449,7 @@ fn gateway_role_reads_zeebe_gateway_cluster_settings() {
     assert_eq!(node.advertised_host.as_deref(), Some("10.0.0.9"));
     assert_eq!((node.bind_port, node.advertised_port), (1, Some(2)));
     assert_eq!(node.messaging.request_timeout.as_secs(), 3);
-    assert_eq!(node.dial_back, Some(DialBackPolicy::SameHost));
+    assert_eq!(node.dial_back, DialBackPolicy::Off);
     let tls = node.tls_config().unwrap();
     assert_eq!(tls.certificate_chain, Path::new("a.pem"));
     assert_eq!(tls.system_roots, SystemRoots::Auto);

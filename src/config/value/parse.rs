@@ -252,11 +252,11 @@ mod tests {
 
     #[test]
     fn choices_ignore_case_and_separators() {
-        let choices = ["any", "sameHost", "off"];
-        for text in ["sameHost", "SAME_HOST", "same-host", "samehost"] {
-            assert_eq!(choice(text, &choices), Some("sameHost"), "{text:?}");
+        let choices = ["off", "ifPresent", "require"];
+        for text in ["ifPresent", "IF_PRESENT", "if-present", "ifpresent"] {
+            assert_eq!(choice(text, &choices), Some("ifPresent"), "{text:?}");
         }
-        for text in ["", "same", "samehosts"] {
+        for text in ["", "if", "ifpresents"] {
             assert_eq!(choice(text, &choices), None, "{text:?}");
         }
     }

@@ -203,10 +203,9 @@ impl SwimConfig {
         Ok(())
     }
 
-    /// Returns how long the id of a member that died or left is reserved for its key, because the
-    /// member may be restarting.
-    #[must_use]
-    pub fn id_reservation_time(&self) -> Duration {
+    /// Returns how long a tombstone is kept even if there are too many, so that records still in
+    /// flight after a mass failure don't resurrect its member.
+    pub(crate) fn tombstone_ttl_min(&self) -> Duration {
         self.failure_timeout.saturating_mul(2)
     }
 

@@ -9,7 +9,7 @@ use std::fmt::Write;
 use std::path::Path;
 use std::{env, fs};
 
-use super::datagram::{DatagramHeader, DatagramScope, KeyId, encode_header};
+use super::datagram::{DatagramHeader, encode_header};
 use super::frame::tests::one_of_each;
 use super::hash::sha256;
 use super::hello::tests::{claims, hello};
@@ -26,18 +26,10 @@ const SHOWN_MAX: usize = 160;
 fn samples() -> Vec<(String, Vec<u8>)> {
     let mut all: Vec<(String, Vec<u8>)> = Vec::new();
     let mut add = |name: String, bytes: Vec<u8>| all.push((name, bytes));
-    for (name, scope) in [
-        ("plain", DatagramScope::Plain(1)),
-        (
-            "tagged",
-            DatagramScope::Tagged {
-                key: KeyId(1),
-                newest: KeyId(2),
-            },
-        ),
-    ] {
+    for (name, is_tagged) in [("plain", false), ("tagged", true)] {
         let header = DatagramHeader {
-            scope,
+            cluster: 1,
+            is_tagged,
             sender: "0",
             generation: Generation::new(1_700_000_000_000),
             recipient: "gateway",

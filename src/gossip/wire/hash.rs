@@ -1,8 +1,8 @@
 //! The hashes that all nodes must calculate in the same way. A 64-bit hash is the first eight bytes
 //! of SHA-256, big endian.
 //!
-//! A faster hash would not be safe, because a Byzantine member can choose ids. If the hashes of two
-//! ids or two views were equal, a sync would miss the difference.
+//! Collisions must be negligible, since a sync would miss the difference between two ids or views
+//! with the same hash.
 
 use aws_lc_rs::digest::{Context, SHA256, digest};
 

@@ -146,14 +146,12 @@ codes! {
     PostQuantumRequired = 40 permanent,
     /// The connection was closed, because it was idle or another one replaced it.
     ConnectionClosed = 41 transient,
-    /// The member id belonged to another key until a moment ago. It becomes free soon.
+    /// The member id is held by a member with another key that is still considered live.
     IdNotFreeYet = 42 transient,
     /// The key of a certificate, or of a CA above it, is revoked.
     CertificateRevoked = 43 permanent,
     /// The certificate is not trusted, but its owner will soon use one that is.
     CertificateOutdated = 44 transient,
-    /// Without TLS, the connection of a joining node does not come from its advertised host.
-    AddressMismatch = 45 permanent,
 }
 
 impl fmt::Display for RefusalCode {

@@ -86,12 +86,8 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         ),
         RefusalCode::DialBackFailed => (
             "the contact point cannot reach the joining node at its advertised address",
-            "set advertisedHost of the joining node to an address that the contact point can reach",
-            CONFIG,
-        ),
-        RefusalCode::AddressMismatch => (
-            "the connection of the joining node does not come from its advertised host, because a proxy, a sidecar or NAT is in between",
-            "set security.dialBack to off on every node (ZEEBE_BROKER_NETWORK_SECURITY_DIALBACK, ZEEBE_GATEWAY_CLUSTER_SECURITY_DIALBACK)",
+            "set the joining node's advertisedHost to an address that the contact point can reach. If a service mesh prevents \
+             the dial-back, set security.dialBack to off on every node",
             CONFIG,
         ),
         RefusalCode::ConnectionNotBound => (
@@ -265,9 +261,9 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
             None,
         ),
         RefusalCode::IdNotFreeYet => (
-            "the member id belonged to another key until a moment ago",
-            "the node tries again by itself, and joins after twice the failureTimeout. To avoid the wait, keep the private key when the \
-             node restarts, or set a rule of peerIdentity with {memberId}",
+            "the member id is held by a member with another key that is still considered live",
+            "the node will retry, and can join once that member is declared dead. To avoid the wait, stop nodes gracefully, keep \
+             the private key across restarts, or add a peerIdentity rule with {memberId}",
             None,
         ),
         RefusalCode::CertificateRevoked => (

@@ -13,7 +13,6 @@ const SETTINGS: SessionSettings = SessionSettings {
     streams_max: 128,
     stream_window: 1 << 20,
     compressions: COMPRESSION_GZIP | COMPRESSION_SNAPPY,
-    eager_len: u32::MAX,
 };
 
 fn samples() -> Vec<SessionFrame> {
@@ -47,10 +46,6 @@ fn samples() -> Vec<SessionFrame> {
     ];
     let mut frames = vec![
         SessionFrame::Settings(SETTINGS),
-        SessionFrame::Settings(SessionSettings {
-            eager_len: 7,
-            ..SETTINGS
-        }),
         SessionFrame::Ping(7),
         SessionFrame::Pong(u64::MAX),
         SessionFrame::Shutdown,
@@ -67,7 +62,6 @@ fn samples() -> Vec<SessionFrame> {
         SessionFrame::Response(response, data.clone()),
         SessionFrame::ResponseMore(data.clone()),
         SessionFrame::Accepted,
-        SessionFrame::Continue,
         SessionFrame::Open(Bytes::from_static(b"log")),
         SessionFrame::Opened,
         SessionFrame::Data(data),

@@ -15,6 +15,15 @@ pub const MESSAGE_LEN_MAX: u64 = 512 << 20;
 ///
 /// Build it with `..MessagingConfig::default()`, because later versions add fields.
 ///
+/// # Memory
+///
+/// Flow control bounds how much each connection buffers. Requests and replies each have a window of
+/// 8 MiB, or twice `message_len_max` if that is larger. Both ends can open `streams_max` streams,
+/// and each stream holds up to `stream_window` unread bytes plus a 512 KiB send buffer. With the
+/// defaults, that adds up to 2 × 8 + 2 × 24 × 1.5 = 88 MiB, not counting replies that handlers have
+/// already produced. QUIC adds 256 KiB per stream and its own connection window (see
+/// `stream_window`). Buffers are only allocated as they fill.
+///
 /// # Examples
 ///
 /// ```no_run
@@ -31,15 +40,17 @@ pub const MESSAGE_LEN_MAX: u64 = 512 << 20;
 #[serde(default, deny_unknown_fields)]
 pub struct MessagingConfig {
     /// The longest request or reply, in bytes before compression: 1 to [`MESSAGE_LEN_MAX`]. Streams
-    /// have no such limit. Each connection in use can take up to four times as much memory.
+    /// have no such limit.
     pub message_len_max: u64,
-    /// The maximum number of bytes of one stream that wait to be read, up to 1 GiB. A stream to
-    /// this node moves at most this many bytes per round trip. Each stream with a slow reader needs
-    /// this much memory. Over QUIC, all streams of a connection together move at most 12 MiB per
-    /// round trip.
+    /// The maximum number of unread bytes per stream, up to 1 GiB. This also limits how much an
+    /// incoming stream can transfer per round trip.
+    ///
+    /// Over QUIC, the connection window is four times this value, clamped to between 4 and 16 MiB.
+    /// All streams together can transfer three quarters of that window per round trip.
     pub stream_window: NonZeroU32,
-    /// The maximum number of streams that one member may have open to this node. Further ones wait.
-    /// An HTTP connection is a stream, even while it is idle.
+    /// The maximum number of streams that one member may have open to this node, 24 by default.
+    /// Opening another one waits for a free slot. Every HTTP connection is a stream, even while
+    /// idle, so raise this limit or use HTTP/2 if you need many slow requests in parallel.
     pub streams_max: NonZeroU32,
     /// The compression of messages from 1 KiB on, if the other end supports it. Streams are never
     /// compressed.

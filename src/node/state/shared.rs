@@ -315,8 +315,6 @@ const fn affects_live_view(event: &Event) -> bool {
             | Event::MemberJoined(_)
             | Event::MemberLeft(_)
             | Event::MemberRefuted(_)
-            | Event::MemberStable(_)
-            | Event::MemberFlapping(_)
             | Event::MemberUpdated(_)
             | Event::MetadataChanged { .. }
     )
@@ -350,7 +348,6 @@ mod tests {
             params: SwimConfig::lan(),
             handshake_timeout: Duration::from_secs(1),
             dial_back: DialBackPolicy::Any,
-            key_rotation: None,
             join_retry_refused: false,
             ready_on_tls_mismatch: false,
             ready_members: 1,

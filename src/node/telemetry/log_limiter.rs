@@ -49,12 +49,6 @@ impl<Kind: Clone + Ord> LogLimiter<Kind> {
         window.lines <= LINES_MAX
     }
 
-    /// Returns whether the last line of this kind was logged.
-    pub(crate) fn was_allowed(&self, kind: &Kind) -> bool {
-        let window = self.windows.get(kind);
-        window.is_none_or(|window| window.lines <= LINES_MAX)
-    }
-
     /// Returns whether this is the first line of this kind within the window. The others are not
     /// counted, because they have the same text.
     pub(crate) fn is_first(&mut self, now: Timestamp, kind: Kind) -> bool {
@@ -101,7 +95,6 @@ mod tests {
         let other = ("refused", "BadSignature");
         let logged = (0..100_000).filter(|_| limiter.allow(start, flood)).count();
         assert_eq!(logged as u64, LINES_MAX);
-        assert!(!limiter.was_allowed(&flood) && limiter.was_allowed(&other));
         assert!(
             limiter.allow(start, other),
             "another kind has room of its own"

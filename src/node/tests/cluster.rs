@@ -60,22 +60,7 @@ pub(super) struct ProxiedCluster {
     pub(super) proxies: Vec<Arc<CapturingProxy>>,
     /// The certificates, by node. A restarted node keeps its certificate.
     tls_contexts: Vec<TlsContext>,
-    options: ProxiedClusterOptions,
-}
-
-/// The settings in which clusters differ.
-pub(super) struct ProxiedClusterOptions {
-    pub(super) sync_interval: Duration,
-    pub(super) udp: bool,
-}
-
-impl Default for ProxiedClusterOptions {
-    fn default() -> Self {
-        Self {
-            sync_interval: SwimConfig::lan().sync_interval,
-            udp: true,
-        }
-    }
+    udp: bool,
 }
 
 /// The records that one node has of all members.
@@ -84,18 +69,18 @@ pub(super) type MemberRecords = Vec<(MemberRecord, MemberState)>;
 impl ProxiedCluster {
     /// Starts three nodes that know each other. The last one was restarted once.
     pub(super) async fn form() -> Self {
-        Self::form_with(ProxiedClusterOptions::default()).await
+        Self::form_with(true).await
     }
 
-    /// Like [`ProxiedCluster::form`], but with these settings.
-    pub(super) async fn form_with(options: ProxiedClusterOptions) -> Self {
+    /// Like [`ProxiedCluster::form`], but UDP can be disabled.
+    pub(super) async fn form_with(udp: bool) -> Self {
         let ca = TestCa::new("cluster");
         let mut cluster = Self {
             tls_contexts: (0..SIZE).map(|index| issue(&ca, &name(index))).collect(),
             ca,
             nodes: Vec::new(),
             proxies: Vec::new(),
-            options,
+            udp,
         };
         for _ in 0..SIZE {
             cluster.proxies.push(CapturingProxy::open().await);
@@ -117,17 +102,12 @@ impl ProxiedCluster {
 
     async fn start(&self, index: usize) -> Node {
         let proxy = &self.proxies[index];
-        let params = SwimConfig {
-            sync_interval: self.options.sync_interval,
-            ..patient_membership()
-        };
         let builder = builder(index)
             .bind(proxy.node_addr.to_string())
             .advertise(proxy.addr.to_string())
             .contact_point(self.proxies[0].addr)
             .trust(self.tls_contexts[index].clone())
-            .udp(self.options.udp)
-            .membership(params);
+            .udp(self.udp);
         builder.start().await.unwrap()
     }
 
@@ -153,12 +133,6 @@ impl ProxiedCluster {
     /// Such a probe loses its ping, and gets an ack over TCP seconds later. The member then
     /// counts as unreachable by UDP until it acks a later probe by datagram.
     pub(super) async fn settle(&self) {
-        // If the restart has lost the pings of an address validation, its probe is yet to come.
-        for node in &self.nodes {
-            let is_validated = || node.members()[1..].iter().all(Member::is_validated);
-            let describe = || format!("{:?}", node.members());
-            wait_until("all addresses are validated", is_validated, describe).await;
-        }
         let probes = |node| {
             AdminHandle::new(node)
                 .stats()
@@ -196,7 +170,6 @@ impl ProxiedCluster {
         stats.malformed
             + stats.other_mode
             + stats.other_cluster
-            + stats.unknown_key
             + stats.bad_tag
             + stats.other_recipient
             + stats.unknown_sender

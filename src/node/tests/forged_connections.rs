@@ -20,7 +20,7 @@ use crate::DEFAULT_CLUSTER;
 use phalanx_gossip::member::{ClusterOrigin, IdentityDigest, ProtocolRange};
 use phalanx_gossip::swim::Member;
 use phalanx_gossip::wire::frame::{
-    DigestEntry, Frame, Reply, Request, SyncPageEntry, WireAccusationKind, WireKey, WireKeyring,
+    DigestEntry, Frame, Reply, Request, SyncPageEntry, WireAccusationKind,
 };
 use phalanx_gossip::wire::hello::{Hello, IdentityClaims, JoinId, LinkPurpose, SignedIdentity};
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -131,12 +131,6 @@ impl FrameForger {
         let member = forger.pick();
         let identity = self.signed_identity(&member);
         let join = JoinId(forger.rng.random());
-        let ring = || WireKeyring {
-            keys: vec![WireKey {
-                epoch: 9,
-                secret: [9; 32],
-            }],
-        };
         let entries = || {
             vec![SyncPageEntry {
                 record: member.encoded().to_vec(),
@@ -178,11 +172,10 @@ impl FrameForger {
             answer(Reply::Identities(vec![identity.clone()])),
             Frame::JoinAccept {
                 join,
-                ring: ring(),
                 token: None,
                 origin: ClusterOrigin([1; 16]),
             },
-            Frame::JoinDone { join, ring: ring() },
+            Frame::JoinDone { join },
             Frame::JoinRefused {
                 join,
                 code: RefusalCode::MemberIdInUse,
@@ -194,7 +187,6 @@ impl FrameForger {
                 join,
                 generation: 1 << 50,
             },
-            Frame::Keys(ring()),
             page.clone(),
             ask(Request::Ping),
             answer(Reply::Ack { view }),
@@ -204,10 +196,8 @@ impl FrameForger {
                 after_ms: 0,
             },
             answer(Reply::Same),
-            answer(Reply::Keyring(ring())),
             answer(Reply::Members(entries())),
             ask(Request::Sync {
-                key_ids: vec![1],
                 view,
                 origin: ClusterOrigin([1; 16]),
             }),
@@ -232,7 +222,7 @@ impl FrameForger {
     }
 
     /// Returns the best signed identity that the injector can make, with its own certificate and
-    /// its own gossip key.
+    /// its own key pair.
     fn signed_identity(&self, member: &Member) -> SignedIdentity {
         let claims = IdentityClaims {
             cluster: DEFAULT_CLUSTER.to_owned(),
@@ -272,7 +262,6 @@ impl FrameForger {
             id: member.id().clone(),
             generation: member.record().generation.next(),
             identity: Some(identity.hash()),
-            key_ids: Vec::new(),
             nonce: [7; 32],
             echo: None,
             purpose,

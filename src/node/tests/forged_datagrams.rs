@@ -1,27 +1,24 @@
 //! [`DatagramForger`]: makes the datagrams of an attacker who captures the whole cluster but has
 //! none of its keys.
 
-use std::time::Duration;
-
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;
 
 use crate::DEFAULT_CLUSTER;
 use phalanx_gossip::member::{Incarnation, Lifecycle, MemberId, MetadataDigest, MetadataVersion};
 use phalanx_gossip::swim::Member;
-use phalanx_gossip::wire::datagram::{DatagramHeader, DatagramScope, KeyId, encode_header, parse};
+use phalanx_gossip::wire::datagram::{DatagramHeader, encode_header, parse};
 use phalanx_gossip::wire::hash::cluster_hash;
 use phalanx_gossip::wire::message::{GossipMessage, encode_message};
 use phalanx_gossip::wire::update::{
     AccusationKind, AccusationRef, SIGNATURE_LEN, encode_accusation, encode_record,
 };
-use phalanx_protocol::crypto::{GossipKeyPair, Keyring, RngSeed, SecretGenerator};
-use phalanx_time::Timestamp;
+use phalanx_protocol::crypto::GossipKeyPair;
 
 /// The kinds of forged datagrams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum DatagramForgery {
-    /// Every kind of message, with the cluster's key id and a random tag.
+    /// Every kind of message, with a random tag.
     BadTag,
     /// A captured datagram with additional bytes at its end.
     Extended,
@@ -33,16 +30,14 @@ pub(super) enum DatagramForgery {
     Random,
     /// An unchanged captured datagram. Some are from previous generations.
     Replayed,
-    /// Every kind of message, with a correct tag of another cluster's key.
+    /// Every kind of message, with a tag that is valid under the attacker's own key.
     ForeignKey,
-    /// The same, but with the id of this cluster's key.
-    ForeignKeyWithOurId,
     /// A captured datagram without its last bytes.
     Truncated,
 }
 
 impl DatagramForgery {
-    pub(super) const ALL: [Self; 9] = [
+    pub(super) const ALL: [Self; 8] = [
         Self::BadTag,
         Self::Extended,
         Self::Flipped,
@@ -50,7 +45,6 @@ impl DatagramForgery {
         Self::Random,
         Self::Replayed,
         Self::ForeignKey,
-        Self::ForeignKeyWithOurId,
         Self::Truncated,
     ];
 }
@@ -62,42 +56,29 @@ pub(super) struct DatagramForger {
     captured: Vec<Vec<u8>>,
     /// All members, as in gossip.
     members: Vec<Member>,
-    /// The id of the key with which the cluster tags datagrams.
-    key: KeyId,
-    /// The key of another cluster.
-    foreign_keys: Keyring,
 }
 
 impl DatagramForger {
     pub(super) fn new(seed: u64, captured: Vec<Vec<u8>>, members: Vec<Member>) -> Self {
         let last = parse(captured.last().expect("something was heard")).unwrap();
-        let DatagramScope::Tagged { key, .. } = last.header.scope else {
-            panic!("the cluster runs TLS");
-        };
-        let own = SecretGenerator::new(RngSeed::new([0x5e; 32])).gossip_key();
+        assert!(last.header.is_tagged, "the cluster runs TLS");
         Self {
             rng: Pcg64::seed_from_u64(seed),
             captured,
             members,
-            key,
-            foreign_keys: Keyring::new(Timestamp::ZERO, own, Duration::from_secs(30)),
         }
     }
 
     /// Returns a forged datagram for this member.
     pub(super) fn forge(&mut self, forgery: DatagramForgery, to: &MemberId) -> Vec<u8> {
         match forgery {
-            DatagramForgery::Plain => {
-                let cluster = DatagramScope::Plain(cluster_hash(DEFAULT_CLUSTER));
-                self.encode(cluster, to)
-            }
+            DatagramForgery::Plain => self.encode(false, to),
             DatagramForgery::BadTag => {
-                let mut datagram = self.encode(tagged(self.key), to);
+                let mut datagram = self.encode(true, to);
                 datagram.extend(self.rng.random::<[u8; 16]>());
                 datagram
             }
-            DatagramForgery::ForeignKey => self.encode_tagged(self.foreign_keys.active(), to),
-            DatagramForgery::ForeignKeyWithOurId => self.encode_tagged(self.key, to),
+            DatagramForgery::ForeignKey => self.encode_tagged(to),
             DatagramForgery::Random => {
                 let len = self.rng.random_range(0..1_400);
                 (0..len).map(|_| self.rng.random()).collect()
@@ -122,19 +103,20 @@ impl DatagramForger {
         datagram
     }
 
-    fn encode_tagged(&mut self, key: KeyId, to: &MemberId) -> Vec<u8> {
-        let mut datagram = self.encode(tagged(key), to);
+    fn encode_tagged(&mut self, to: &MemberId) -> Vec<u8> {
+        let mut datagram = self.encode(true, to);
         let [own, other] = [1, 2].map(|seed| GossipKeyPair::from_seed(&[seed; 32]));
         let pair = own.agree(&other.agreement()).expect("both are sound");
-        datagram.extend(self.foreign_keys.tag(&pair, &datagram));
+        datagram.extend(pair.tag(&datagram));
         datagram
     }
 
     /// Returns a header in the name of some member, and a body.
-    fn encode(&mut self, scope: DatagramScope, to: &MemberId) -> Vec<u8> {
+    fn encode(&mut self, is_tagged: bool, to: &MemberId) -> Vec<u8> {
         let sender = self.pick();
         let header = DatagramHeader {
-            scope,
+            cluster: cluster_hash(DEFAULT_CLUSTER),
+            is_tagged,
             sender: sender.id().as_str(),
             generation: sender.record().generation,
             recipient: to.as_str(),
@@ -157,15 +139,10 @@ impl DatagramForger {
                 probe,
                 generation,
                 view,
-                mac: None,
             },
             GossipMessage::Gossip,
             GossipMessage::Nack { probe, generation },
-            GossipMessage::Ping {
-                probe,
-                view,
-                origin: None,
-            },
+            GossipMessage::Ping { probe, view },
             GossipMessage::PingReq {
                 probe,
                 target,
@@ -210,10 +187,6 @@ impl DatagramForger {
     pub(super) fn pick(&mut self) -> Member {
         self.members[self.rng.random_range(0..self.members.len())].clone()
     }
-}
-
-const fn tagged(key: KeyId) -> DatagramScope {
-    DatagramScope::Tagged { key, newest: key }
 }
 
 fn accuse(member: &Member, kind: AccusationKind) -> Vec<u8> {

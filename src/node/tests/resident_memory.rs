@@ -1,7 +1,7 @@
-//! One foreign certificate attacks a node with many ids, and with all message connections of each
-//! id. The victim runs in a process of its own, so that its resident memory can be measured.
+//! A member fills every message connection that it may open to a node. The victim runs in its own
+//! process so that its resident memory can be measured.
 //!
-//! Each id is a real node. It authenticates the connections, and the test then writes the frames.
+//! The attacker is a real node. It authenticates the connections, and the test writes the frames.
 
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
@@ -29,11 +29,8 @@ use phalanx_protocol::membership::MESSAGE_LINKS_MAX;
 use phalanx_test_support::{TestCa, TestCertificate};
 use phalanx_trust::TlsContext;
 
-const IDS: usize = 12;
-/// The limit of `docs/SECURITY.md`, in bytes.
+/// The memory limit for all of the attacker's connections, each with an 8 MiB request window.
 const GROWTH_MAX: u64 = 100_000_000;
-/// The budget grants five of the largest requests. Each lacks its last byte.
-const GRANTED_LEN: u64 = 5 * ((4 << 20) - 1);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A test that finds these variables is the victim.
 const CHAIN_VARIABLE: &str = "PHALANX_VICTIM_CHAIN";
@@ -85,30 +82,21 @@ async fn run_attack(frames_for: fn(&SessionSettings) -> AttackFrames) {
     query_usage(&honest).await;
     let at_start = victim.memory("VmRSS:");
 
-    let stolen = issue(&ca, "attacker");
-    let mut attackers = Vec::new();
-    for number in 0..IDS {
-        let id = format!("sybil-{number}");
-        attackers.push(join(&id, stolen.clone()).await.unwrap());
-    }
+    let attacker = join("attacker", issue(&ca, "attacker")).await.unwrap();
     let with_members = victim.memory("VmRSS:");
-    let mut connections = Vec::new();
-    for attacker in &attackers {
-        connections.extend(open_connections(attacker).await);
-    }
+    let connections = open_connections(&attacker).await;
     let with_connections = victim.memory("VmRSS:");
 
     let count = connections.len() as u64;
     let mut expected = VictimUsage {
         connections: count + 1,
-        bytes_in: GRANTED_LEN,
         ..VictimUsage::default()
     };
     let mut writers = JoinSet::new();
     for (io, limits) in connections {
         let frames = frames_for(&limits);
-        // The victim may stop reading before the second of the largest requests.
-        expected.calls += frames.calls_before_payload;
+        expected.calls += frames.calls;
+        expected.bytes_in += frames.pieces.iter().map(Bytes::len).sum::<usize>() as u64;
         expected.streams += frames.streams;
         writers.spawn(frames.write(io));
     }
@@ -272,7 +260,7 @@ async fn open_connections(attacker: &Node) -> Vec<(BoxedStream, SessionSettings)
     let mut connections = Vec::new();
     let opened = timeout(TEST_TIMEOUT, async {
         while connections.len() < MESSAGE_LINKS_MAX {
-            // A dial fails until the nodes have validated each other, so it is repeated.
+            // Dials fail until the attacker has joined, so keep retrying.
             let dial = attacker.run_on_driver(|core, now| core.connect(now, &victim_id()));
             let _ = dial.await;
             if let Ok(Some(opened)) = timeout(POLL_INTERVAL, authenticated.recv()).await {
@@ -324,9 +312,7 @@ async fn read_frame(reader: &mut (impl AsyncRead + Unpin)) -> SessionFrame {
 struct AttackFrames {
     pieces: Vec<Bytes>,
     last_id: u64,
-    /// The number of requests that begin before the first long payload.
-    calls_before_payload: u64,
-    has_payload: bool,
+    calls: u64,
     streams: u64,
 }
 
@@ -349,12 +335,12 @@ impl AttackFrames {
             wire_len: len,
         };
         self.last_id += 2;
-        self.calls_before_payload += u64::from(!self.has_payload);
+        self.calls += 1;
         self.push(self.last_id, &SessionFrame::Request(head, "x".into()));
         self.last_id
     }
 
-    /// Continues an announced request without waiting for `Continue`.
+    /// Continues an announced request but never completes it.
     fn send_all_but_last_byte(&mut self, id: u64, len: u32) {
         let segment = Bytes::from(vec![7; SEGMENT_LEN_MAX]);
         let end = len as usize - 1;
@@ -362,7 +348,6 @@ impl AttackFrames {
             let segment = segment.slice(..SEGMENT_LEN_MAX.min(end - start));
             self.push(id, &SessionFrame::RequestMore(segment));
         }
-        self.has_payload = true;
     }
 
     fn open_stream(&mut self) {

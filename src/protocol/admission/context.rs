@@ -47,7 +47,7 @@ impl AdmissionContext<'_> {
         self.actions.push_back(AdmissionAction::Send(link, frame));
     }
 
-    /// Sends a frame that may contain keys or a part of the view.
+    /// Sends a frame that only an authenticated peer may see.
     pub(super) fn send_secret(&mut self, link: AuthenticatedLink, frame: Frame) {
         self.actions
             .push_back(AdmissionAction::Send(link.id(), frame));

@@ -78,7 +78,7 @@ impl VerifiedIdentity {
         &self.claims
     }
 
-    /// Returns SHA-256 of the public key in its certificate. Member ids are reserved for this key.
+    /// Returns SHA-256 of the public key in its certificate. A live member's id is bound to it.
     #[must_use]
     pub const fn key(&self) -> &[u8; 32] {
         &self.key
@@ -235,6 +235,10 @@ impl IdentityCache {
         let digest = signed.hash().digest();
         let claims = IdentityClaims::decode(&signed.claims).ok();
         let verified = outcome.and_then(|proof| VerifiedIdentity::new(signed, &proof));
+        if verified.is_err() {
+            // The latest verdict counts, so an earlier success must not outlive it.
+            self.forget(&digest);
+        }
         let verified = verified.map(|verified| match &self.interner {
             Some(interner) => interner.intern(verified),
             None => Arc::new(verified),

@@ -24,26 +24,24 @@ pub struct AdmissionOptions {
     pub tls: bool,
     /// The timeout for the handshake on an open connection, and for each step of a join after that.
     pub handshake_timeout: Duration,
-    /// The addresses at which this node dials back joiners.
+    /// Whether this node dials joiners back.
     pub dial_back: DialBackPolicy,
     /// The join token, if there is one. Both ends of a join must prove that they know it.
     pub token: Option<JoinToken>,
 }
 
-/// The policy for the address at which a contact point dials back a joiner.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+/// Whether a contact point connects back to a joining node to check its advertised address.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum DialBackPolicy {
-    /// The advertised address.
+    /// Dial the advertised address, whichever host it names, and refuse a node that doesn't answer
+    /// there.
+    #[default]
     Any,
-    /// No dial-back. A joiner need not be reachable at its advertised address, and without TLS a
-    /// node can impersonate another one.
+    /// Admit the node without checking its address. This is meant for service meshes, where a node
+    /// may not be reachable until it is ready.
     Off,
-    /// The advertised address, but only if its host is the one from which the joiner's connection
-    /// comes. An address of the other IP version is dialed after the joiner has answered at that
-    /// host.
-    SameHost,
 }
 
 /// The identity of a node in one generation.

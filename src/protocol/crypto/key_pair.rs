@@ -14,7 +14,7 @@ use aws_lc_rs::digest::{Context, SHA256};
 use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 use zeroize::Zeroizing;
 
-use super::pair_key::PairwiseSecret;
+use super::mac::PairwiseSecret;
 use phalanx_gossip::wire::update::SIGNATURE_LEN;
 
 /// A key pair for signatures, and one for key agreement. Clones share the private keys, so cloning
@@ -35,7 +35,7 @@ impl GossipKeyPair {
         let pair =
             Ed25519KeyPair::from_seed_unchecked(seed).expect("any 32 bytes are an Ed25519 key");
         let public = pair.public_key().as_ref();
-        let agreement_key = hash(b"Phalanx agreement key v1", &[seed]);
+        let agreement_key = agreement_seed(seed);
         let agreement_key = PrivateKey::from_private_key(&X25519, &*agreement_key)
             .expect("any 32 bytes are an X25519 key");
         let agreement = agreement_key
@@ -72,14 +72,8 @@ impl GossipKeyPair {
     #[must_use]
     pub fn agree(&self, theirs: &[u8; 32]) -> Option<PairwiseSecret> {
         let peer = agreement::UnparsedPublicKey::new(&X25519, theirs);
-        let (low, high) = if self.agreement < *theirs {
-            (&self.agreement, theirs)
-        } else {
-            (theirs, &self.agreement)
-        };
-        let derive = |shared: &[u8]| Ok(hash(b"Phalanx pair v1", &[shared, low, high]));
-        let secret = agreement::agree(&self.agreement_key, peer, (), derive).ok()?;
-        Some(PairwiseSecret::new(secret))
+        let derive = |shared: &[u8]| Ok(PairwiseSecret::derive(shared, [&self.agreement, theirs]));
+        agreement::agree(&self.agreement_key, peer, (), derive).ok()
     }
 
     /// Signs a statement.
@@ -99,11 +93,11 @@ impl fmt::Debug for GossipKeyPair {
     }
 }
 
-/// Returns SHA-256 over a label and parts of fixed lengths.
-fn hash(label: &[u8], parts: &[&[u8]]) -> Zeroizing<[u8; 32]> {
+/// Derives the private X25519 key from the Ed25519 seed.
+fn agreement_seed(seed: &[u8; 32]) -> Zeroizing<[u8; 32]> {
     let mut context = Context::new(&SHA256);
-    context.update(label);
-    parts.iter().for_each(|part| context.update(part));
+    context.update(b"Phalanx agreement key v1");
+    context.update(seed);
     let hash = context.finish();
     Zeroizing::new(hash.as_ref().try_into().expect("SHA-256 has 32 bytes"))
 }

@@ -1,22 +1,19 @@
 //! Test vectors for other implementations of the protocol. `docs/reference/protocol.md` has them.
 
-use std::time::Duration;
-
 use aws_lc_rs::agreement::{PrivateKey, X25519};
 
-use super::{GossipKey, GossipKeyPair, Keyring, verify};
+use super::{GossipKeyPair, verify};
 use phalanx_gossip::member::{
     Generation, Incarnation, Lifecycle, MemberId, MemberRecord, MetadataVersion, ProtocolRange,
     Role,
 };
-use phalanx_gossip::wire::datagram::{DatagramHeader, DatagramScope, encode_header, parse};
-use phalanx_gossip::wire::frame::{Frame, WireKey};
-use phalanx_gossip::wire::hash::sha256;
+use phalanx_gossip::wire::datagram::{DatagramHeader, encode_header, parse};
+use phalanx_gossip::wire::frame::Frame;
+use phalanx_gossip::wire::hash::{cluster_hash, sha256};
 use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity};
 use phalanx_gossip::wire::message::{GossipMessage, encode_message};
 use phalanx_gossip::wire::update::{encode_record, record_body, record_statement};
 use phalanx_test_support::assert_doc_table;
-use phalanx_time::Timestamp;
 
 const CLUSTER: &str = "zeebe-cluster";
 const GENERATION: Generation = Generation::new(1_700_000_000_000);
@@ -88,30 +85,20 @@ fn protocol_docs_show_current_crypto_test_vectors() {
     assert!(verify(&one.public(), &statement, &signature));
     let update = encode_record(&record, &signature);
 
-    let epoch = 1;
-    let secret = [3; 32];
-    let key = GossipKey::from(&WireKey { epoch, secret });
-    let ring = Keyring::new(Timestamp::ZERO, key, Duration::ZERO);
     let header = DatagramHeader {
-        scope: DatagramScope::Tagged {
-            key: ring.active(),
-            newest: ring.newest(),
-        },
+        cluster: cluster_hash(CLUSTER),
+        is_tagged: true,
         sender: "1",
         generation: GENERATION,
         recipient: "2",
         sequence: 1,
     };
-    let ping = GossipMessage::Ping {
-        probe: 7,
-        view: 9,
-        origin: None,
-    };
+    let ping = GossipMessage::Ping { probe: 7, view: 9 };
     let mut datagram = Vec::new();
     encode_header(&header, &mut datagram);
     encode_message(&ping, &mut datagram);
     datagram.extend(&update);
-    datagram.extend(ring.tag(&pair, &datagram));
+    datagram.extend(pair.tag(&datagram));
     assert!(parse(&datagram).is_ok());
 
     let rows = [

@@ -91,9 +91,8 @@ pub enum MembershipOutput {
         /// The whole datagram, ready for the socket.
         payload: Vec<u8>,
     },
-    /// An event that the application need not know. It is about a flapping member, or
-    /// [`Event::JoinRefused`] or [`Event::MetadataChanged`] reports the same. You can log it for
-    /// developers.
+    /// An event that the application need not know. [`Event::JoinRefused`] or
+    /// [`Event::MetadataChanged`] reports the same thing, so it is only useful for debug logs.
     SuppressedEvent(Event),
     /// Verify a signed identity, and pass the result to [`super::Membership::handle_verified`].
     VerifyIdentity {
@@ -138,10 +137,8 @@ pub enum MembershipTimer {
     Healing,
     /// The deadline for acks of a leave.
     Leave,
-    /// A sync or a request without progress, a gossip key, or a quorum probe.
+    /// A sync or a request without progress or a quorum probe.
     Links,
-    /// The next check whether a flapping member is stable again or dead.
-    Flapping,
     /// Failure detection, gossip or a tombstone.
     Swim(phalanx_gossip::swim::SwimTimer),
     /// A certificate that expires or must be verified again.

@@ -468,7 +468,7 @@ impl Network {
     ) -> Option<Result<(), DatagramError>> {
         self.world.checker.sender = self.world.hosts.node_at(from);
         let result = self.command(node, |membership, now| {
-            membership.handle_datagram(now, from, payload)
+            membership.handle_datagram(now, payload)
         });
         self.world.checker.sender = None;
         result

@@ -280,7 +280,7 @@ impl SimWorld {
         if let Some(process) = self.hosts.process_mut(node) {
             let view = process.membership.swim().view().hash();
             // The state machine counts what it refuses.
-            let result = process.membership.handle_datagram(now, from, payload);
+            let result = process.membership.handle_datagram(now, payload);
             let (checker, mut context) = self.checker_context();
             checker.check_received(&mut context, node, payload.len(), view, result);
         }

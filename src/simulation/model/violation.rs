@@ -58,7 +58,6 @@ invariants! {
     /// A node declares a suspect dead only after it has pinged the suspect three times, one probe
     /// timeout apart. One ping is enough if it had more than eight suspects. The suspicion has
     /// lasted between its floor and its ceiling, or the suspect's host has refused a connection.
-    /// The pings may be missing while the suspect's address is not validated.
     DeathsFollowFinalCheck = "S8" deaths_follow_final_check,
     /// The score of local health stays within its bounds. It multiplies the time between probes by
     /// the score plus one. The probes after a probe burst are out of order and do not count.

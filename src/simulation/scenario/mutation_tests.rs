@@ -19,7 +19,7 @@ use super::spec::certificate::CertificateSpec;
 use super::{DurationSpec, LoadedScenario, ScenarioCase, ScenarioCost, SimRunner, run};
 use crate::tests::fault_injection::{
     FaultHook, claim_first_cluster_origin, disable_redial, drop_acks, drop_death_events,
-    drop_gossip_updates, drop_key_frames, drop_metadata_requests, drop_ping_reqs, drop_tcp_probes,
+    drop_gossip_updates, drop_metadata_requests, drop_ping_reqs, drop_tcp_probes,
     forge_acks_for_dead, forward_garbage, hide_accusations, isolate_restarted_nodes,
     leave_silently, refuse_port_checks, report_left_as_dead, send_tenfold,
 };
@@ -107,14 +107,11 @@ const MUTATIONS: &[(InjectedBug, &[&str])] = {
                 "slowness/half-of-the-nodes-slow",
                 "slowness/lifeguard-interval",
                 "slowness/lifeguard-threshold",
+                "slowness/pause-behind-relays",
                 "slowness/pause-one-long",
                 "slowness/pause-quarter",
                 "slowness/pause-while-suspected",
             ],
-        ),
-        (
-            Io(&[Output(drop_key_frames)]),
-            &["rotation/gossip-key", "rotation/gossip-keys-of-two-halves"],
         ),
         (
             Io(&[Output(drop_gossip_updates)]),
@@ -161,7 +158,11 @@ const MUTATIONS: &[(InjectedBug, &[&str])] = {
         ),
         (
             Io(&[Output(drop_death_events)]),
-            &["links/no-datagrams-at-all", "partitions/partition-halves"],
+            &[
+                "links/no-datagrams-at-all",
+                "outages/site-with-shared-certificate-lost",
+                "partitions/partition-halves",
+            ],
         ),
         (
             Io(&[Output(report_left_as_dead)]),
@@ -184,6 +185,8 @@ const MUTATIONS: &[(InjectedBug, &[&str])] = {
                 "links/reorder-duplicate-storm",
                 "outages/members-leave-during-a-freeze",
                 "partitions/restart-during-partition",
+                "rotation/restart-with-new-key",
+                "rotation/restart-with-new-key-unnoticed",
             ],
         ),
         (
@@ -433,12 +436,16 @@ directories! {
     basic_scenarios_detect_mutations: "basics", Quick;
     chaos_scenarios_detect_mutations: "chaos", Quick;
     clock_scenarios_detect_mutations: "clocks", Quick;
+    #[ignore = "takes seconds without --release"]
     attack_scenarios_detect_mutations: "attacks", Quick;
+    #[ignore = "takes seconds without --release"]
     link_scenarios_detect_mutations: "links", Quick;
     partition_scenarios_detect_mutations: "partitions", Quick;
     outage_scenarios_detect_mutations: "outages", Quick;
     quorum_scenarios_detect_mutations: "quorum", Quick;
+    #[ignore = "takes seconds without --release"]
     rotation_scenarios_detect_mutations: "rotation", Quick;
+    #[ignore = "takes seconds without --release"]
     slowness_scenarios_detect_mutations: "slowness", Quick;
     #[ignore = "takes minutes without --release"]
     large_basic_scenarios_detect_mutations: "basics", Large;

@@ -155,7 +155,7 @@ fn degrade_health_near_end(
         return Some(MembershipOutput::Wait(None));
     }
     let late = wakeup.at + Duration::from_secs(1);
-    let noise = core.handle_datagram(late, ([192, 0, 2, 1], 9).into(), b"noise");
+    let noise = core.handle_datagram(late, b"noise");
     assert!(noise.is_err());
     None
 }

@@ -36,7 +36,7 @@ struct Site {
     has_tls: bool,
 }
 
-/// Runs a test with and without TLS, because the dial-back of a plaintext node is stricter.
+/// Runs a test with and without TLS.
 fn for_each_site(test: impl AsyncFn(Site) -> TestResult<()>) {
     for has_tls in [true, false] {
         println!("TLS: {has_tls}");
@@ -318,13 +318,8 @@ fn virtual_ip_of_other_network_gives_way() {
 
 #[test]
 fn forwarded_address_ignores_wrong_dns_answers() {
-    // The contact point of a plaintext node refuses a forwarded address by default.
     for has_hairpin in [true, false] {
-        for_each_seed(seeds(1..=10), async |network| {
-            let site = Site {
-                network,
-                has_tls: true,
-            };
+        for_each_site(async |site| {
             let one = site.start("n1", None, &[]).await?;
             let forward = |outer| {
                 site.network.forward(ip(outer), "n2", has_hairpin);
@@ -339,4 +334,21 @@ fn forwarded_address_ignores_wrong_dns_answers() {
             wait_until_whole(&nodes, forward("10.200.0.2")).await
         });
     }
+}
+
+/// As with published container ports, connections never come from the advertised addresses.
+#[test]
+fn members_behind_published_ports_form_cluster() {
+    let published = ["10.200.0.1", "10.200.0.2"];
+    for_each_site(async |site| {
+        for (id, outer) in NAMES.into_iter().zip(published) {
+            site.network.forward(ip(outer), id, true);
+        }
+        let one = site.start("n1", Some(published[0]), &published).await?;
+        let two = site.start("n2", Some(published[1]), &published).await?;
+        let nodes = [one, two];
+        wait_until_whole(&nodes, published).await?;
+        assert_stays_whole(&nodes, published, secs(20)).await;
+        Ok(())
+    });
 }

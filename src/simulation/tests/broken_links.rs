@@ -2,7 +2,12 @@
 
 use std::path::Path;
 
+use tokio::time::{sleep, timeout};
+
+use super::secs;
 use crate::scenario::{LoadedScenario, SimRunner, run};
+use crate::{FaultEffect, for_each_seed};
+use phalanx_node::Node;
 use phalanx_test_support::{repository, seeds};
 
 /// Runs a scenario with each seed. `steps` has everything but the name and the description.
@@ -92,7 +97,7 @@ fn broken_link_between_three_sites_kills_nobody() {
     }
 }
 
-/// The node cannot validate the addresses of the other site, and most relays are in its own.
+/// The restarted node never reaches the other site directly, and most relays are in its own.
 #[test]
 fn restart_behind_broken_link_kills_nobody() {
     let scenario = "
@@ -137,4 +142,49 @@ expect: {always: [{never: {who: all, as: dead}}]}
     // These seeds fail if such a relay replaces a responder in the final check. About one in 100
     // others fails anyway, because only one member still has a path to both sides.
     assert_passes(scenario, seeds([24, 44, 67, 141, 172]));
+}
+
+/// A network policy lets a newcomer reach one of the members only after 12 s. The dials that failed
+/// until then must not delay later ones.
+#[test]
+fn requests_succeed_once_link_to_newcomer_opens() {
+    for effect in [FaultEffect::Reject, FaultEffect::Cut] {
+        for_each_seed(seeds(1..=10), async |network| {
+            let start = async |id: u32| {
+                let mut config = network.node(id).config()?;
+                config.contact_points.truncate(3);
+                let node = Node::start(config).await?;
+                node.messenger().handle("ping", async |_| ()).forever();
+                Ok::<_, Box<dyn std::error::Error + Send + Sync>>(node)
+            };
+            let _contacts = [start(1).await?, start(2).await?, start(3).await?];
+            let member = start(4).await?;
+            member.wait_until(|live| live.len() == 4).await?;
+            drop(network.node(5));
+            let rules =
+                [(4, 5), (5, 4)].map(|(from, to)| network.add_link_rule(from, to, None, effect));
+            let newcomer = start(5).await?;
+            let pairs = [(&member, "5".parse()?), (&newcomer, "4".parse()?)];
+            let opens_at = network.elapsed() + secs(12);
+            while network.elapsed() < opens_at {
+                for (node, to) in &pairs {
+                    let messenger = node.messenger();
+                    let reply = messenger
+                        .request_with_timeout(secs(1), to, "ping", "")
+                        .await;
+                    assert!(reply.is_err(), "{effect:?}");
+                }
+                sleep(secs(1) / 2).await;
+            }
+            for rule in rules {
+                network.remove_rule(rule);
+            }
+            // These are the bounds of the `RequestSucceedsSoonAfterFault` guarantee.
+            sleep(secs(5)).await;
+            for (node, to) in &pairs {
+                timeout(secs(2), node.messenger().request(to, "ping", "")).await??;
+            }
+            Ok(())
+        });
+    }
 }

@@ -445,10 +445,7 @@ fn invalid_replay_fails_seed() {
         ("- {at: 2s, crash: n9, for: 1s}", "n9 has no nodes"),
         ("- {at: 2s, crash: n1}", "a fault never ends"),
         ("- {at: 99s, crash: n1, for: 1s}", "move the fault at 99s"),
-        (
-            "- {at: 2s, rotate_keys: n1}",
-            "a testbed cannot do RotateKeys",
-        ),
+        ("- {at: 2s, reset: n1}", "a testbed cannot do Reset"),
     ] {
         let text = failure_of(async |network| {
             network.chaos(2).replay(faults).run(|_, _| idle()).await?;

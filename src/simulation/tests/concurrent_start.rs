@@ -1,15 +1,13 @@
 //! Nodes that start together on one host, each with all of them as contact points.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use super::*;
-use crate::{PacketKind, TlsFlights};
+use crate::TlsFlights;
 
 const NODES: u16 = 20;
 
-/// Each node is at first a cluster of its own, with its own gossip key. There are more of these
-/// keys than a node can keep.
+/// Each node starts as a cluster of its own, so all of them have to merge.
 #[test]
 fn concurrent_start_has_bounded_traffic_without_refusals() {
     let mut network = Network::new(options(LinkConfig::LAN), 1);
@@ -31,21 +29,18 @@ fn concurrent_start_has_bounded_traffic_without_refusals() {
 
     let flights = TlsFlights::of(network.world.hosts[network.nodes()[0]].trust());
     let mut handshakes = 0;
-    let mut sent = BTreeMap::<PacketKind, u32>::new();
     for entry in network.transcript().entries() {
         match entry {
             TranscriptEntry::Refusal(refusal) => panic!("{refusal:?}"),
             TranscriptEntry::Sent(packet) => {
-                *sent.entry(packet.kind).or_default() += 1;
                 handshakes += u32::from(packet.len == flights.client_hello);
             }
             _ => {}
         }
     }
     let each = |count| count / u32::from(NODES);
-    // A contact point is dialed unless this node has already validated the member at that address.
+    // A contact point is dialed unless this node already knows the member at that address.
     assert!(each(handshakes) <= 32, "{handshakes} handshakes");
-    assert!(each(sent[&PacketKind::Keys]) <= 50, "{sent:?}");
 }
 
 #[test]

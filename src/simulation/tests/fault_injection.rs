@@ -20,7 +20,7 @@ use crate::model::nodes::NodeId;
 use crate::model::traffic::PacketKind;
 use phalanx_gossip::member::Lifecycle;
 use phalanx_gossip::swim::PortState;
-use phalanx_gossip::wire::datagram::{self, Datagram, DatagramHeader, DatagramScope};
+use phalanx_gossip::wire::datagram::{self, Datagram, DatagramHeader};
 use phalanx_gossip::wire::frame::{Frame, Reply, Request};
 use phalanx_gossip::wire::hello::Hello;
 use phalanx_gossip::wire::message::{GossipBody, GossipMessage, encode_message};
@@ -199,7 +199,6 @@ fn forged_ack(world: &SimWorld, node: NodeId, ping: &[u8]) -> Option<Vec<u8>> {
         probe,
         generation: header.generation,
         view: prober.swim().view().hash(),
-        mac: None,
     };
     encode_message(&message, &mut ack);
     Some(ack)
@@ -286,7 +285,7 @@ pub(crate) fn accuses_recipient(payload: &[u8]) -> bool {
 }
 
 /// Returns whether a body accuses this member, or any member if there is `None`.
-pub(crate) fn accuses(body: &[u8], member: Option<&str>) -> bool {
+fn accuses(body: &[u8], member: Option<&str>) -> bool {
     GossipBody::decode(body)
         .ok()
         .map(|body| body.updates())
@@ -318,26 +317,6 @@ pub(crate) fn change_metadata_forever(
     None
 }
 
-/// Sends gossip keys only to joining nodes.
-pub(crate) fn drop_key_frames(
-    _: &mut SimWorld,
-    _: NodeId,
-    output: MembershipOutput,
-) -> Option<MembershipOutput> {
-    (!matches!(
-        output,
-        MembershipOutput::Send(
-            _,
-            Frame::Keys(_)
-                | Frame::Reply {
-                    reply: Reply::Keyring(_),
-                    ..
-                }
-        )
-    ))
-    .then_some(output)
-}
-
 /// Passes no updates on, neither by gossip nor by sync. This works only without TLS.
 pub(crate) fn drop_gossip_updates(
     _: &mut SimWorld,
@@ -364,10 +343,7 @@ pub(crate) fn drop_gossip_updates(
 /// Returns a plaintext datagram without its updates, or `None` if nothing else is in it.
 fn without_updates(payload: &[u8]) -> Option<Vec<u8>> {
     let Datagram { header, body, .. } = datagram::parse(payload).ok()?;
-    assert!(
-        matches!(header.scope, DatagramScope::Plain(_)),
-        "a plaintext node"
-    );
+    assert!(!header.is_tagged, "a plaintext node");
     let message = GossipBody::decode(body).ok()?.message;
     let mut bare = Vec::new();
     datagram::encode_header(&header, &mut bare);

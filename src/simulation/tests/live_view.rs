@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::FaultRule;
-use phalanx_gossip::member::MemberId;
 use phalanx_protocol::membership::LiveView;
 use phalanx_test_support::seeds;
 
@@ -53,8 +52,6 @@ fn joiner_with_metadata_becomes_live_within_second() {
     }
 }
 
-/// Each node decides by itself which members are flapping. Therefore the view must not depend on
-/// that.
 #[test]
 fn live_views_converge_after_repeated_partitions() {
     for seed in seeds(1..=SEEDS) {
@@ -79,11 +76,5 @@ fn live_views_converge_after_repeated_partitions() {
                 "seed {seed}: the views differ again"
             );
         }
-        let other = MemberId::new("4").unwrap();
-        let view = view(&network, nodes[0]);
-        assert!(view.get(&other).unwrap().is_flapping(), "seed {seed}");
-        network.run_for(secs(600)).unwrap();
-        let view = LiveView::new(network.membership(nodes[0]).unwrap());
-        assert!(!view.get(&other).unwrap().is_flapping(), "seed {seed}");
     }
 }

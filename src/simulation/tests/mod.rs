@@ -17,6 +17,7 @@ mod live_view;
 mod membership;
 mod metadata;
 mod network;
+mod new_key;
 mod performance;
 mod quorum;
 mod quorum_availability;

@@ -16,6 +16,8 @@ node_tests!(Simulated, [plaintext]:
     plaintext_cluster_forms_with_and_without_udp,
     set_contact_points_ignores_empty_elements,
 );
+#[cfg(target_os = "linux")]
+node_tests!(Sockets, [plaintext]: node_joins_when_dialing_from_another_address);
 node_tests!(Simulated, [tls]:
     identity_rule_binds_certificate_to_member_id,
     hostname_verification_rejects_name_mismatch,
@@ -33,6 +35,35 @@ async fn plaintext_cluster_forms_with_and_without_udp(fixture: NodeFixture) {
         two.leave(TIMEOUT).await;
         until_live(&one, 1).await;
     }
+}
+
+/// As with a published Docker port, the node is reachable at the address it advertises, but its
+/// connections come from a different one. Only Linux has more than one loopback address by default.
+#[cfg(target_os = "linux")]
+async fn node_joins_when_dialing_from_another_address(fixture: NodeFixture) {
+    let published = tokio::net::TcpListener::bind("127.0.0.2:0").await.unwrap();
+    let advertised = published.local_addr().unwrap();
+    let one = start(fixture.builder("1").udp(false)).await;
+    let two = fixture.builder("2").udp(false).advertise(advertised);
+    let port = *crate::support::free_ports(1).start();
+    let bound = format!("127.0.0.1:{port}");
+    let two = start(two.bind(&bound).contact_point(one.addr())).await;
+    tokio::spawn(async move {
+        loop {
+            let (mut outside, _) = published.accept().await.unwrap();
+            let mut inside = tokio::net::TcpStream::connect(&bound).await.unwrap();
+            tokio::spawn(
+                async move { tokio::io::copy_bidirectional(&mut outside, &mut inside).await },
+            );
+        }
+    });
+    for node in [&one, &two] {
+        until_live(node, 2).await;
+    }
+    assert_eq!(
+        one.member(two.local().id()).unwrap().record().addr,
+        advertised
+    );
 }
 
 /// With `{memberId}` in a rule, a certificate of the cluster can take only its own id.

@@ -87,17 +87,13 @@ async fn member_example_leaves_on_signal() {
 async fn node_leaves_when_runtime_shuts_down() {
     let watcher = patient_node("watcher").start().await.unwrap();
     let mut events = watcher.events();
-    let mut round = 0;
     for is_dropped_first in [true, false] {
         for runtime in [Runtime::new, current_thread] {
-            // An id can stay reserved for its previous key for twice the failure timeout.
-            round += 1;
-            let id = format!("program-{round}");
             let contact = watcher.addr();
             let (end, stop_signal) = oneshot::channel();
             let program = thread::spawn(move || {
                 let runtime = runtime().unwrap();
-                let node = patient_node(&id).contact_point(contact);
+                let node = patient_node("program").contact_point(contact);
                 let node = runtime.block_on(node.start()).unwrap();
                 runtime.block_on(stop_signal).unwrap();
                 let kept = (!is_dropped_first).then_some(node);

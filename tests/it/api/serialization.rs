@@ -16,7 +16,7 @@ fn node_config_deserializes_with_defaults() {
     let config: NodeConfig = from_value(json!({
         "id": "api-1",
         "contact_points": ["a:1", "[::1]:2"],
-        "key_rotation": "2h",
+        "trust_age_max": "2h",
         "membership": {"probe_interval": "250ms"},
         "messaging": {"request_timeout": "3s"},
         "metadata": {"zone": "b"},
@@ -31,7 +31,7 @@ fn node_config_deserializes_with_defaults() {
     .unwrap();
     assert_eq!(config.id.as_ref().unwrap().as_str(), "api-1");
     assert_eq!(config.contact_points[1].host, "::1");
-    assert_eq!(config.key_rotation, Some(Duration::from_secs(7_200)));
+    assert_eq!(config.trust_age_max, Some(Duration::from_secs(7_200)));
     let membership = SwimConfig {
         probe_interval: Duration::from_millis(250),
         ..SwimConfig::lan()
@@ -108,7 +108,6 @@ async fn members_and_events_serialize_without_secrets(fixture: NodeFixture) {
             "id": "2",
             "generation": generation,
             "addr": two.addr(),
-            "flapping": false,
             "metadata": {"raw": [255], "zone": "b"},
         })
     );

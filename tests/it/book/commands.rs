@@ -95,7 +95,6 @@ run_pages! {
     ca_replacement_howto_runs: "docs/howto/replace-the-ca.md",
     revocation_howto_runs: "docs/howto/revoke-a-certificate.md",
     rolling_restart_howto_runs: "docs/howto/rolling-restart.md",
-    gossip_key_rotation_howto_runs: "docs/howto/rotate-gossip-keys.md",
     readme_commands_run: "README.md",
     scenario_howto_runs: "docs/howto/write-a-scenario.md",
     simulation_reference_runs: "docs/reference/scenarios.md",

@@ -105,7 +105,7 @@ pub(crate) struct NodeFixture {
     /// The transport of messages.
     pub(crate) transport: Transport,
     pub(crate) membership: SwimConfig,
-    /// True if all nodes have one certificate. No memory budget limits their connections then.
+    /// Whether all nodes use the same certificate.
     pub(crate) shares_certificate: bool,
     root: TempDir,
     ca: Option<TestCa>,

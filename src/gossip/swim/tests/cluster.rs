@@ -380,7 +380,6 @@ impl SwimCluster {
                 | SwimAction::TombstoneRemoved(_)
                 | SwimAction::TombstoneExpired(_)
                 | SwimAction::NeedsGeneration { .. }
-                | SwimAction::Validated(_)
                 | SwimAction::VoterAcked { .. } => {}
             }
         }

@@ -5,7 +5,7 @@ use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Returns `me`, which has validated the members `a` to `d` and starts its first probe. Also
+/// Returns `me`, which knows the members `a` to `d` and starts its first probe. Also
 /// returns the time, the target and the nonce of this probe.
 fn start_probe(config: SwimConfig) -> (Swim, Timestamp, String, u64) {
     let names = ["a", "b", "c", "d"];
@@ -87,7 +87,6 @@ fn ack_needs_matching_sender_nonce_and_generation() {
         probe,
         generation: Generation::new(2),
         view: 0,
-        mac: None,
     };
     type MakeAck = fn(u64) -> GossipMessage<'static>;
     let table: [(AckSender, MakeAck, MemberState); 5] = [
@@ -460,11 +459,7 @@ fn private_suspicion_is_sent_through_relay() {
 fn unknown_sender_or_generation_is_ignored() {
     let mut swim = swim_with_members(SwimConfig::lan(), &[record("a", 5, 0)]);
     let bytes = body(
-        &GossipMessage::Ping {
-            probe: 1,
-            view: 0,
-            origin: None,
-        },
+        &GossipMessage::Ping { probe: 1, view: 0 },
         &[encode_record(&record("b", 1, 0), &[])],
     );
     let body = GossipBody::decode(&bytes).unwrap();
@@ -491,11 +486,7 @@ fn unknown_sender_or_generation_is_ignored() {
 #[test]
 fn member_declared_dead_is_notified_when_it_sends() {
     let death = accusation("a", (1, 0), AccusationKind::Dead, "me");
-    let ping = GossipMessage::Ping {
-        probe: 4,
-        view: 0,
-        origin: None,
-    };
+    let ping = GossipMessage::Ping { probe: 4, view: 0 };
     for message in [ping, GossipMessage::Gossip, nack(9)] {
         let mut swim =
             swim_with_members(SwimConfig::lan(), &[record("a", 1, 0), record("b", 1, 0)]);
@@ -526,11 +517,7 @@ fn ping_is_acked_despite_malformed_update() {
     let mut swim = swim_with_members(SwimConfig::lan(), &[record("a", 1, 0)]);
     let update = encode_record(&record("b", 1, 0), &[]);
     let bytes = body(
-        &GossipMessage::Ping {
-            probe: 1,
-            view: 0,
-            origin: None,
-        },
+        &GossipMessage::Ping { probe: 1, view: 0 },
         &[update, vec![0xff; 3]],
     );
     let outcome = swim.handle_body(
@@ -543,4 +530,22 @@ fn ping_is_acked_despite_malformed_update() {
     assert_eq!(state(&swim, "b"), Some(MemberState::Alive));
     assert_eq!(sends(&drain(&mut swim)).len(), 1);
     assert_eq!(swim.stats().bodies_malformed, 1);
+}
+
+#[test]
+fn member_known_only_through_gossip_is_suspected_before_death() {
+    let mut swim = swim_with_members(SwimConfig::lan(), &[record("a", 1, 0)]);
+    let gossiped = encode_record(&record("b", 1, 0), &[]);
+    receive(&mut swim, START, "a", &GossipMessage::Gossip, &[gossiped]);
+    let actions = run_until(&mut swim, START + Duration::from_secs(60));
+    let states = actions.iter().filter_map(|action| match action {
+        SwimAction::Event(Event::MemberSuspected { record, .. }) if record.id == id("b") => {
+            Some(MemberState::Suspect)
+        }
+        SwimAction::Event(Event::MemberDied { record, .. }) if record.id == id("b") => {
+            Some(MemberState::Dead)
+        }
+        _ => None,
+    });
+    assert!(states.eq([MemberState::Suspect, MemberState::Dead]));
 }

@@ -52,11 +52,7 @@ fn ack_to_accusing_ping_carries_refutation() {
         ..SwimConfig::lan()
     };
     let mut swim = swim_with_members(config, &[record("a", 1, 0)]);
-    let ping = GossipMessage::Ping {
-        probe: 5,
-        view: 0,
-        origin: None,
-    };
+    let ping = GossipMessage::Ping { probe: 5, view: 0 };
     let accused_update = accusation("me", (1, 0), AccusationKind::Suspect, "a");
     receive(&mut swim, START, "a", &ping, &[accused_update]);
     let actions = drain(&mut swim);
@@ -76,11 +72,7 @@ fn ack_to_accusing_ping_carries_refutation() {
 fn repeated_accusations_each_get_the_refutation() {
     let mut swim = swim_with_members(SwimConfig::lan(), &[record("a", 1, 0)]);
     for probe in 0..20 {
-        let ping = GossipMessage::Ping {
-            probe,
-            view: 0,
-            origin: None,
-        };
+        let ping = GossipMessage::Ping { probe, view: 0 };
         let accused_update = accusation("me", (1, 0), AccusationKind::Suspect, "a");
         receive(&mut swim, START, "a", &ping, &[accused_update]);
         let refutation = encode_record(&record("me", 1, 1), &[]);

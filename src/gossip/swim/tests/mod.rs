@@ -9,7 +9,6 @@ mod precedence;
 mod scenarios;
 mod sync;
 mod tombstones;
-mod unvalidated;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -120,7 +119,6 @@ fn ack(probe: u64) -> GossipMessage<'static> {
         probe,
         generation: Generation::new(1),
         view: 0,
-        mac: None,
     }
 }
 

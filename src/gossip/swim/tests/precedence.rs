@@ -200,7 +200,7 @@ fn oldest_tombstone_is_evicted_above_limit() {
         admit_record(&mut swim, START, &record(&name, 1, 0));
         declare_dead(&mut swim, &name);
     }
-    swim.handle_timeout(START + SwimConfig::lan().id_reservation_time());
+    swim.handle_timeout(START + SwimConfig::lan().tombstone_ttl_min());
     assert_eq!(
         swim.members()
             .filter(|member| !member.state().is_live())

@@ -1,4 +1,4 @@
-//! Tests of forget requests and of the reservation of member ids.
+//! Tests of forget requests and tombstone eviction.
 
 use super::cluster::{SwimCluster, name};
 use super::*;
@@ -12,8 +12,6 @@ fn cluster_with_dead_member(seed: u64) -> SwimCluster {
     cluster.run(5 * SECOND);
     cluster.crash(4, true);
     cluster.run_until(30 * SECOND, |cluster| cluster.all_see(4, MemberState::Dead));
-    // A forget request cannot free an id sooner.
-    cluster.run(SwimConfig::lan().id_reservation_time());
     cluster
 }
 
@@ -66,9 +64,8 @@ fn live_member_survives_request_to_forget_it() {
     assert_eq!(cluster.events_about(4).into_iter().filter(died).count(), 0);
 }
 
-/// The process of the member may be restarting, so its id stays reserved for its key.
 #[test]
-fn peer_cannot_erase_tombstone_while_id_is_reserved() {
+fn forget_request_erases_only_tombstones() {
     let mut swim = swim_with_members(
         SwimConfig::lan(),
         &["a", "b"].map(|name| record(name, 1, 0)),
@@ -84,15 +81,11 @@ fn peer_cannot_erase_tombstone_while_id_is_reserved() {
     assert_eq!(forgetting(&swim), 0, "it is alive");
     declare_dead(&mut swim, "b");
     receive(&mut swim, START, "a", &GossipMessage::Gossip, &[request]);
-    let free_at = START + SwimConfig::lan().id_reservation_time();
-    run_until(&mut swim, free_at - SECOND);
-    assert_eq!(state(&swim, "b"), Some(MemberState::Dead));
-    swim.handle_timeout(free_at);
+    run_until(&mut swim, START + 5 * SECOND);
     assert_eq!(state(&swim, "b"), None);
 }
 
-/// Otherwise, a member could create many Sybil members that die at once, and so evict the
-/// tombstones of others.
+/// Stale records of the dead may still be circulating after a mass failure.
 #[test]
 fn tombstone_flood_cannot_evict_recent_tombstones() {
     let count = TOMBSTONES_EXTRA_MAX + 100;
@@ -102,8 +95,8 @@ fn tombstone_flood_cannot_evict_recent_tombstones() {
         .iter()
         .for_each(|other| declare_dead(&mut swim, other.id.as_str()));
     assert_eq!(swim.members().count(), count);
-    let free_at = START + SwimConfig::lan().id_reservation_time();
-    swim.handle_timeout(free_at);
+    let old_at = START + SwimConfig::lan().tombstone_ttl_min();
+    swim.handle_timeout(old_at);
     assert!(swim.members().count() < count);
 }
 

@@ -29,12 +29,6 @@ const fn reply(reply: Reply) -> Frame {
 
 pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
     let join = JoinId([1; 16]);
-    let ring = WireKeyring {
-        keys: vec![WireKey {
-            epoch: 1,
-            secret: [2; 32],
-        }],
-    };
     let entry = SyncPageEntry {
         record: vec![7],
         accusation: Some(WireAccusationKind::Dead),
@@ -54,14 +48,10 @@ pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
         }),
         Frame::JoinAccept {
             join,
-            ring: ring.clone(),
             token: Some([6; 32]),
             origin: ClusterOrigin([7; 16]),
         },
-        Frame::JoinDone {
-            join,
-            ring: ring.clone(),
-        },
+        Frame::JoinDone { join },
         Frame::JoinRefused {
             join,
             code: RefusalCode::DialBackFailed,
@@ -77,7 +67,6 @@ pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
             join,
             generation: 6,
         },
-        Frame::Keys(ring.clone()),
         Frame::Page {
             entries: vec![entry.clone()],
             last: false,
@@ -103,7 +92,6 @@ pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
         Frame::Voters(vec![MemberId::new("1").unwrap()]),
         request(Request::Ping),
         request(Request::Sync {
-            key_ids: vec![1],
             view: 2,
             origin: ClusterOrigin([8; 16]),
         }),
@@ -116,11 +104,6 @@ pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
         request(Request::CheckPeers),
         request(Request::VerifyChain(vec![vec![1]; 16])),
         reply(Reply::Ack { view: 9 }),
-        Frame::Reply {
-            id: 300,
-            last: false,
-            reply: Reply::Keyring(ring),
-        },
         reply(Reply::Same),
         reply(Reply::Digest(vec![DigestEntry {
             id: 1,

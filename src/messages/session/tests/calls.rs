@@ -407,20 +407,6 @@ fn slow_upload_does_not_stall_connection() {
 }
 
 #[test]
-fn backpressure_does_not_delay_keepalive() {
-    let mut pair = SessionPair::new(SessionOptions::default());
-    pair.now += STALL_TIMEOUT / 6;
-    pair.call("x", Bytes::new(), true);
-    let sent = pair.dialer.transmit(pair.now, usize::MAX);
-    pair.listener.receive(pair.now, &sent);
-    pair.listener.session.handle_paused(pair.now);
-    let keepalive_at = pair.listener.session.next_timeout().unwrap();
-    assert_eq!(keepalive_at, START + STALL_TIMEOUT / 3);
-    pair.listener.session.handle_paused(keepalive_at);
-    assert!(!pair.listener.transmit(keepalive_at, usize::MAX).is_empty());
-}
-
-#[test]
 fn local_pause_does_not_stall_connection() {
     let mut pair = SessionPair::new(SessionOptions::default());
     pair.advance_time(Duration::from_secs(12));

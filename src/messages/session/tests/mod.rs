@@ -1,6 +1,6 @@
 //! Two sessions that are connected in virtual time.
 
-mod budget;
+mod buffers;
 mod calls;
 mod fairness;
 mod memory_limits;

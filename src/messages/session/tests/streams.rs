@@ -122,7 +122,7 @@ fn blocked_writer_gets_writable_event() {
 
 #[test]
 fn stream_window_doubles_to_target_and_shrinks() {
-    let mut stream = state::StreamState::new(state::StreamOpenState::Open, 10, None);
+    let mut stream = state::StreamState::new(state::StreamOpenState::Open, 10);
     let mut window = 10;
     for (wanted, expected) in [(50, 20), (50, 40), (50, 50), (50, 50), (20, 20), (20, 20)] {
         let bytes = Bytes::from(vec![1; window as usize]);

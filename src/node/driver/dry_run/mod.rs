@@ -130,10 +130,7 @@ impl DryRunTracker {
         };
         let mut evidence = clock;
         if let Some((code, cause, dialed_back)) = refused {
-            if matches!(
-                code,
-                RefusalCode::AddressMismatch | RefusalCode::DialBackFailed
-            ) {
+            if code == RefusalCode::DialBackFailed {
                 failure.step = "dial back";
             }
             if !failure.by_us {

@@ -38,6 +38,9 @@ use phalanx_messages::MessageError;
 /// The time after which a [`HttpClient`] closes an unused connection. A new one costs one round
 /// trip.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The maximum number of idle connections that a [`HttpClient`] keeps per member. Each occupies one
+/// of that member's stream slots, so keeping them all after a burst would block other streams.
+const IDLE_CONNECTIONS_MAX: usize = 8;
 
 /// A client for the HTTP servers of other members. See [`Messenger::http_client`]. Clones are
 /// cheap, and use the same connections.
@@ -104,6 +107,7 @@ impl Messenger {
         legacy::Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
+            .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
             .build(self.connector(subject))
     }
 
@@ -113,7 +117,8 @@ impl Messenger {
     ///
     /// [`Node::leave`](crate::Node::leave) waits for the connections of the client, even for idle
     /// ones. Therefore drop the client first, or let it close idle connections, like
-    /// [`Messenger::http_client`] does.
+    /// [`Messenger::http_client`] does. Idle connections also count against the server's
+    /// [`streams_max`](crate::MessagingConfig::streams_max), so the client should keep only a few.
     #[must_use]
     pub fn connector(&self, subject: &str) -> HttpConnector {
         HttpConnector {

@@ -1,9 +1,10 @@
 //! Writes the log for operators. Each event has one line, and uses the same terms as JSON, metrics
 //! and docs.
 //!
-//! Others can cause some lines at any time. Unauthenticated peers can connect, and members can
-//! suspect each other. The [`LogLimiter`] limits these lines and the events for readers. Counters
-//! are not limited.
+//! Other nodes can trigger some lines at any rate: outsiders by connecting, and members by failing
+//! and recovering. A [`LogLimiter`] rate-limits those lines. Member events are published even when
+//! their lines are suppressed, so that events and views always agree, and counters are never
+//! limited.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -36,8 +37,9 @@ pub(crate) struct NodeLog {
     /// nodes.
     node: MemberId,
     limiter: LogLimiter<(&'static str, RefusalCode)>,
-    /// Counts the suspicions of each member.
-    suspicions: LogLimiter<MemberId>,
+    /// Limits each kind of line separately for each member, so that a run of suspicions cannot
+    /// hide a death.
+    member_limiter: LogLimiter<(MemberId, &'static str)>,
     /// The error behind the next refusal, so that one log line can have both.
     pending_error: Option<String>,
     /// The latest refusals by this node and by others.
@@ -63,7 +65,7 @@ impl NodeLog {
         Self {
             node,
             limiter: LogLimiter::new(),
-            suspicions: LogLimiter::new(),
+            member_limiter: LogLimiter::new(),
             pending_error: None,
             refusals: VecDeque::new(),
             explained: BTreeSet::new(),
@@ -165,8 +167,8 @@ impl NodeLog {
         }
     }
 
-    /// Logs an event. Returns false if other nodes have caused too many such events. Such an event
-    /// is not logged, and must not be reported.
+    /// Logs an event, subject to rate limits, and returns whether to publish it. Only excess
+    /// refusals are dropped, since outsiders could otherwise flood subscribers with them.
     pub(crate) fn event(&mut self, now: Timestamp, event: &Event) -> bool {
         self.record_refusal(event);
         if let Event::Stopped {
@@ -190,18 +192,17 @@ impl NodeLog {
         {
             details.severity = Severity::Info;
         }
-        let is_allowed = match event {
-            Event::MemberSuspected { record, .. } => {
-                self.report_suppressed(now);
-                self.suspicions.allow(now, record.id.clone())
-            }
-            // If the suspicion was reported, its end must be reported too.
-            Event::MemberRefuted(record) => self.suspicions.was_allowed(&record.id),
-            Event::Refused { code, .. } => self.allow(now, details.message, *code),
-            _ => true,
-        };
-        if !is_allowed {
+        if let Event::Refused { code, .. } = event
+            && !self.allow(now, details.message, *code)
+        {
             return false;
+        }
+        if let Some(member) = unstable_member(event) {
+            self.report_suppressed(now);
+            let kind = (member.clone(), details.message);
+            if !self.member_limiter.allow(now, kind) {
+                return true;
+            }
         }
         // The node that refuses has the details, so its operator may be the one to act.
         let is_ours = details.by_us == Some(true) && details.severity == Severity::Warning;
@@ -302,12 +303,8 @@ impl NodeLog {
         for ((what, code), lines) in self.limiter.take_suppressed(now) {
             tracing::warn!(lines, %code, "suppressed lines in the last minute: {what}");
         }
-        for (member, suspicions) in self.suspicions.take_suppressed(now) {
-            tracing::warn!(
-                suspicions,
-                %member,
-                "suppressed lines in the last minute: the member was suspected and refuted that"
-            );
+        for ((member, what), lines) in self.member_limiter.take_suppressed(now) {
+            tracing::warn!(lines, %member, "suppressed lines in the last minute: {what}");
         }
     }
 
@@ -358,6 +355,19 @@ impl NodeLog {
             Severity::Info => line!(info),
             _ => line!(debug),
         }
+    }
+}
+
+/// Returns the member if the event is one that a bad link or a struggling process can repeat
+/// indefinitely.
+const fn unstable_member(event: &Event) -> Option<&MemberId> {
+    match event {
+        Event::MemberDied { record, .. }
+        | Event::MemberJoined(record)
+        | Event::MemberRefuted(record)
+        | Event::MemberSuspected { record, .. } => Some(&record.id),
+        Event::UdpReachable(id) | Event::UdpUnreachable(id) => Some(id),
+        _ => None,
     }
 }
 

@@ -1,13 +1,13 @@
 //! Tests of the limits on log lines of one kind.
 
 use super::*;
+use crate::telemetry::log_limiter::{LINES_MAX, WINDOW};
 use phalanx_gossip::member::{Lifecycle, MemberRecord, MetadataVersion, ProtocolRange, Role};
 
-#[test]
-fn suspicion_events_are_rate_limited_per_member() {
-    let node = MemberId::new("1").unwrap();
-    let mut log = NodeLog::new(node.clone());
-    let record = |id| MemberRecord {
+/// Returns every event that an unstable member causes.
+fn member_events(id: &str) -> [Event; 6] {
+    let by = MemberId::new("1").unwrap();
+    let record = MemberRecord {
         id: MemberId::new(id).unwrap(),
         generation: Generation::new(1),
         incarnation: Incarnation::new(0),
@@ -19,23 +19,53 @@ fn suspicion_events_are_rate_limited_per_member() {
         metadata: MetadataVersion::default(),
         identity: None,
     };
-    let mut logged = |now, id| {
-        let record = record(id);
-        let by = node.clone();
-        let suspected = Event::MemberSuspected {
+    [
+        Event::UdpUnreachable(record.id.clone()),
+        Event::UdpReachable(record.id.clone()),
+        Event::MemberSuspected {
+            record: record.clone(),
+            by: by.clone(),
+        },
+        Event::MemberRefuted(record.clone()),
+        Event::MemberDied {
             record: record.clone(),
             by,
-        };
-        let events = [suspected, Event::MemberRefuted(record)];
-        events.map(|event| log.event(now, &event))
+        },
+        Event::MemberJoined(record),
+    ]
+}
+
+#[test]
+fn member_events_are_published_while_their_lines_are_limited() {
+    let mut log = NodeLog::new(MemberId::new("1").unwrap());
+    for (id, rounds) in [("2", 100), ("3", LINES_MAX)] {
+        for _ in 0..rounds {
+            for event in member_events(id) {
+                assert!(log.event(Timestamp::ZERO, &event), "{event:?}");
+            }
+        }
+    }
+    let mut expected = member_events("2").map(|event| {
+        let kind = (MemberId::new("2").unwrap(), event.details().message);
+        (kind, 100 - LINES_MAX)
+    });
+    expected.sort();
+    let suppressed = log.member_limiter.take_suppressed(Timestamp::ZERO + WINDOW);
+    assert_eq!(suppressed, expected);
+}
+
+#[test]
+fn excess_refusals_are_not_published() {
+    let mut log = NodeLog::new(MemberId::new("1").unwrap());
+    let refused = Event::Refused {
+        peer: ([10, 0, 0, 9], 40_000).into(),
+        id: None,
+        code: RefusalCode::UnknownIssuer,
+        by_us: true,
+        correlation: None,
     };
     for round in 0..100 {
-        assert_eq!(logged(Timestamp::ZERO, "2"), [round < 10; 2], "{round}");
+        assert_eq!(log.event(Timestamp::ZERO, &refused), round < LINES_MAX);
     }
-    assert_eq!(logged(Timestamp::ZERO, "3"), [true; 2], "another member");
-    assert_eq!(
-        logged(Timestamp::from_secs(60), "2"),
-        [true; 2],
-        "a minute later"
-    );
+    assert!(log.event(Timestamp::ZERO + WINDOW, &refused));
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use super::{
     DIAL_BACKS_MAX, JoinAcceptor, JoinRefusal, PendingJoin, PendingJoinStage, dial_back_target,
-    dry_run_result, is_same_host,
+    dry_run_result,
 };
 use crate::admission::action::{AdmissionAction, PeerInfo};
 use crate::admission::context::AdmissionContext;
@@ -18,57 +18,30 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 impl JoinAcceptor {
-    /// Checks the advertised address of a joiner, and queues the node for a dial-back there.
-    ///
-    /// With [`DialBackPolicy::SameHost`], only the host from which the connection comes may be
-    /// dialed. If the joiner advertises another host, this node dials the allowed one to find the
-    /// fault. If the joiner answers there, it advertises a wrong address. If not, its connection
-    /// comes through a proxy.
-    ///
-    /// A connection cannot come from an address of the other IP version. So this node dials such an
-    /// address too, after the joiner has answered at its source. That gives an attacker nothing,
-    /// because it could become a member at the source, and name any address then.
+    /// Queues a joiner for a dial-back at its advertised address.
     pub(super) fn check_address(
         &mut self,
         context: &mut AdmissionContext<'_>,
         links: &mut LinkTable,
         join: JoinId,
     ) {
-        let PendingJoin { peer, record, .. } = &self.pending[&join];
-        let addr = record.addr;
-        let source = peer.addr.ip();
+        let addr = self.pending[&join].record.addr;
         let options = context.local.options();
-        let is_same_host = is_same_host(addr.ip(), source, options.advertised.ip());
-        let dialed = match options.dial_back {
-            DialBackPolicy::SameHost if !is_same_host => SocketAddr::new(source, addr.port()),
-            _ => addr,
-        };
-        let refusal = match options.dial_back {
-            _ if addr == options.advertised => {
-                JoinRefusal::dial_back_failed(Some(RefusalCode::OwnAddress), addr)
-            }
+        let cause = match options.dial_back {
+            _ if addr == options.advertised => RefusalCode::OwnAddress,
             DialBackPolicy::Off => return self.admit(context, links, join),
-            // The connection comes through a sidecar on this host, which forwards connections from
-            // other hosts.
-            _ if dialed != addr && source.is_loopback() => JoinRefusal::address_mismatch(addr),
-            // The address may belong to a third party. A Byzantine node could use this node to
-            // flood it.
-            _ if !self.try_reserve_dial(context.now, join, dialed) => {
-                JoinRefusal::dial_back_failed(Some(RefusalCode::Unreachable), addr)
+            // The address may belong to a third party, which a joiner must not be able to flood.
+            DialBackPolicy::Any if !self.try_reserve_dial(context.now, join, addr) => {
+                RefusalCode::Unreachable
             }
-            DialBackPolicy::Any | DialBackPolicy::SameHost => {
-                self.queue_dial_back(join, dialed);
+            DialBackPolicy::Any => {
+                self.set_stage(join, PendingJoinStage::Queued);
+                self.queue.push_back(join);
                 return self.dial_back(context, links);
             }
         };
+        let refusal = JoinRefusal::dial_back_failed(cause, addr);
         self.refuse(context, links, join, refusal);
-    }
-
-    fn queue_dial_back(&mut self, join: JoinId, addr: SocketAddr) {
-        let pending = self.pending.get_mut(&join);
-        pending.expect("the join is pending").dialed = addr;
-        self.set_stage(join, PendingJoinStage::Queued);
-        self.queue.push_back(join);
     }
 
     /// Charges one dial to the amplification limit of a joiner and address. Returns false if the
@@ -87,7 +60,7 @@ impl JoinAcceptor {
     /// Starts queued dial-backs, up to [`DIAL_BACKS_MAX`] at a time.
     pub(super) fn dial_back(&mut self, context: &mut AdmissionContext<'_>, links: &mut LinkTable) {
         while let Some(join) = self.next_to_dial_back() {
-            let addr = self.pending[&join].dialed;
+            let addr = self.pending[&join].record.addr;
             let link = links.dial(context, addr, LinkOwner::DialBack(join));
             self.set_stage(join, PendingJoinStage::DialingBack(link));
         }
@@ -153,19 +126,9 @@ impl JoinAcceptor {
             return Err(RefusalCode::WrongMember);
         }
         self.dial_limit
-            .reset(&dial_back_target(joiner, pending.dialed));
-        let advertised = pending.record.addr;
-        if pending.dialed == advertised {
-            links.send_ready(context, link);
-            self.admit(context, links, join);
-        } else if pending.dialed.is_ipv4() != advertised.ip().to_canonical().is_ipv4()
-            && self.try_reserve_dial(context.now, join, advertised)
-        {
-            self.queue_dial_back(join, advertised);
-        } else {
-            let refusal = JoinRefusal::dial_back_failed(None, advertised);
-            self.refuse(context, links, join, refusal);
-        }
+            .reset(&dial_back_target(joiner, pending.record.addr));
+        links.send_ready(context, link);
+        self.admit(context, links, join);
         // Both nodes can reach each other, so this connection has no further use.
         links.close(context, link, LinkClosure::Bye(RefusalCode::Unreachable));
         Ok(())
@@ -185,19 +148,19 @@ impl JoinAcceptor {
             if pending.has_reached_running_node(Some(cause)) {
                 // Otherwise, a few dry runs would keep the node from joining after a restart.
                 self.dial_limit
-                    .reset(&dial_back_target(&pending.peer, pending.dialed));
+                    .reset(&dial_back_target(&pending.peer, pending.record.addr));
             }
             let refusal = match cause {
                 // The joiner is leaving already.
                 RefusalCode::Leaving => JoinRefusal::new(cause),
-                _ => pending.dial_back_refusal(cause),
+                _ => JoinRefusal::dial_back_failed(cause, pending.record.addr),
             };
             self.refuse(context, links, join, refusal);
         }
         self.dial_back(context, links);
     }
 
-    /// Asks the parent for keys and view. In a dry run, reports success to the joiner instead.
+    /// Asks the parent for the view. In a dry run, reports success to the joiner instead.
     pub(super) fn admit(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -226,15 +189,5 @@ impl PendingJoin {
     /// dial-back. That is normal if `phalanx doctor` runs beside the node.
     pub(super) fn has_reached_running_node(&self, cause: Option<RefusalCode>) -> bool {
         self.is_dry_run && cause == Some(RefusalCode::NotPending)
-    }
-
-    /// Returns the refusal for a joiner that did not answer at the dialed address.
-    pub(super) fn dial_back_refusal(&self, cause: RefusalCode) -> JoinRefusal {
-        let addr = self.record.addr;
-        if self.dialed == addr {
-            JoinRefusal::dial_back_failed(Some(cause), addr)
-        } else {
-            JoinRefusal::address_mismatch(addr)
-        }
     }
 }

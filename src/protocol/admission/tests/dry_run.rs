@@ -21,7 +21,7 @@ fn dry_run_join_leaves_no_state() {
         world.dry_run(1, 0);
         assert_eq!(world.outcomes(1), [dry_run_outcome(&world, None, None)]);
         let names: Vec<_> = world.frames.iter().map(|(_, frame)| frame.name()).collect();
-        for absent in ["JoinRequest", "JoinAccept", "Page", "Keys"] {
+        for absent in ["JoinRequest", "JoinAccept", "Page"] {
             assert!(!names.contains(&absent), "{names:?}");
         }
         assert!(world.committed(0).is_empty() && world.authenticated(0).is_empty());

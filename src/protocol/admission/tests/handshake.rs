@@ -8,7 +8,7 @@ use super::harness::{AdmissionNetwork, another_trust, ip, options, sign};
 use crate::admission::*;
 use crate::crypto::GossipKeyPair;
 use phalanx_gossip::member::{ClusterOrigin, Generation};
-use phalanx_gossip::wire::frame::{Reply, Request, SyncPageEntry, WireKey, WireKeyring};
+use phalanx_gossip::wire::frame::{Reply, Request, SyncPageEntry};
 use phalanx_gossip::wire::hello::{
     ConnectionSide, Hello, IdentityClaims, IdentityHash, SignedIdentity,
 };
@@ -49,7 +49,6 @@ fn members_authenticate_and_exchange_frames() {
 #[test]
 fn handshake_reports_peer_identity() {
     for mut world in AdmissionNetwork::both(2) {
-        world.nodes[1].admission.set_key_ids(vec![7, 3]);
         world.add_member(0, 1);
         world.dial_member(1, 0);
         let Some(AdmissionAction::Authenticated { peer, side, .. }) = world.nodes[0].events.last()
@@ -66,7 +65,6 @@ fn handshake_reports_peer_identity() {
             (&world.id(1), Generation::new(1))
         );
         assert_eq!((peer.identity, peer.leaf), (world.identity_hash(1), leaf));
-        assert_eq!(peer.key_ids, [7, 3]);
     }
 }
 
@@ -553,7 +551,7 @@ fn handshake_frames_are_rejected_after_handshake() {
             );
         }
         let ours = world.nodes[1].inbox.iter().map(|(_, frame)| frame.name());
-        assert!(ours.eq(["Body", "Bye", "Keys", "Page", "Ping", "Same", "WantMembers"]));
+        assert!(ours.eq(["Body", "Bye", "Page", "Ping", "Same", "WantMembers"]));
     }
 }
 
@@ -638,14 +636,10 @@ fn example_frames() -> Vec<Frame> {
         Frame::Identity(signed_identity),
         Frame::JoinAccept {
             join,
-            ring: WireKeyring::default(),
             token: None,
             origin: ClusterOrigin([1; 16]),
         },
-        Frame::JoinDone {
-            join,
-            ring: WireKeyring::default(),
-        },
+        Frame::JoinDone { join },
         Frame::JoinRefused {
             join,
             code: RefusalCode::Busy,
@@ -661,12 +655,6 @@ fn example_frames() -> Vec<Frame> {
             join,
             generation: 1,
         },
-        Frame::Keys(WireKeyring {
-            keys: vec![WireKey {
-                epoch: 1,
-                secret: [0; 32],
-            }],
-        }),
         Frame::Page {
             entries: Vec::<SyncPageEntry>::new(),
             last: true,

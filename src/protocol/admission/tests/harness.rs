@@ -15,15 +15,12 @@ use phalanx_gossip::member::{
     ClusterOrigin, Generation, Incarnation, Lifecycle, MemberRecord, MetadataVersion,
     ProtocolRange, Role as MemberRole,
 };
-use phalanx_gossip::wire::frame::{
-    FRAME_HEADER_LEN, FrameHeader, SyncPageEntry, WireKey, WireKeyring,
-};
+use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, FrameHeader, SyncPageEntry};
 use phalanx_gossip::wire::hello::{ConnectionSide, IdentityClaims, IdentityHash, SignedIdentity};
 use phalanx_gossip::wire::update::{encode_record, record_body, record_statement};
 use phalanx_test_support::TestCertificate;
 use phalanx_trust::{IdentitySignature, PeerClaims, TlsContext, TlsPem};
 
-pub(super) const KEY: [u8; 32] = [0x5e; 32];
 const START: Timestamp = Timestamp::from_secs(1_700_000_000);
 
 /// Changes a frame on its way. If it returns false, this frame and all later ones are lost.
@@ -445,16 +442,10 @@ impl AdmissionNetwork {
                 last: true,
             },
         ];
-        let ring = WireKeyring {
-            keys: vec![WireKey {
-                epoch: 1,
-                secret: KEY,
-            }],
-        };
         let origin = ClusterOrigin([1; 16]);
         self.nodes[n]
             .admission
-            .accept(self.now, join, ring, origin, pages);
+            .accept(self.now, join, origin, pages);
         self.process_actions(n);
     }
 
@@ -468,8 +459,7 @@ impl AdmissionNetwork {
             .copied()
             .filter(|_| is_last && node.finishes)
         {
-            node.admission
-                .finish_join(self.now, join, WireKeyring::default());
+            node.admission.finish_join(self.now, join);
         }
     }
 
@@ -846,7 +836,6 @@ fn is_secret(frame: &Frame) -> bool {
         frame,
         Frame::JoinAccept { .. }
             | Frame::JoinDone { .. }
-            | Frame::Keys(_)
             | Frame::Page { .. }
             | Frame::JoinRequest { .. }
     )

@@ -5,7 +5,6 @@ use std::time::Duration;
 use super::harness::{AdmissionNetwork, options, seed};
 use crate::admission::*;
 use phalanx_gossip::member::Generation;
-use phalanx_gossip::wire::frame::{WireKey, WireKeyring};
 
 fn refused(code: RefusalCode, cause: Option<RefusalCode>) -> impl Fn(&JoinOutcome) -> bool {
     move |outcome| matches!(outcome, JoinOutcome::Refused { code: c, cause: d, .. } if (*c, *d) == (code, cause))
@@ -14,7 +13,6 @@ fn refused(code: RefusalCode, cause: Option<RefusalCode>) -> impl Fn(&JoinOutcom
 #[test]
 fn join_succeeds_after_dial_back() {
     for mut world in AdmissionNetwork::both(2) {
-        let tls = world.nodes[0].trust.is_some();
         world.join(1, 0);
         assert!(world.joined(1));
         assert_eq!(world.committed(0), [world.id(1)]);
@@ -25,12 +23,6 @@ fn join_succeeds_after_dial_back() {
         };
         let committed: Vec<_> = world.nodes[0].events.iter().filter_map(record).collect();
         assert_eq!(committed, [world.record(1)], "the record as it came");
-        let keys = |event: &AdmissionAction| match event {
-            AdmissionAction::Accepted(accepted) => Some(accepted.ring.keys.clone()),
-            _ => None,
-        };
-        let keys: Vec<_> = world.nodes[1].events.iter().find_map(keys).unwrap();
-        assert_eq!(!keys.is_empty(), tls, "keys travel over TLS only");
         for n in 0..2 {
             assert_eq!(world.authenticated(n).len(), 1);
             assert!(world.refusals(n, true).is_empty() && world.refusals(n, false).is_empty());
@@ -192,84 +184,31 @@ fn joiner_advertising_contact_address_is_refused() {
     }
 }
 
+/// With published ports, NAT or a sidecar, a joiner's connections don't come from the address that
+/// it advertises.
 #[test]
-fn same_host_policy_refuses_other_advertised_host() {
-    for tls in [false, true] {
-        for (dial_back, is_admitted) in [
-            (DialBackPolicy::SameHost, false),
-            (DialBackPolicy::Any, true),
-            (DialBackPolicy::Off, true),
-        ] {
+fn joiner_may_connect_from_other_than_advertised_host() {
+    let sources = [
+        super::harness::ip(7),
+        std::net::Ipv4Addr::new(127, 0, 0, 6).into(),
+        "fd00::1".parse().unwrap(),
+    ];
+    for (tls, source) in [false, true]
+        .into_iter()
+        .flat_map(|tls| sources.map(|it| (tls, it)))
+    {
+        for dial_back in [DialBackPolicy::Any, DialBackPolicy::Off] {
             let mut contact = options(0, tls);
             contact.dial_back = dial_back;
             let mut world = AdmissionNetwork::new(vec![contact, options(1, tls)]);
-            // The node advertises one address, but its connection comes from another.
             let advertised = world.nodes[1].addr;
-            world.nodes[1].addr.set_ip(super::harness::ip(7));
+            world.nodes[1].addr.set_ip(source);
             world.diverted.insert(advertised, 1);
             world.join(1, 0);
-            assert_eq!(world.joined(1), is_admitted, "{dial_back:?}");
+            assert!(world.joined(1), "{source}, {dial_back:?}");
             let dialed_back = world.nodes[0].admission.links.dialed() > 0;
-            assert_eq!(dialed_back, dial_back != DialBackPolicy::Off);
-            if !is_admitted {
-                assert!(refused(RefusalCode::DialBackFailed, None)(
-                    &world.outcomes(1)[0]
-                ));
-            }
+            assert_eq!(dialed_back, dial_back == DialBackPolicy::Any);
         }
-    }
-}
-
-#[test]
-fn same_host_policy_allows_other_ip_version() {
-    let advertised = "[fd00::1]:26502".parse().unwrap();
-    for (is_at_source, is_at_advertised, refusal) in [
-        (true, true, None),
-        (true, false, Some(RefusalCode::DialBackFailed)),
-        (false, true, Some(RefusalCode::AddressMismatch)),
-    ] {
-        let (mut contact, mut joiner) = (options(0, false), options(1, false));
-        contact.dial_back = DialBackPolicy::SameHost;
-        let source = std::mem::replace(&mut joiner.advertised, advertised);
-        let mut world = AdmissionNetwork::new(vec![contact, joiner]);
-        world.nodes[1].addr = source;
-        if !is_at_source {
-            world.diverted.insert(source, 0);
-        }
-        if is_at_advertised {
-            world.diverted.insert(advertised, 1);
-        }
-        world.join(1, 0);
-        match (&world.outcomes(1)[..], refusal) {
-            ([JoinOutcome::Joined], None) => {}
-            ([JoinOutcome::Refused { code, .. }], Some(expected)) => assert_eq!(*code, expected),
-            unexpected => panic!("{unexpected:?}"),
-        }
-        let dials = world.nodes[0].admission.links.dialed();
-        assert_eq!(dials, 1 + u64::from(is_at_source));
-    }
-}
-
-/// The connection comes from a proxy, or from a sidecar on the host of the contact point. The
-/// joiner is on another host.
-#[test]
-fn joiner_behind_proxy_gets_address_mismatch() {
-    for proxy in [
-        super::harness::ip(7),
-        std::net::Ipv4Addr::new(127, 0, 0, 6).into(),
-    ] {
-        let mut contact = options(0, false);
-        contact.dial_back = DialBackPolicy::SameHost;
-        let mut world = AdmissionNetwork::new(vec![contact, options(1, false)]);
-        let advertised = world.nodes[1].addr;
-        world.nodes[1].addr.set_ip(proxy);
-        world.diverted.insert(world.nodes[1].addr, 0);
-        world.diverted.insert(advertised, 1);
-        world.join(1, 0);
-        assert!(refused(RefusalCode::AddressMismatch, None)(
-            &world.outcomes(1)[0]
-        ));
-        (0..2).for_each(|n| world.assert_idle(n));
     }
 }
 
@@ -595,52 +534,6 @@ fn join_is_refused_when_joiner_starts_leaving() {
         assert!(refused(RefusalCode::Leaving, None)(&world.outcomes(1)[0]));
         assert_eq!(world.refusals(0, true), [(RefusalCode::Leaving, None)]);
     }
-}
-
-#[test]
-fn gossip_keys_require_tls() {
-    let mut world = AdmissionNetwork::plain(2);
-    world.nodes[1].finishes = false;
-    world.join(1, 0);
-    let Some(AdmissionAction::Accepted(AcceptedJoin { join, link, .. })) = world.nodes[1]
-        .events
-        .iter()
-        .find(|event| matches!(event, AdmissionAction::Accepted { .. }))
-        .cloned()
-    else {
-        panic!("accepted");
-    };
-    let now = world.now;
-    let key = WireKey {
-        epoch: 1,
-        secret: [1; 32],
-    };
-    world.nodes[1].admission.finish_join(
-        now,
-        join,
-        WireKeyring {
-            keys: vec![key.clone()],
-        },
-    );
-    world.run();
-    assert_eq!(world.committed(0), [world.id(1)]);
-    assert!(world.frames.iter().all(|(_, frame)| match frame {
-        Frame::JoinAccept { ring, .. } | Frame::JoinDone { ring, .. } => ring.keys.is_empty(),
-        _ => true,
-    }));
-    // A node does not accept them either.
-    let mut world = AdmissionNetwork::plain(2);
-    world.interceptor = Some(Box::new(move |_, frame| {
-        if let Frame::JoinAccept { ring, .. } = frame {
-            ring.keys.push(key.clone());
-        }
-        true
-    }));
-    world.join(1, 0);
-    assert!(refused(RefusalCode::ProtocolViolation, None)(
-        &world.outcomes(1)[0]
-    ));
-    let _ = link;
 }
 
 #[test]

@@ -1,8 +1,8 @@
-//! Attacks on failure detection. Each method does one round, which a test repeats.
+//! Forged gossip.
 
 use super::ByzantineNode;
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::swim::{Member, RELAYS_MAX};
+use phalanx_gossip::swim::Member;
 use phalanx_gossip::wire::message::{GossipMessage, encode_message};
 use phalanx_gossip::wire::update::{AccusationKind, AccusationRef, encode_accusation};
 
@@ -19,11 +19,10 @@ impl ByzantineNode<'_> {
         updates.iter().for_each(|update| body.extend(update));
         let (mut context, parts) = self.0.split();
         let identities = &mut parts.identities;
-        let keys = &parts.keys;
         let local = &parts.local;
         parts
             .datagrams
-            .send(&mut context, local, identities, keys, to, body);
+            .send(&mut context, local, identities, to, body);
     }
 
     /// Accuses all members except one in the names of all others, and sends the accusations to all.
@@ -46,53 +45,6 @@ impl ByzantineNode<'_> {
             };
             for accuser in live.iter().take(3) {
                 self.send_message(to.id(), &GossipMessage::Gossip, &of(accuser));
-            }
-        }
-    }
-
-    /// Makes a member refute repeatedly, and sends its newest record to the others, even if the
-    /// member is dead.
-    pub fn force_refutation(&mut self, victim: &MemberId) {
-        let Some(member) = self.0.swim.member(victim.as_str()).cloned() else {
-            return;
-        };
-        let record = member.record();
-        let accusation = encode_accusation(&AccusationRef {
-            id: victim.as_str(),
-            generation: record.generation,
-            incarnation: record.incarnation,
-            kind: AccusationKind::Suspect,
-            accuser: self.0.options.local.id.as_str(),
-        });
-        for to in self.live() {
-            let update = if to.id() == victim {
-                accusation.clone()
-            } else {
-                member.encoded().to_vec()
-            };
-            self.send_message(to.id(), &GossipMessage::Gossip, &[update]);
-        }
-    }
-
-    /// Sends every member more ping-reqs than it relays at a time.
-    pub fn flood_ping_reqs(&mut self) {
-        let live = self.live();
-        for to in &live {
-            let others: Vec<_> = live
-                .iter()
-                .filter(|other| other.id() != to.id())
-                .map(|other| other.id().as_str())
-                .collect();
-            for (probe, target) in (1..).zip(others.iter().cycle().take(RELAYS_MAX)) {
-                self.send_message(
-                    to.id(),
-                    &GossipMessage::PingReq {
-                        probe,
-                        target,
-                        suspected: None,
-                    },
-                    &[],
-                );
             }
         }
     }

@@ -3,20 +3,14 @@
 //! that.
 
 mod detection;
-mod gossip_keys;
 mod next_release;
-mod sybil;
 
 use phalanx_time::Timestamp;
 
-pub use sybil::SybilMember;
-
-use super::identities::IdAvailability;
-use super::{GossipKeyManager, LinkId, MemberCertificates, Membership, VerifiedIdentity};
+use super::{LinkId, MemberCertificates, Membership, VerifiedIdentity};
 use crate::admission::PeerInfo;
-use phalanx_gossip::member::{IdentityDigest, MemberId};
-use phalanx_gossip::wire::datagram::KeyId;
-use phalanx_gossip::wire::frame::{SyncPageEntry, WireKeyring};
+use phalanx_gossip::member::MemberId;
+use phalanx_gossip::wire::frame::SyncPageEntry;
 use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity};
 use phalanx_trust::TlsContext;
 
@@ -59,24 +53,6 @@ impl<'a> MemberCertificates<'a> {
     pub const fn verified_at(&self) -> Timestamp {
         self.identities.verified_at()
     }
-
-    /// Returns whether this identity may use its id now.
-    ///
-    /// # Panics
-    ///
-    /// If this node has not verified the identity.
-    #[must_use]
-    pub fn claim_of_identity(&self, digest: &IdentityDigest) -> IdAvailability {
-        self.claim(self.find(digest).expect("it was verified here"))
-    }
-}
-
-impl GossipKeyManager {
-    /// Returns the key for the tags of this node's datagrams.
-    #[must_use]
-    pub const fn active(&self) -> KeyId {
-        self.keyring().active()
-    }
 }
 
 impl<'a> ByzantineNode<'a> {
@@ -97,7 +73,6 @@ impl<'a> ByzantineNode<'a> {
             &context,
             &parts.local,
             &mut parts.identities,
-            &parts.keys,
             to,
             body.to_vec(),
         );
@@ -137,7 +112,7 @@ impl<'a> ByzantineNode<'a> {
     /// Starts a sync with a member.
     pub fn sync(&mut self, with: &MemberId) {
         let (mut context, parts) = self.0.split();
-        parts.keys.sync_with(&mut context, &mut parts.peers, with);
+        super::sync::start(&mut context, &mut parts.peers, with);
         self.0.run_to_quiescence();
     }
 
@@ -155,17 +130,14 @@ impl<'a> ByzantineNode<'a> {
         self.0.run_to_quiescence();
     }
 
-    /// Returns the gossip keys.
-    pub fn export_keys(&mut self) -> WireKeyring {
-        self.0.parts.keys.export()
-    }
-
     /// Makes a joiner a member without any check.
-    pub fn commit_joiner(&mut self, peer: &PeerInfo, record: &[u8], ring: &WireKeyring) {
+    pub fn commit_joiner(&mut self, peer: &PeerInfo, record: &[u8]) {
         let link = LinkId::accepted(u64::from(u32::MAX));
         let (mut context, parts) = self.0.split();
-        let (joining, deps) = parts.for_joining();
-        joining.commit(&mut context, deps, link, peer, record, ring);
+        let (peers, identities) = (&mut parts.peers, &mut parts.identities);
+        parts
+            .joining
+            .commit(&mut context, peers, identities, link, peer, record);
         self.0.run_to_quiescence();
     }
 }

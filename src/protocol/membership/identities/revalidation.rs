@@ -35,7 +35,7 @@ impl IdentityVerifier {
         {
             self.verified.insert(Arc::clone(renewed));
         }
-        if outcome.is_ok() || self.rejected.get(&digest).is_some() {
+        if outcome.is_ok() || self.rejection(&digest).is_some() {
             self.release(context, local, &digest)
         } else {
             drop(self.pending.release(&digest))
@@ -53,6 +53,8 @@ impl IdentityVerifier {
         claims: IdentityClaims,
     ) {
         let id = claims.id.clone();
+        // Verification reports a validity period only if nothing else is wrong with the chain, so
+        // neither of these two exceptions can shield a revoked member.
         if code == RefusalCode::CertificateExpired && keeps_expired(context, peers, &id, digest) {
             return;
         }
@@ -62,7 +64,9 @@ impl IdentityVerifier {
         if code == RefusalCode::CertificateNotYetValid {
             return;
         }
-        self.rejected.insert(digest, code, claims);
+        if !self.verified.reject(&digest, code) {
+            self.rejected.insert(digest, code, claims);
+        }
         let member = context.swim.member(id.as_str());
         let Some((addr, generation)) = member
             .filter(|member| member.record().identity == Some(digest))
@@ -94,7 +98,8 @@ impl IdentityVerifier {
     }
 
     /// Verifies all members again, because the truststore has changed. Members that are still
-    /// trusted notice nothing. The others are removed.
+    /// trusted notice nothing. The others are removed, and members that were rejected earlier
+    /// stay rejected until their new verdict arrives.
     pub(in crate::membership) fn reload_tls(&mut self, context: &mut MembershipContext<'_>) {
         self.rejected = RejectedIdentities::default();
         context.swim.update_untrusted(None);

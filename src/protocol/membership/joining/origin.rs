@@ -28,8 +28,7 @@ const FORMATION_WINDOW: Duration = Duration::from_secs(5);
 /// Nodes that restart concurrently may accept each other before they are back in their cluster.
 /// This makes an origin that does not count. Such an origin is younger than this time.
 const ORIGIN_AGE_MIN: Duration = Duration::from_millis(100);
-/// The shortest time between two reports, because a Byzantine member could name another origin each
-/// time.
+/// The minimum interval between reports, so that repeated merges can't flood the log.
 const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(60);
 
 /// See the [module documentation](self).

@@ -144,7 +144,6 @@ impl Fixture {
             generation: GENERATION,
             identity: None,
             leaf: None,
-            key_ids: Vec::new(),
             origin: None,
         };
         self.input(|peers, context| peers.handle_opened(context, link, &peer));
@@ -204,7 +203,7 @@ fn successful_dial_releases_work_queued_for_peer() {
 
     fixture.lose(link);
     assert_eq!(fixture.lost, [(GENERATION, Some(DisconnectKind::Lost))]);
-    assert_eq!(fixture.peers.table.find_link(NOW, &id("a"), false), None);
+    assert_eq!(fixture.peers.table.find_link(NOW, &id("a")), None);
 }
 
 #[test]
@@ -508,37 +507,25 @@ fn reply_must_match_its_request() {
 }
 
 #[test]
-fn key_group_gets_quarter_of_slots() {
-    const SLOTS: usize = 16;
+fn delayed_requests_hold_no_slot() {
+    const SLOTS: usize = 4;
     let mut fixture = Fixture::new(&[]);
-    // Asks those of ten new members with this key that have a slot. Returns their number.
-    let ask_group = |fixture: &mut Fixture, key: u8| {
-        let has_slot = |n: &u8| {
-            let member = record(&format!("{key}-{n}"), 10 * key + n, 1);
+    // Asks as many of these new members as have a slot, and returns how many that was.
+    let ask = |fixture: &mut Fixture, hosts: std::ops::Range<u8>| {
+        let has_slot = |host: &u8| {
+            let member = record(&format!("m{host}"), *host, 1);
             add_member(&mut fixture.node, &member);
-            fixture
-                .node
-                .swim
-                .set_key(member.id.as_str(), Some([key; 32]));
-            let has_slot = fixture
-                .input(|peers, context| peers.requests.has_slot(context, OWNER, &member.id, SLOTS));
+            let has_slot = fixture.peers.requests.has_slot(OWNER, &member.id, SLOTS);
             if has_slot {
                 fixture.request(member.id.as_str());
             }
             has_slot
         };
-        (0..10).filter(has_slot).count()
+        hosts.filter(has_slot).count()
     };
-    assert_eq!(
-        [1, 2, 3, 4, 5].map(|key| ask_group(&mut fixture, key)),
-        [4, 4, 4, 4, 0]
-    );
+    assert_eq!(ask(&mut fixture, 10..20), SLOTS);
     fixture.advance(1_200);
-    assert_eq!(
-        ask_group(&mut fixture, 6),
-        4,
-        "delayed requests hold no slot"
-    );
+    assert_eq!(ask(&mut fixture, 20..30), SLOTS);
 }
 
 #[test]
@@ -603,19 +590,15 @@ fn each_request_has_exactly_one_outcome() {
 
 #[test]
 fn least_recently_used_connection_is_evicted() {
-    let node = node(None);
     let mut table = PeerTable::default();
     for n in 0..LINKS_MAX as u64 {
         let now = Timestamp::from_secs(n);
         let link = LinkId::accepted(n);
         table.open_member(now, link, &id(&n.to_string()), GENERATION);
-        assert_eq!(table.eviction_candidate(node.swim()), None);
+        assert_eq!(table.eviction_candidate(), None);
     }
-    table.find_link(Timestamp::from_secs(1_000), &id("0"), false);
+    table.find_link(Timestamp::from_secs(1_000), &id("0"));
     let now = Timestamp::from_secs(1_001);
     table.open_member(now, LinkId::accepted(999), &id("x"), GENERATION);
-    assert_eq!(
-        table.eviction_candidate(node.swim()),
-        Some(LinkId::accepted(1))
-    );
+    assert_eq!(table.eviction_candidate(), Some(LinkId::accepted(1)));
 }

@@ -26,8 +26,7 @@ use phalanx_gossip::wire::hash::short_hash;
 ///
 /// This node is a member like any other, so it is in its own view too.
 ///
-/// Soon after a fault, the views of all members are equal again. For this reason, a view also
-/// contains a flapping member whenever it is alive. See [`LiveMember::is_flapping`].
+/// Soon after a fault, the views of all members are equal again.
 ///
 /// A view never changes. Take a new one for each decision, and use one view for all parts of a
 /// decision.
@@ -77,7 +76,7 @@ pub struct LiveView {
     members: Vec<LiveMember>,
 }
 
-/// One member of a [`LiveView`]. It is serialized with `id`, `generation`, `addr`, `flapping` and
+/// One member of a [`LiveView`]. It is serialized with `id`, `generation`, `addr` and
 /// `metadata`, and a view as a sequence of its members.
 ///
 /// # Examples
@@ -99,8 +98,6 @@ pub struct LiveMember {
     id_hash: u64,
     generation: Generation,
     addr: SocketAddr,
-    #[serde(rename = "flapping")]
-    is_flapping: bool,
     metadata: Arc<Metadata>,
 }
 
@@ -109,7 +106,7 @@ pub struct LiveMember {
 pub enum LiveChange<'a> {
     /// The member is only in the newer view.
     Added(&'a LiveMember),
-    /// The member has the same generation, but its metadata or its flapping mark differs.
+    /// The member has the same generation, but its metadata differs.
     Changed {
         /// The member in the older view.
         previous: &'a LiveMember,
@@ -213,7 +210,7 @@ impl LiveView {
     /// ```no_run
     /// # use phalanx_protocol::membership as phalanx;
     /// # async fn example(live: &phalanx::LiveView) -> Result<(), Box<dyn std::error::Error>> {
-    /// let stable = live.filter(|member| !member.is_flapping());
+    /// let stores = live.filter(|member| member.get("role") == Some("store"));
     /// # Ok(())
     /// # }
     /// ```
@@ -337,7 +334,6 @@ impl LiveMember {
             id_hash: member.id_hash(),
             generation: record.generation,
             addr: record.addr,
-            is_flapping: member.is_flapping(),
             metadata: Arc::clone(metadata),
         })
     }
@@ -360,15 +356,6 @@ impl LiveMember {
     #[must_use]
     pub const fn addr(&self) -> SocketAddr {
         self.addr
-    }
-
-    /// Returns whether the member is flapping, because it has died repeatedly within ten minutes
-    /// although its process continues. If work is expensive to move, leave out such members with
-    /// `live.filter(|member| !member.is_flapping())`. Each node decides this by itself, so do not
-    /// choose the owners of keys from the remaining members.
-    #[must_use]
-    pub const fn is_flapping(&self) -> bool {
-        self.is_flapping
     }
 
     /// Returns a value of its metadata, or `None` if there is none or it is not a text.

@@ -1,5 +1,4 @@
-//! The state of the cluster as an application sees it: the live view, the quorum and flap damping.
+//! The state of the cluster as an application sees it: the live view and the quorum.
 
-pub(super) mod flapping;
 pub(super) mod live_view;
 pub(super) mod quorum;

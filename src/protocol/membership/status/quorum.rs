@@ -22,8 +22,7 @@
 //! to probe again.
 //!
 //! With TLS, the MAC of a datagram or the connection authenticates the sender, so no member can ack
-//! for another. Voters count by id and not by key group. Voters that share a certificate have two
-//! keys during each renewal, and would lose the majority otherwise.
+//! for another.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -1,4 +1,4 @@
-//! Tests of datagrams, joins and keys with a single node. The simulation has the tests with several
+//! Tests of datagrams and joins with a single node. The simulation has the tests with several
 //! nodes.
 
 mod attack;
@@ -16,9 +16,9 @@ use crate::admission::{
     JoinOutcome, JoinVerdict, LIVE_OLD_ADDRESS_TIMEOUT, OldAddressCheck, PeerInfo,
 };
 use crate::crypto::RngSeed;
-use phalanx_gossip::member::{ClusterOrigin, Incarnation, Lifecycle, MemberRecord, Metadata, Role};
-use phalanx_gossip::wire::datagram::{DatagramHeader, DatagramScope, encode_header};
-use phalanx_gossip::wire::hello::IdentityHash;
+use phalanx_gossip::member::{Incarnation, Lifecycle, MemberRecord, Metadata, Role};
+use phalanx_gossip::wire::datagram::{DatagramHeader, encode_header};
+use phalanx_gossip::wire::hash::cluster_hash;
 use phalanx_gossip::wire::message::{GossipMessage, encode_message};
 use phalanx_gossip::wire::update::{decode_record, encode_record};
 
@@ -57,7 +57,6 @@ pub(super) fn node(certificate: Option<[u8; 32]>) -> Membership {
         params: SwimConfig::lan(),
         handshake_timeout: Duration::from_secs(15),
         dial_back: DialBackPolicy::Any,
-        key_rotation: None,
         join_retry_refused: false,
         ready_on_tls_mismatch: false,
         ready_members: 1,
@@ -102,9 +101,10 @@ pub(super) fn add_member(node: &mut Membership, record: &MemberRecord) {
 
 /// Returns a datagram from member 2 to member 1 of the cluster "blue". `mutate` can change its
 /// header.
-fn datagram(scope: DatagramScope, mutate: impl FnOnce(&mut DatagramHeader<'_>)) -> Vec<u8> {
+fn datagram(mutate: impl FnOnce(&mut DatagramHeader<'_>)) -> Vec<u8> {
     let mut header = DatagramHeader {
-        scope,
+        cluster: cluster_hash("blue"),
+        is_tagged: false,
         sender: "2",
         generation: Generation::new(5),
         recipient: "1",
@@ -113,14 +113,7 @@ fn datagram(scope: DatagramScope, mutate: impl FnOnce(&mut DatagramHeader<'_>)) 
     mutate(&mut header);
     let mut bytes = Vec::new();
     encode_header(&header, &mut bytes);
-    encode_message(
-        &GossipMessage::Ping {
-            probe: 3,
-            view: 4,
-            origin: None,
-        },
-        &mut bytes,
-    );
+    encode_message(&GossipMessage::Ping { probe: 3, view: 4 }, &mut bytes);
     bytes
 }
 
@@ -134,13 +127,7 @@ fn outputs(node: &mut Membership) -> Vec<MembershipOutput> {
 
 #[test]
 fn invalid_datagrams_are_counted_and_dropped() {
-    let blue = DatagramScope::Plain(phalanx_gossip::wire::hash::cluster_hash("blue"));
-    let other = DatagramScope::Plain(phalanx_gossip::wire::hash::cluster_hash("red"));
-    let tagged = DatagramScope::Tagged {
-        key: phalanx_gossip::wire::datagram::KeyId(1),
-        newest: phalanx_gossip::wire::datagram::KeyId(1),
-    };
-    let mut with_tag = datagram(tagged, |_| {});
+    let mut with_tag = datagram(|header| header.is_tagged = true);
     with_tag.extend([0; 16]);
     let mut node = node(None);
     add_member(&mut node, &record("2", 2, 5));
@@ -149,53 +136,31 @@ fn invalid_datagrams_are_counted_and_dropped() {
         (vec![1, 0, 0], |stats| stats.malformed),
         (b"GET / HTTP/1.1\r\n\r\n".to_vec(), |stats| stats.malformed),
         (with_tag, |stats| stats.other_mode),
-        (datagram(other, |_| {}), |stats| stats.other_cluster),
-        (datagram(blue, |header| header.recipient = "9"), |stats| {
+        (
+            datagram(|header| header.cluster = cluster_hash("red")),
+            |stats| stats.other_cluster,
+        ),
+        (datagram(|header| header.recipient = "9"), |stats| {
             stats.other_recipient
         }),
-        (datagram(blue, |header| header.sender = "9"), |stats| {
+        (datagram(|header| header.sender = "9"), |stats| {
             stats.unknown_sender
         }),
     ];
     for (bytes, counter) in rows {
         let before = counter(&node.stats().datagrams);
-        let error = node.handle_datagram(NOW, addr(2), &bytes).unwrap_err();
+        let error = node.handle_datagram(NOW, &bytes).unwrap_err();
         assert_eq!(counter(&node.stats().datagrams), before + 1, "{error}");
         assert!(
             outputs(&mut node).is_empty(),
             "{error}: nothing is answered"
         );
     }
-    node.handle_datagram(NOW, addr(2), &datagram(blue, |_| {}))
-        .unwrap();
+    node.handle_datagram(NOW, &datagram(|_| {})).unwrap();
     assert!(matches!(
         outputs(&mut node)[..],
         [MembershipOutput::Transmit { to, .. }] if to == addr(2)
     ));
-}
-
-#[test]
-fn unknown_gossip_key_triggers_rate_limited_sync() {
-    let mut node = tls_node();
-    node.admission.set_origin(ClusterOrigin([1; 16]));
-    add_member(&mut node, &record("2", 2, 5));
-    outputs(&mut node);
-    let key = phalanx_gossip::wire::datagram::KeyId(42);
-    let mut bytes = datagram(DatagramScope::Tagged { key, newest: key }, |_| {});
-    bytes.extend([0; 16]);
-    let dials = |node: &mut Membership, now: Timestamp, from: SocketAddr| {
-        node.handle_datagram(now, from, &bytes).unwrap_err();
-        let opens = |output: &MembershipOutput| matches!(output, MembershipOutput::Open { addr: to, .. } if *to == addr(2));
-        outputs(node).iter().filter(|output| opens(output)).count()
-    };
-    assert_eq!(
-        dials(&mut node, NOW, addr(9)),
-        0,
-        "not from the member's address"
-    );
-    assert_eq!(dials(&mut node, NOW, addr(2)), 1);
-    assert_eq!(dials(&mut node, NOW, addr(2)), 0);
-    assert_eq!(node.stats().datagrams.unknown_key, 3);
 }
 
 /// Returns the decision of a node about a joiner.
@@ -214,7 +179,6 @@ fn join_decision_depends_on_existing_member_with_same_id() {
         generation: joiner.generation,
         identity: None,
         leaf: None,
-        key_ids: Vec::new(),
         origin: None,
     };
     let rows: [(&str, Option<MemberRecord>, JoinVerdict); 6] = [
@@ -282,7 +246,6 @@ fn rejoin_after_leave_needs_new_generation() {
         generation: Generation::new(generation),
         identity: None,
         leaf: None,
-        key_ids: Vec::new(),
         origin: None,
     };
     let verdict = authorize(&mut node, &peer(100), &record("2", 2, 100));
@@ -293,32 +256,6 @@ fn rejoin_after_leave_needs_new_generation() {
         !node.certificates().is_member(&peer(100)),
         "who has left joins first"
     );
-}
-
-#[test]
-fn peer_must_match_member_record_identity_and_generation() {
-    let mut node = tls_node();
-    let hash = IdentityHash([3; 32]);
-    let mut existing = record("2", 2, 100);
-    existing.identity = Some(hash.digest());
-    add_member(&mut node, &existing);
-    let peer = |generation, signed_identity| PeerInfo {
-        addr: addr(2),
-        id: existing.id.clone(),
-        generation: Generation::new(generation),
-        identity: signed_identity,
-        leaf: None,
-        key_ids: Vec::new(),
-        origin: None,
-    };
-    assert!(node.certificates().is_member(&peer(100, Some(hash))));
-    assert!(!node.certificates().is_member(&peer(101, Some(hash))));
-    assert!(
-        !node
-            .certificates()
-            .is_member(&peer(100, Some(IdentityHash([4; 32]))))
-    );
-    assert!(!node.certificates().is_member(&peer(100, None)));
 }
 
 #[test]
@@ -363,15 +300,6 @@ fn membership_outputs_are_deterministic() {
         transcript
     };
     assert_eq!(run(), run());
-}
-
-#[test]
-fn key_rotation_requires_running_tls_node() {
-    let mut plain = node(None);
-    assert_eq!(plain.rotate_keys(NOW), Err(KeyRotationError::Plaintext));
-    assert_eq!(plain.keys().status(), None);
-    let mut unsigned = node(Some([9; 32]));
-    assert_eq!(unsigned.rotate_keys(NOW), Err(KeyRotationError::NotRunning));
 }
 
 #[test]

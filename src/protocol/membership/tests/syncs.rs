@@ -124,16 +124,6 @@ fn concurrent_syncs_are_limited_and_expire() {
 }
 
 #[test]
-fn silent_sybil_members_leave_slots_for_syncs() {
-    let mut node = connected();
-    for member in 0..SYNCS_MAX {
-        node.swim.set_key(&format!("m{member}"), Some([1; 32]));
-        start(&mut node, member, false);
-    }
-    assert!(start(&mut node, 8, false).is_some());
-}
-
-#[test]
 fn invalid_reply_fails_sync_once() {
     for last in [false, true] {
         let mut node = connected();

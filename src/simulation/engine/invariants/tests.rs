@@ -21,7 +21,7 @@ use phalanx_gossip::member::{
     Generation, Incarnation, Lifecycle, MemberId, MemberRecord, MemberState,
 };
 use phalanx_gossip::swim::DATAGRAM_LEN_MIN;
-use phalanx_gossip::wire::datagram::{DatagramHeader, DatagramScope, encode_header};
+use phalanx_gossip::wire::datagram::{DatagramHeader, encode_header};
 use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, Frame, FrameHeader};
 use phalanx_gossip::wire::hello::Hello;
 use phalanx_gossip::wire::message::{GossipMessage, encode_message};
@@ -153,7 +153,8 @@ fn forged_datagram(network: &mut Network) -> Result<(), InvariantViolation> {
     leave_record.lifecycle = Lifecycle::Left;
     let mut payload = Vec::new();
     let header = DatagramHeader {
-        scope: DatagramScope::Plain(7),
+        cluster: 7,
+        is_tagged: false,
         sender: "0",
         generation: network
             .membership(nodes[0])
@@ -354,6 +355,11 @@ const FAULTS: &[(FaultHook, FaultWorkload, Invariant)] = {
             Output(send_datagrams_to_contact_points),
             mixed_faults,
             Invariant::DatagramsGoToMembersOnly,
+        ),
+        (
+            Output(suppress_death_events),
+            mixed_faults,
+            Invariant::EventsMatchView,
         ),
         (
             Output(drop_refutation_events),
@@ -665,6 +671,19 @@ fn report_dead_as_alive(
     };
     world.handle_output(node, MembershipOutput::Event(died));
     Some(MembershipOutput::Event(Event::MemberJoined(record)))
+}
+
+fn suppress_death_events(
+    _: &mut SimWorld,
+    _: NodeId,
+    output: MembershipOutput,
+) -> Option<MembershipOutput> {
+    Some(match output {
+        MembershipOutput::Event(event @ Event::MemberDied { .. }) => {
+            MembershipOutput::SuppressedEvent(event)
+        }
+        other => other,
+    })
 }
 
 fn report_previous_version(

@@ -164,24 +164,6 @@ fn large_idle_shared_key_cluster_opens_no_connections() {
     assert_tls_keeps_connections(MEMBERS, 1);
 }
 
-/// All others want a connection with the only member of a key group, which has no room for them.
-/// This needs more members than the 128 connections that a node may have.
-#[test]
-#[ignore = "large cluster"]
-fn member_at_connection_limit_is_not_redialed() {
-    let authority = TestCa::new(1);
-    let trust = |number| authority.trust(if number == 1 { 3 } else { number % 3 }, 0);
-    let (mut network, nodes) = cluster(140, 1, trust, |_| {});
-    network.run_for(secs(90)).unwrap();
-    let popular = nodes[1];
-    assert!(membership(&network, popular).stats().links >= MONITORED);
-    let segments = |network: &Network| network.traffic(popular).sent(PacketKind::Control).packets;
-    network.run_for(secs(240)).unwrap();
-    let before = segments(&network);
-    network.run_for(secs(60)).unwrap();
-    assert_eq!(segments(&network), before);
-}
-
 #[test]
 #[ignore = "slow: simulates 150 members for several minutes"]
 fn surplus_connections_close_when_idle() {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::tls::{STEP, TestCa, cluster, formed};
 use crate::{Network, NodeId, plain_options};
+use phalanx_gossip::member::MemberState;
 use phalanx_gossip::wire::frame::SyncPageEntry;
 use phalanx_gossip::wire::hello::SignedIdentity;
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -24,8 +25,6 @@ struct ImpostorFixture {
     network: Network,
     impostor: NodeId,
     members: [NodeId; 3],
-    /// The gossip keys of the cluster.
-    keys: Vec<u64>,
 }
 
 impl ImpostorFixture {
@@ -33,14 +32,12 @@ impl ImpostorFixture {
         let (mut network, nodes) = formed(4, SEED);
         network.run_for(Duration::from_secs(5)).unwrap();
         let impostor = nodes[3];
-        let keys = network.membership(nodes[0]).unwrap().keys().ids();
         network.set_trust(impostor, TestCa::new(1).trust(3, 1));
         network.restart_at(impostor, addr);
         Self {
             network,
             impostor,
             members: [nodes[0], nodes[1], nodes[2]],
-            keys,
         }
     }
 
@@ -86,11 +83,6 @@ impl ImpostorFixture {
             self.network.run_for(Duration::from_secs(1)).unwrap();
             let impostor = self.membership(self.impostor);
             assert_eq!(impostor.members().count(), known, "{what}");
-            let got = impostor.keys().ids();
-            assert!(!got.iter().any(|id| self.keys.contains(id)), "{what}");
-            for member in self.members {
-                assert_eq!(self.membership(member).keys().ids(), self.keys, "{what}");
-            }
         }
         let refusals = self.membership(self.members[0]).refusals();
         let is_refused = |refusal: &RefusalStats| refusal.code == RefusalCode::MemberIdInUse;
@@ -153,42 +145,40 @@ fn join_fails_if_id_is_taken_before_completion() {
         generation: impostor.local().version().generation,
         identity: Some(identity.hash()),
         leaf: None,
-        key_ids: impostor.keys().ids(),
         origin: None,
     };
     let record = impostor.local().encoded().to_vec();
-    let export_keys =
-        |impostor: &mut Membership, now| ByzantineNode::new(impostor, now).export_keys();
-    let ring = fixture
-        .network
-        .command(fixture.impostor, export_keys)
-        .unwrap();
     let before = fixture.membership(member).member(&peer.id).unwrap().clone();
     let commit = |member: &mut Membership, now| {
-        ByzantineNode::new(member, now).commit_joiner(&peer, &record, &ring);
+        ByzantineNode::new(member, now).commit_joiner(&peer, &record);
     };
     fixture.network.command(member, commit).unwrap();
     let member = fixture.membership(member);
     assert_eq!(member.member(&peer.id).unwrap().record(), before.record());
-    assert_eq!(member.keys().ids(), fixture.keys);
 }
 
-/// The impostor may be the same host, restored without its key. It does not prevent the death of
-/// the earlier generation, although a process answers at the address. It is admitted after the
-/// member has been dead for long enough.
+/// The impostor may be the same host, restored without its key. Although it answers at the member's
+/// address, it does not keep the earlier generation alive, and is admitted once that is dead.
 #[test]
-fn impostor_is_admitted_once_id_is_free() {
+fn impostor_is_admitted_once_member_is_dead() {
     let ImpostorFixture {
         mut network,
         impostor,
-        ..
+        members,
     } = ImpostorFixture::new(member_addr());
-    let wait = 2 * plain_options(0).params.failure_timeout;
     let has_peers = |network: &Network| network.live_members_seen_by(impostor) > 1;
-    let early = network.run_until(wait, STEP, has_peers).unwrap();
-    assert_eq!(early, None, "{}", network.transcript());
-    let late = network.run_until(3 * wait, STEP, Network::views_are_complete);
-    assert!(late.unwrap().is_some(), "{}", network.transcript());
+    let is_dead = |network: &Network| {
+        assert!(!has_peers(network), "{}", network.transcript());
+        let mut states = members
+            .iter()
+            .map(|it| network.state_seen_by(*it, impostor));
+        states.any(|state| state == Some(MemberState::Dead))
+    };
+    let failure_timeout = plain_options(0).params.failure_timeout;
+    let dead = network.run_until(failure_timeout, STEP, is_dead).unwrap();
+    assert!(dead.is_some(), "{}", network.transcript());
+    let admitted = network.run_until(failure_timeout, STEP, Network::views_are_complete);
+    assert!(admitted.unwrap().is_some(), "{}", network.transcript());
 }
 
 /// Starts a node with this certificate. Returns whether a member admits it within this time.
@@ -204,35 +194,6 @@ fn is_admitted(
     let has_peers = |network: &Network| network.live_members_seen_by(node) > 1;
     let admitted = network.run_until(within, STEP, has_peers);
     admitted.unwrap().is_some()
-}
-
-/// The member has left, and an impostor asks for its id until the member is back.
-#[test]
-fn impostor_cannot_take_id_during_graceful_restart() {
-    let authority = TestCa::new(1);
-    for addr in [member_addr(), other_addr()] {
-        let (mut network, nodes) = formed(4, SEED);
-        let member = nodes[3];
-        network.leave(member);
-        network.run_for(Duration::from_secs(2)).unwrap();
-        let wait = Duration::from_secs(15);
-        assert!(!is_admitted(
-            &mut network,
-            member,
-            addr,
-            authority.trust(3, 1),
-            wait
-        ));
-        network.crash(member);
-        let soon = Duration::from_secs(1);
-        assert!(is_admitted(
-            &mut network,
-            member,
-            member_addr(),
-            authority.trust(3, 0),
-            soon
-        ));
-    }
 }
 
 /// The member has a new certificate at each start.

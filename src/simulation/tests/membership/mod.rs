@@ -6,7 +6,6 @@ mod cert_renewal;
 mod flapping;
 mod idle_connections;
 mod impostor;
-mod key_rotation;
 mod messages;
 mod partition_healing;
 mod shared_certificates;

@@ -1,6 +1,6 @@
-//! Members that share certificates. Each certificate key forms one key group, except a node's own
-//! key.
+//! How members share certificates has no effect on failure detection.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use super::tls::{STEP, TestCa, cluster};
@@ -8,60 +8,65 @@ use crate::tests::{detection_tolerance, median_time, secs};
 use crate::{Network, NodeId};
 use phalanx_gossip::member::MemberState;
 
-/// Forms a cluster in which node `n` has the certificate number `certificates[n]`, and silences one
-/// node. Returns how long it takes until all others know that, as the median of some runs.
-fn detection_time(certificates: &[u32], silent: usize, runs: u64) -> Duration {
+const RUNS: u64 = 7;
+
+/// Forms a cluster in which node `n` has certificate `certificates[n]`, and silences some nodes.
+/// Returns the median time until all the others have declared them dead.
+fn detection_time(certificates: &[u32], silent: Range<usize>) -> Duration {
     let authority = TestCa::new(1);
-    let took = |seed| {
+    median_time(RUNS, |seed| {
         let trust = |number: u32| authority.trust(certificates[number as usize], 0);
         let count = u32::try_from(certificates.len()).unwrap();
-        let (mut network, nodes) = cluster(count, seed, trust, |_| {});
+        let (mut network, mut nodes) = cluster(count, seed, trust, |_| {});
         let phase = Duration::from_millis(seed * 370);
-        network.run_for(Duration::from_secs(20) + phase).unwrap();
-        network.vanish(nodes[silent]);
-        let knows = |network: &Network, node: &NodeId| {
-            let state = network.state_seen_by(*node, nodes[silent]);
-            *node == nodes[silent] || state == Some(MemberState::Dead)
+        network.run_for(secs(20) + phase).unwrap();
+        let silent: Vec<_> = nodes.drain(silent.clone()).collect();
+        for node in &silent {
+            network.vanish(*node);
+        }
+        let knows = |network: &Network, node: NodeId| {
+            let mut states = silent.iter().map(|it| network.state_seen_by(node, *it));
+            states.all(|state| state == Some(MemberState::Dead))
         };
-        let all_detected = |network: &Network| nodes.iter().all(|node| knows(network, node));
-        let known = network.run_until(Duration::from_secs(60), STEP, all_detected);
-        known.unwrap().expect("all know it within a minute")
-    };
-    median_time(runs, took)
+        let all_know = |network: &Network| nodes.iter().all(|node| knows(network, *node));
+        let took = network.run_until(secs(60), STEP, all_know).unwrap();
+        took.expect("all know within a minute")
+    })
 }
 
-/// Returns the certificates of a cluster in which only the last member has its own.
-fn one_beside(others: usize) -> Vec<u32> {
-    [vec![0; others], vec![1]].concat()
+/// Compares sites that each share a certificate with one certificate for all, and one per member.
+fn assert_detection_ignores_sharing(sites: &[usize], silent: Range<usize>) {
+    let per_site = (0..).zip(sites).flat_map(|(site, len)| vec![site; *len]);
+    let per_site: Vec<u32> = per_site.collect();
+    let per_member: Vec<u32> = (0..).take(per_site.len()).collect();
+    let baseline = detection_time(&vec![0; per_site.len()], silent.clone());
+    for certificates in [per_site, per_member] {
+        let took = detection_time(&certificates, silent.clone());
+        assert!(
+            took.abs_diff(baseline) <= secs(1) + detection_tolerance(RUNS),
+            "{certificates:?}, losing {silent:?}: {took:?}, not {baseline:?}"
+        );
+    }
 }
 
 #[test]
-fn detection_time_is_bounded_with_shared_certificates() {
-    assert_detection_is_bounded("one of three brokers", &one_beside(3), 1, 7, secs(1));
-    let gateway = "a gateway with a certificate of its own";
-    assert_detection_is_bounded(gateway, &one_beside(3), 3, 11, secs(4));
+fn detection_time_ignores_certificate_sharing() {
+    assert_detection_ignores_sharing(&[3, 1], 3..4);
+    assert_detection_ignores_sharing(&[5, 4], 5..9);
 }
 
 #[test]
 #[ignore = "large cluster"]
-fn detection_time_is_bounded_with_large_key_groups() {
-    let groups: Vec<_> = (0..30).map(|node| node / 10).collect();
-    assert_detection_is_bounded("one of three groups of ten", &groups, 15, 3, secs(1));
-    assert_detection_is_bounded("one of forty", &one_beside(40), 20, 3, secs(1));
-    assert_detection_is_bounded("one beside forty", &one_beside(40), 40, 3, secs(4));
+fn detection_time_ignores_certificate_sharing_in_large_clusters() {
+    assert_detection_ignores_sharing(&[10, 10, 10], 20..30);
+    assert_detection_ignores_sharing(&[30, 30], 30..60);
+    assert_detection_ignores_sharing(&[40, 1], 20..21);
+    assert_detection_ignores_sharing(&[40, 1], 40..41);
 }
 
-/// Asserts that the detection is at most `later` than if all members have one certificate.
-fn assert_detection_is_bounded(
-    name: &str,
-    certificates: &[u32],
-    silent: usize,
-    runs: u64,
-    later: Duration,
-) {
-    let baseline = detection_time(&vec![0; certificates.len()], silent, runs);
-    let took = detection_time(certificates, silent, runs);
-    println!("figure {name}: {took:?}, and {baseline:?} if all have one certificate");
-    let limit = baseline + later + detection_tolerance(runs);
-    assert!(took <= limit, "{name}: {took:?}, not {baseline:?}");
+#[test]
+#[ignore = "large cluster"]
+fn hundred_members_can_share_one_certificate() {
+    let trust = TestCa::new(1).trust(0, 0);
+    cluster(100, 4, |_| trust.clone(), |_| {});
 }

@@ -5,59 +5,68 @@ use std::time::Duration;
 
 use super::name;
 use super::setup::{Security, Setup};
-use crate::{CertValidity, CertificateAuthority, NodeCertificate, Transcript};
+use crate::{CertValidity, CertificateAuthority, NodeCertificate, NodeId, Transcript};
 use phalanx_trust::{InlinePem, SystemRoots, TlsConfig};
 
-/// Each renewal has a new key. Members that share a certificate, as pods share a Secret of
-/// Kubernetes, get each renewal at different times.
+/// Each renewal has a new key. Members that share a certificate receive each renewal at different
+/// times, like pods that mount the same Kubernetes Secret.
 pub(super) struct Certificates {
     authority: CertificateAuthority,
     validity: CertValidity,
-    ids: Vec<String>,
-    /// The newest certificate, if the members share it.
-    shared: Option<NodeCertificate>,
-    files: BTreeMap<String, NodeCertificate>,
+    has_identity_rule: bool,
+    /// The groups of members that share a certificate, and each group's newest certificate.
+    shared: Vec<(Vec<NodeId>, NodeCertificate)>,
+    files: BTreeMap<NodeId, NodeCertificate>,
 }
 
 impl Certificates {
     pub(super) fn new(run: &Transcript, setup: &Setup) -> Self {
         let hour = Duration::from_secs(3_600);
         let validity = CertValidity::lasting(run.start() - hour, hour * 24 * 365);
-        let mut authority = CertificateAuthority::new(run.seed(), "chaos", validity);
-        let ids: Vec<_> = setup.nodes().map(name).collect();
-        let names: Vec<_> = ids.iter().map(String::as_str).collect();
-        let is_shared = setup.security == Security::SharedCertificate;
         let mut certificates = Self {
-            shared: is_shared.then(|| authority.issue("all", validity, &names)),
-            authority,
+            authority: CertificateAuthority::new(run.seed(), "chaos", validity),
             validity,
-            ids: ids.clone(),
+            has_identity_rule: setup.has_identity_rule,
+            shared: Vec::new(),
             files: BTreeMap::new(),
         };
-        for id in &ids {
-            certificates.renew(id);
+        if let Security::SharedCertificates(groups) = setup.security {
+            for group in 0..groups {
+                let members: Vec<_> = setup.nodes().filter(|it| it.0 % groups == group).collect();
+                let certificate = certificates.issue("all", &members);
+                certificates.shared.push((members, certificate));
+            }
+        }
+        for node in setup.nodes() {
+            certificates.renew(node);
         }
         certificates
     }
 
-    /// Gives a member a newer certificate.
-    pub(super) fn renew(&mut self, id: &str) {
-        let renewed = match &mut self.shared {
-            None => self.authority.issue(id, self.validity, &[id]),
-            Some(shared) => {
-                if self.files.get(id) == Some(shared) {
-                    let names: Vec<_> = self.ids.iter().map(String::as_str).collect();
-                    *shared = self.authority.issue("all", self.validity, &names);
-                }
-                shared.clone()
-            }
-        };
-        self.files.insert(id.to_owned(), renewed);
+    fn issue(&mut self, subject: &str, members: &[NodeId]) -> NodeCertificate {
+        let ids: Vec<_> = members.iter().copied().map(name).collect();
+        let names: Vec<_> = ids.iter().map(String::as_str).collect();
+        self.authority.issue(subject, self.validity, &names)
     }
 
-    /// Returns the settings of a member.
-    pub(super) fn tls_config(&self, id: &str) -> TlsConfig {
-        let NodeCertificate { chain, key } = &self.files[id];
+    /// Gives a member a newer certificate.
+    pub(super) fn renew(&mut self, node: NodeId) {
+        let renewed = match self.shared.iter().position(|it| it.0.contains(&node)) {
+            None => self.issue(&name(node), &[node]),
+            Some(group) => {
+                let (members, newest) = self.shared[group].clone();
+                if self.files.get(&node) == Some(&newest) {
+                    self.shared[group].1 = self.issue("all", &members);
+                }
+                self.shared[group].1.clone()
+            }
+        };
+        self.files.insert(node, renewed);
+    }
+
+    /// Returns a member's TLS settings.
+    pub(super) fn tls_config(&self, node: NodeId) -> TlsConfig {
+        let NodeCertificate { chain, key } = &self.files[&node];
         let mut config = TlsConfig {
             inline: InlinePem {
                 certificate_chain: Some(chain.clone()),
@@ -66,9 +75,9 @@ impl Certificates {
             system_roots: SystemRoots::Off,
             ..TlsConfig::default()
         };
-        // Without this rule, a member that restarts with a new key waits for 20 s at each node that
-        // has missed the renewal, because the id is reserved for the old key.
-        config.identity.dns = vec!["{memberId}".to_owned()];
+        if self.has_identity_rule {
+            config.identity.dns = vec!["{memberId}".to_owned()];
+        }
         config
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use super::initial_cut::InitialCut;
 use crate::scenario::{FaultAction, PlanStep};
 use crate::{FaultRule, NodeId};
 
@@ -34,8 +35,13 @@ pub(super) struct Faults {
 }
 
 impl Faults {
-    pub(super) fn new(steps: Vec<PlanStep>, outages: Vec<(Window, NodeId)>) -> Self {
+    pub(super) fn new(
+        steps: Vec<PlanStep>,
+        initial_cut: Option<&InitialCut>,
+        outages: Vec<(Window, NodeId)>,
+    ) -> Self {
         let mut faults = Self {
+            rules: initial_cut.map(InitialCut::rule).into_iter().collect(),
             outages,
             ..Self::default()
         };

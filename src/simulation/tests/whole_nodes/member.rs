@@ -116,11 +116,20 @@ impl Member {
         let setup = &cluster.setup;
         // Each node has its own generator, so that shrinking changes little of the others' work.
         let mut random = SimRng::new(cluster.network.random(u64::MAX), &name(id));
+        let is_restart = cluster
+            .history
+            .lock()
+            .lives
+            .iter()
+            .any(|it| it.id.member == id);
+        if is_restart && setup.restarts_with_new_key {
+            cluster.certificates.lock().renew(id);
+        }
         let mut config = builder
             .voters(setup.voters().map(name))
             .transport(setup.transport)
             .udp(setup.has_udp)
-            .tls(cluster.certificates.lock().tls_config(&name(id)))
+            .tls(cluster.certificates.lock().tls_config(id))
             .config()?;
         config
             .security
@@ -236,8 +245,8 @@ impl Member {
     async fn renew_certificate(self) {
         tracing::info!("renews its certificate");
         let id = name(self.id);
-        self.cluster.certificates.lock().renew(&id);
-        let renewed = self.cluster.certificates.lock().tls_config(&id);
+        self.cluster.certificates.lock().renew(self.id);
+        let renewed = self.cluster.certificates.lock().tls_config(self.id);
         match self.node.reload_tls_with(renewed).await {
             Ok(outcome) if outcome.is_renewed => self.cluster.count(Work::Renewal),
             // The node presents the certificate later, when members have verified it.
@@ -295,7 +304,6 @@ impl Member {
         change(&mut self.cluster.history.lock().lives[self.life])
     }
 
-    /// Takes deaths from the view, because the events leave out those of flapping members.
     async fn record_views(&self) {
         let mut views = self.node.watch();
         let mut previous = BTreeSet::new();

@@ -10,6 +10,7 @@
 //! | `payload` | bytes that their reader can verify |
 //! | `history` | what the members have done and seen |
 //! | `addresses` | the faults of addresses and of DNS |
+//! | `initial_cut` | a link that is broken from the start |
 //! | `faults` | the true state of the network |
 //! | `promises` | the checks of the history |
 //! | `recovery` | the check that the cluster is whole after the faults |
@@ -22,6 +23,7 @@ mod addresses;
 mod certificates;
 mod faults;
 mod history;
+mod initial_cut;
 mod member;
 mod payload;
 mod promises;
@@ -36,6 +38,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
@@ -95,7 +98,9 @@ impl Cluster {
     /// Returns the time at which the last fault ends.
     fn healed_at(&self) -> Duration {
         let addresses = self.setup.addresses.healed_at();
-        self.network.chaos_healed_at().max(addresses)
+        let cut = self.setup.initial_cut.as_ref().map(|cut| cut.until);
+        let chaos = self.network.chaos_healed_at();
+        chaos.max(addresses).max(cut.unwrap_or_default())
     }
 
     fn count(&self, work: Work) {
@@ -177,7 +182,9 @@ async fn run(network: Testbed, setup: Setup, faults: Option<&str>) -> TestResult
     };
     let addresses = &cluster.setup.addresses;
     let address_faults = addresses.run(&network, cluster.setup.members);
-    tokio::join!(biased; address_faults, chaos).1?;
+    let initial_cut = cluster.setup.initial_cut.as_ref();
+    let cut = initial_cut.map(|cut| cut.run(&network, cluster.setup.members));
+    tokio::join!(biased; address_faults, OptionFuture::from(cut), chaos).2?;
 
     let mut verdicts = Verdicts::default();
     let violation = |checked: TestResult<()>| checked.err().map(|error| error.to_string());
@@ -190,7 +197,11 @@ async fn run(network: Testbed, setup: Setup, faults: Option<&str>) -> TestResult
     let run = Run {
         setup: &cluster.setup,
         history: &history,
-        faults: Faults::new(network.chaos_steps(), addresses.outages(&history.lives)),
+        faults: Faults::new(
+            network.chaos_steps(),
+            initial_cut,
+            addresses.outages(&history.lives),
+        ),
         transcript: network.transcript(),
         ended_at: network.elapsed(),
     };

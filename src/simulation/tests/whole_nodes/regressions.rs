@@ -12,7 +12,7 @@ use super::setup::Activity::{
     Broadcast, ContactPoints, DrainAndLeave, FastMetadata, Leave, Metadata, OneWayMessage, Renewal,
     Request, SlowRequests, Stream,
 };
-use super::setup::Security::{OwnCertificates, Plaintext, SharedCertificate};
+use super::setup::Security::{OwnCertificates, Plaintext, SharedCertificates};
 use super::setup::Setup;
 use super::{Promise, keeps_promises, run, secs};
 use crate::scenario::FaultMix;
@@ -36,6 +36,8 @@ fn base() -> Setup {
         members: 3,
         voters: 3,
         security: Plaintext,
+        has_identity_rule: true,
+        restarts_with_new_key: false,
         has_udp: true,
         has_names: false,
         is_wan: false,
@@ -45,6 +47,7 @@ fn base() -> Setup {
         faults: FaultMix::default(),
         faults_at_once: 1,
         addresses: AddressFaults::default(),
+        initial_cut: None,
         has_two_releases: false,
     }
 }
@@ -86,7 +89,7 @@ fn regressions() -> Vec<Regression> {
                 transport: Quic,
                 members: 3,
                 voters: 3,
-                security: SharedCertificate,
+                security: SharedCertificates(1),
                 workload: vec![
                     ContactPoints,
                     DrainAndLeave,
@@ -179,7 +182,7 @@ fn regressions() -> Vec<Regression> {
                 transport: Quic,
                 members: 5,
                 voters: 5,
-                security: SharedCertificate,
+                security: SharedCertificates(1),
                 is_wan: true,
                 workload: vec![Broadcast, DrainAndLeave, Metadata, SlowRequests],
                 ..base()
@@ -193,7 +196,7 @@ fn regressions() -> Vec<Regression> {
                 transport: Tcp,
                 members: 12,
                 voters: 7,
-                security: SharedCertificate,
+                security: SharedCertificates(1),
                 has_udp: false,
                 is_wan: true,
                 operation_gap_max: secs(3),
@@ -218,7 +221,7 @@ fn regressions() -> Vec<Regression> {
                 transport: Quic,
                 members: 6,
                 voters: 6,
-                security: SharedCertificate,
+                security: SharedCertificates(1),
                 has_udp: false,
                 operation_gap_max: secs(3),
                 workload: vec![
@@ -278,7 +281,7 @@ fn regressions() -> Vec<Regression> {
                 transport: Tcp,
                 members: 6,
                 voters: 6,
-                security: SharedCertificate,
+                security: SharedCertificates(1),
                 has_names: true,
                 operation_gap_max: secs(3),
                 workload: vec![
@@ -328,7 +331,7 @@ fn regressions() -> Vec<Regression> {
                 transport: Quic,
                 members: 3,
                 voters: 2,
-                security: SharedCertificate,
+                security: SharedCertificates(1),
                 has_names: true,
                 workload: vec![Broadcast, Metadata, Renewal, Request, Stream],
                 addresses: AddressFaults {
@@ -353,7 +356,7 @@ fn regressions() -> Vec<Regression> {
                 transport: Tcp,
                 members: 3,
                 voters: 3,
-                security: SharedCertificate,
+                security: SharedCertificates(1),
                 is_wan: true,
                 operation_gap_max: secs(3),
                 workload: vec![
@@ -406,7 +409,7 @@ fn regressions() -> Vec<Regression> {
                 transport: Tcp,
                 members: 6,
                 voters: 5,
-                security: SharedCertificate,
+                security: SharedCertificates(1),
                 has_names: true,
                 is_wan: true,
                 workload: vec![
@@ -459,7 +462,7 @@ fn regressions() -> Vec<Regression> {
                 transport: Quic,
                 members: 3,
                 voters: 3,
-                security: SharedCertificate,
+                security: SharedCertificates(1),
                 workload: vec![
                     Broadcast,
                     ContactPoints,
@@ -479,7 +482,7 @@ fn regressions() -> Vec<Regression> {
                 transport: Tcp,
                 members: 5,
                 voters: 2,
-                security: SharedCertificate,
+                security: SharedCertificates(1),
                 workload: vec![
                     Broadcast,
                     ContactPoints,
@@ -500,7 +503,7 @@ fn regressions() -> Vec<Regression> {
                 transport: Quic,
                 members: 7,
                 voters: 2,
-                security: SharedCertificate,
+                security: SharedCertificates(1),
                 has_names: true,
                 operation_gap_max: secs(3),
                 workload: vec![

@@ -8,6 +8,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::addresses::AddressFaults;
+use super::initial_cut::InitialCut;
 use super::{name, secs};
 use crate::model::rng::SimRng;
 use crate::scenario::{FaultKind, FaultMix};
@@ -35,6 +36,10 @@ pub(super) struct Setup {
     /// The number of voters. They are the last members, and the contact points are the first.
     pub(super) voters: u32,
     pub(super) security: Security,
+    /// True if a `{memberId}` rule binds certificates to member ids.
+    pub(super) has_identity_rule: bool,
+    /// True if members get a certificate with a new key whenever they restart.
+    pub(super) restarts_with_new_key: bool,
     pub(super) has_udp: bool,
     /// True if members advertise and contact each other by name.
     pub(super) has_names: bool,
@@ -45,6 +50,7 @@ pub(super) struct Setup {
     pub(super) faults: FaultMix,
     pub(super) faults_at_once: u32,
     pub(super) addresses: AddressFaults,
+    pub(super) initial_cut: Option<InitialCut>,
     /// True if each node that starts draws whether it is one of the next release.
     pub(super) has_two_releases: bool,
 }
@@ -53,7 +59,8 @@ pub(super) struct Setup {
 pub(super) enum Security {
     OwnCertificates,
     Plaintext,
-    SharedCertificate,
+    /// The members form this many groups, each of which shares one certificate.
+    SharedCertificates(u32),
 }
 
 /// A kind of work that members do.
@@ -83,7 +90,7 @@ impl Setup {
         let transport = pick(rng, &[Transport::Tcp, Transport::Quic]);
         let securities = [
             Security::OwnCertificates,
-            Security::SharedCertificate,
+            Security::SharedCertificates(1),
             Security::Plaintext,
         ];
         let security = match transport {
@@ -118,6 +125,8 @@ impl Setup {
             members,
             voters: pick(rng, &[voters_max, some_voters]),
             security,
+            has_identity_rule: false,
+            restarts_with_new_key: false,
             has_udp: rng.below(4) > 0,
             has_names: rng.below(2) == 0,
             is_wan: rng.below(4) == 0,
@@ -129,9 +138,18 @@ impl Setup {
             },
             faults_at_once: pick(rng, &[1, 2, 2, 3]),
             addresses: AddressFaults::default(),
+            initial_cut: None,
             has_two_releases: rng.below(2) == 0,
         };
         setup.addresses = AddressFaults::draw(seed, members, setup.has_names);
+        if let Security::SharedCertificates(groups) = &mut setup.security {
+            *groups = pick(rng, &[1, 2, 3]);
+        }
+        if security != Security::Plaintext {
+            setup.has_identity_rule = rng.below(2) == 0;
+            setup.restarts_with_new_key = rng.below(2) == 0;
+        }
+        setup.initial_cut = (rng.below(4) == 0).then(|| InitialCut::draw(rng, members));
         setup
     }
 

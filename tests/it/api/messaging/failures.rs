@@ -288,7 +288,6 @@ async fn unauthenticated_peer_cannot_send_requests(fixture: NodeFixture) {
         preamble: Vec::new(),
         side: ConnectionSide::Dialer,
         quic: None,
-        budget: None,
     };
     let options = SessionOptions::default();
     let (channel, task) = messages::open(opened, options, Arc::new(NullHandler), runtime);

@@ -1,14 +1,12 @@
-//! Floods: an endless series of handshakes from one address, and requests of many members with one
-//! key. The handshakes test the accept queue of a real socket, so they run on the real clock.
+//! An endless flood of handshakes from one address. This exercises a real socket's accept queue, so
+//! it runs on the real clock.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
-use phalanx::{MessagingConfig, Node, Request};
-use phalanx_test_support::quick_or_full;
+use phalanx::{MessagingConfig, Node};
 use phalanx_trust::ALPN;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -19,14 +17,11 @@ use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 
 use super::echo;
-use super::fixture::{NodeFixture, id, send_request, until, wait_converged};
+use super::fixture::{NodeFixture, send_request, until, wait_converged};
 use crate::support::node_tests;
 use phalanx_node::AdminHandle;
 
 node_tests!(Threads, [tls]: handshake_flood_disturbs_no_connection_or_probe);
-node_tests!(SimulatedOrThreads, [tls, quic]:
-    members_sharing_certificate_key_share_one_memory_limit,
-);
 
 /// An address of this machine that no member has.
 const ATTACKER_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
@@ -89,66 +84,6 @@ async fn handshake_flood_disturbs_no_connection_or_probe(fixture: NodeFixture) {
     );
     let failed = nodes.map(|node| AdminHandle::new(node).stats().membership.swim.probes_failed);
     assert_eq!(failed, [0, 0]);
-}
-
-/// Many members share a key that the receiver does not have, as during a renewal. Their requests
-/// wait for busy handlers, and all succeed later.
-async fn members_sharing_certificate_key_share_one_memory_limit(fixture: NodeFixture) {
-    const LEN: usize = 4 << 20;
-    const SUBJECTS: [&str; 2] = ["first", "second"];
-    let options = MessagingConfig {
-        handlers_max: std::num::NonZeroUsize::MIN,
-        request_timeout: Duration::from_secs(600),
-        ..MessagingConfig::default()
-    };
-    let receiver = fixture.start_with("receiver", None, options).await;
-    fixture.issue("shared");
-    let mut senders = Vec::new();
-    for number in 0..quick_or_full(8, 12) {
-        let builder = fixture
-            .builder(&format!("sender-{number}"))
-            .tls(fixture.files("shared"))
-            .messaging(options)
-            .contact_point(receiver.addr());
-        senders.push(builder.start().await.unwrap());
-    }
-    wait_converged(&senders.iter().chain([&receiver]).collect::<Vec<_>>()).await;
-    let payload = Bytes::from(vec![7; LEN]);
-    let reply_len = quick_or_full(1, LEN);
-    let (resume, resumed) = tokio::sync::watch::channel(false);
-    let _handlers = SUBJECTS.map(|subject| {
-        let resumed = resumed.clone();
-        let payload = payload.clone();
-        receiver
-            .messenger()
-            .handle(subject, move |request: Request| {
-                let mut resumed = resumed.clone();
-                let is_intact = *request.payload() == payload;
-                async move {
-                    resumed.wait_for(|resumed| *resumed).await.unwrap();
-                    assert!(is_intact);
-                    request.payload().slice(..reply_len)
-                }
-            })
-    });
-    let mut requests = JoinSet::new();
-    for sender in &senders {
-        for subject in SUBJECTS {
-            let messenger = sender.messenger().clone();
-            let payload = payload.clone();
-            requests
-                .spawn(async move { messenger.request(&id("receiver"), subject, payload).await });
-        }
-    }
-    let received = || AdminHandle::new(&receiver).stats().messaging.bytes_in;
-    until(|| received() >= 20 << 20).await;
-    // A slow machine only weakens this check. Without a budget, 64 MiB or more arrive.
-    tokio::time::sleep(Duration::from_secs(3)).await;
-    assert!(received() < 56 << 20, "{} bytes", received());
-    resume.send_replace(true);
-    while let Some(reply) = requests.join_next().await {
-        assert!(reply.unwrap().unwrap() == payload[..reply_len]);
-    }
 }
 
 async fn connect_unauthenticated(

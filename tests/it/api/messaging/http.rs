@@ -15,7 +15,7 @@ use http_body_util::BodyExt;
 use hyper_util::client::legacy;
 use hyper_util::rt::TokioExecutor;
 use phalanx::http::{HttpClient, HttpPeer, host};
-use phalanx::{MessageError, MessagingConfig, Node, StopReason};
+use phalanx::{IncomingStream, MessageError, MessagingConfig, Node, StopReason};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
@@ -31,6 +31,7 @@ use crate::support::node_tests;
 
 node_tests!(Simulated, [plaintext]:
     router_identifies_concurrent_clients,
+    request_burst_beyond_stream_limit_completes,
     large_http_bodies_stream_in_both_directions,
     leaving_server_finishes_open_requests,
     uri_port_does_not_misroute_request,
@@ -90,6 +91,31 @@ async fn router_identifies_concurrent_clients(fixture: NodeFixture) {
     let responses = requests.join_all().await;
     assert_eq!(responses.len(), 300);
     assert!(responses.iter().all(|(who, response)| who == response));
+}
+
+/// HTTP/1.1 needs a stream per concurrent request, so most requests have to wait for one. Once they
+/// are done, idle connections must not keep other subjects from opening streams.
+async fn request_burst_beyond_stream_limit_completes(fixture: NodeFixture) {
+    let nodes = fixture.cluster(0..2).await;
+    let slow = get(async || {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        "done"
+    });
+    let _server = serve(&nodes[0], Router::new().route("/slow", slow));
+    let accept = async |stream: IncomingStream| drop(stream.accept());
+    let _other = nodes[0].messenger().handle_streams("other", accept);
+    for client in clients(&nodes[1]) {
+        let mut requests = JoinSet::new();
+        for _ in 0..20 * MessagingConfig::default().streams_max.get() {
+            let client = client.clone();
+            requests.spawn(async move { fetch(&client, "http://0/slow").await.unwrap() });
+        }
+        assert!(requests.join_all().await.iter().all(|body| body == "done"));
+
+        let (messenger, to) = (nodes[1].messenger(), id("0"));
+        let other = messenger.open_stream_with_timeout(Duration::from_millis(900), &to, "other");
+        other.await.unwrap();
+    }
 }
 
 /// The server answers while the client still sends.

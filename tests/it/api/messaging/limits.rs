@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use phalanx::{DeliveryStatus, MessageError, MessagingConfig};
-use phalanx_test_support::quick_or_full;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -30,11 +29,7 @@ const NOT_SENT: MessageError = MessageError::TimedOut {
 };
 
 async fn last_stream_slot_is_usable(fixture: NodeFixture) {
-    let defaults = MessagingConfig::default();
-    let options = MessagingConfig {
-        streams_max: quick_or_full(NonZeroU32::new(64).unwrap(), defaults.streams_max),
-        ..defaults
-    };
+    let options = MessagingConfig::default();
     let mut pair = ConnectedNodes::start(&fixture, options).await;
     let mut kept = Vec::new();
     for _ in 1..options.streams_max.get() {
@@ -57,10 +52,9 @@ async fn last_stream_slot_is_usable(fixture: NodeFixture) {
 }
 
 /// Together, the unread bytes are more than the window of a QUIC connection.
-async fn unread_streams_block_no_request(mut fixture: NodeFixture) {
+async fn unread_streams_block_no_request(fixture: NodeFixture) {
     const UNREAD: u32 = 136;
     const WINDOW: u32 = 128 << 10;
-    fixture.shares_certificate = true;
     let options = MessagingConfig {
         streams_max: NonZeroU32::new(UNREAD + 1).unwrap(),
         stream_window: NonZeroU32::new(WINDOW).unwrap(),

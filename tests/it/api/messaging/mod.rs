@@ -21,6 +21,7 @@ mod flood;
 mod handlers;
 mod http;
 mod limits;
+mod memory;
 mod metrics;
 #[cfg(target_os = "linux")]
 mod network;

@@ -5,6 +5,7 @@
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -120,15 +121,15 @@ async fn assert_leave_waits(pair: &ConnectedNodes, link: &mut BlockableLink) {
 
 /// The streams have more credit than the window of a QUIC connection. The test counts bytes, so it
 /// does not depend on the speed of the machine.
-async fn request_overtakes_streams_on_slow_link(mut fixture: NodeFixture) {
+async fn request_overtakes_streams_on_slow_link(fixture: NodeFixture) {
     const STREAMS: u64 = 80;
     // Over TCP, a request also waits for one segment of each stream.
     let ahead_max = match fixture.transport {
         Transport::Quic => 1 << 20,
         _ => (1 << 20) + STREAMS * (64 << 10),
     };
-    fixture.shares_certificate = true;
     let options = MessagingConfig {
+        streams_max: NonZeroU32::new(STREAMS as u32).unwrap(),
         request_timeout: Duration::MAX,
         ..MessagingConfig::default()
     };

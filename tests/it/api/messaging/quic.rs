@@ -161,7 +161,6 @@ async fn unauthenticated_quic_peer_cannot_send_requests(fixture: NodeFixture) {
         preamble: Vec::new(),
         side: ConnectionSide::Dialer,
         quic: secured.quic,
-        budget: None,
     };
     let (channel, task) = messages::open(
         opened,
@@ -273,7 +272,6 @@ async fn dropped_session_finishes_no_stream(fixture: NodeFixture) {
             preamble: Vec::new(),
             side,
             quic: secured.quic,
-            budget: None,
         };
         let runtime = fixture.runtime("1");
         let (channel, task) =

@@ -73,7 +73,7 @@ async fn leaving_node_fails_requests_with_node_stopped(fixture: NodeFixture) {
 }
 
 /// Each node sends requests to the next one without a pause, while everything that trust depends on
-/// is replaced: the certificates, then the CA, then the gossip keys.
+/// is replaced: first the certificates, then the CA.
 async fn credential_rotation_fails_no_request(mut fixture: NodeFixture) {
     let nodes = fixture.trio().await;
     let _echo = nodes
@@ -119,16 +119,6 @@ async fn credential_rotation_fails_no_request(mut fixture: NodeFixture) {
         .await;
         until_more_replies().await;
     }
-    let rotated = with_timeout(AdminHandle::new(&nodes[1]).rotate_keys()).await;
-    let newest = rotated.unwrap().newest_epoch;
-    until(|| {
-        let mut keys = nodes
-            .iter()
-            .map(|node| AdminHandle::new(node).gossip_keys());
-        keys.all(|keys| keys.unwrap().active_epoch == newest)
-    })
-    .await;
-    until_more_replies().await;
 
     stop.store(true, Ordering::SeqCst);
     for caller in callers {

@@ -1,6 +1,7 @@
 //! Byte streams between members. They keep their order, work in both directions, and many can be
 //! open at once.
 
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -113,7 +114,11 @@ async fn stream_reset_reaches_peer_with_code(fixture: NodeFixture) {
 /// QUIC drops the data that were sent on a stream if the stream is reset before the peer has read
 /// them.
 async fn dropped_stream_resets_remote_end(fixture: NodeFixture) {
-    let (one, two) = fixture.pair().await;
+    let options = MessagingConfig {
+        streams_max: NonZeroU32::new(500).unwrap(),
+        ..MessagingConfig::default()
+    };
+    let (one, two) = fixture.pair_with(options).await;
     let (_log, mut opened) = accept_streams(&two, "log");
     for _ in 0..100 {
         drop(open(&one, "2", "log").await.unwrap());

@@ -5,19 +5,22 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use phalanx::{HandlerError, MessageError, MessagingConfig, Request};
 use phalanx_test_support::quick_or_full;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use super::echo;
-use super::fixture::{NodeFixture, id, send_request, until, with_timeout};
+use super::fixture::{NodeFixture, id, send_request, until, wait_converged, with_timeout};
+use crate::support::node_tests;
 use phalanx_node::AdminHandle;
 
 over_all_transports!(
     stuck_handler_does_not_block_other_subjects,
     timed_out_requests_leave_handler_queue,
 );
+node_tests!(Simulated, [tls, quic]: members_sharing_certificate_do_not_block_each_other);
 over_all_transports!(Sockets: blocking_handler_is_logged_with_subject);
 
 /// These are more requests, and more bytes, than a member accepts from another one.
@@ -53,6 +56,46 @@ async fn stuck_handler_does_not_block_other_subjects(fixture: NodeFixture) {
     while let Some(done) = with_timeout(requests.join_next()).await {
         done.unwrap();
     }
+}
+
+/// The workers' certificate differs from the leader's. Each leaves a large request waiting for a
+/// stuck handler, which must not use up anything that the other workers need.
+async fn members_sharing_certificate_do_not_block_each_other(fixture: NodeFixture) {
+    const WORKERS: usize = 8;
+    let options = MessagingConfig {
+        handlers_max: NonZeroUsize::MIN,
+        request_timeout: Duration::MAX,
+        ..MessagingConfig::default()
+    };
+    let leader = fixture.start_with("leader", None, options).await;
+    fixture.issue("workers");
+    let mut workers = Vec::new();
+    for number in 0..WORKERS {
+        let builder = fixture
+            .builder(&format!("worker-{number}"))
+            .tls(fixture.files("workers"))
+            .messaging(options)
+            .contact_point(leader.addr());
+        workers.push(builder.start().await.unwrap());
+    }
+    wait_converged(&workers.iter().chain([&leader]).collect::<Vec<_>>()).await;
+    let _echo = leader.messenger().handle("echo", echo);
+    let _stuck = leader
+        .messenger()
+        .handle("stuck", |_| std::future::pending::<()>());
+
+    let payload = Bytes::from(vec![7; 4 << 20]);
+    let mut requests = JoinSet::new();
+    for worker in &workers {
+        let (messenger, payload) = (worker.messenger(), payload.clone());
+        requests.spawn(async move { messenger.request(&id("leader"), "stuck", payload).await });
+    }
+    until(|| leader.messenger().stats().bytes_in >= (WORKERS * payload.len()) as u64).await;
+    for worker in &workers {
+        let reply = send_request(worker, "leader", "echo", payload.slice(..100_000)).await;
+        assert_eq!(reply.unwrap().len(), 100_000);
+    }
+    assert!(requests.try_join_next().is_none());
 }
 
 async fn timed_out_requests_leave_handler_queue(fixture: NodeFixture) {

@@ -41,7 +41,7 @@ fn admin_commands_inspect_and_remove_members() {
     wait_for_view(&[&brokers[0], &brokers[1]], &all_but(0..3, 2, "dead"));
     let (code, out, err) = run_admin(&fixture, 0, &["forget", "2"]);
     assert_eq!(code, Some(0), "{err}");
-    assert!(out.contains("remove member 2"), "{out}");
+    assert!(out.contains("removed member 2"), "{out}");
     wait_for_view(&[&brokers[0], &brokers[1]], &alive(0..2));
     let recent = brokers[1].get("/events/recent").unwrap().to_string();
     for kind in ["MemberSuspected", "MemberDied", "MemberForgotten"] {

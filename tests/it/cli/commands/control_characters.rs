@@ -128,14 +128,7 @@ fn cli_escapes_control_characters_in_responses() {
 #[test]
 fn cli_escapes_control_characters_in_errors() {
     let admin = serve(|_| (500, json!({ "error": PAYLOAD }).to_string()));
-    let others = [
-        "ready",
-        "leave",
-        "forget 1",
-        "keys show",
-        "keys rotate",
-        "certs reload",
-    ];
+    let others = ["ready", "leave", "forget 1", "certs reload"];
     for command in COMMANDS.into_iter().chain(others) {
         for format in ["human", "json"] {
             assert_escaped(command, &run(command, &admin, format).stderr);

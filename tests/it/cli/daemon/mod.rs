@@ -2,7 +2,6 @@
 
 mod camunda_config;
 mod correlation_id;
-mod flapping;
 pub(super) mod log_flood;
 mod log_output;
 #[cfg(target_os = "linux")]

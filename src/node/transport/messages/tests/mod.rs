@@ -1,8 +1,6 @@
 //! The task of a message connection, over pipes in virtual time. Two tests use the real clock: one
 //! for the half-close of a TCP socket, and one for races between threads.
 
-mod budget;
-
 use std::io::IoSlice;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,7 +9,7 @@ use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{advance, sleep, timeout};
 
 use super::*;
@@ -45,12 +43,6 @@ impl IncomingHandler for TestHandler {
                         responder.reply(Ok(payload));
                     }
                 });
-            }
-            "large" => {
-                if let Some((_, responder)) = call.begin() {
-                    // Untouched zeros use no real memory, even if a test fails.
-                    responder.reply(Ok(vec![0; 4 << 20].into()));
-                }
             }
             "fail" => call.refuse(RemoteFailure::HandlerFailed("no luck".to_owned())),
             "drop" => drop(call),
@@ -90,12 +82,7 @@ fn end(
         preamble: preamble.to_vec(),
         side,
         quic: None,
-        budget: None,
     };
-    start(opened, options)
-}
-
-fn start(opened: MessageIo, options: SessionOptions) -> ChannelEnd {
     let (calls_in, calls) = mpsc::unbounded_channel();
     let (streams_in, streams) = mpsc::unbounded_channel();
     let inbox = Arc::new(TestHandler {
@@ -159,6 +146,53 @@ async fn over_tcp(options: SessionOptions) -> (ChannelEnd, ChannelEnd) {
 fn pattern(len: usize) -> Bytes {
     let period: Vec<u8> = (0..251_usize).map(|i| (i * 31 % 251) as u8).collect();
     Bytes::from(period.repeat(len.div_ceil(period.len()))).slice(..len)
+}
+
+/// Each end sends more than the other's request and reply windows can hold.
+#[tokio::test(start_paused = true)]
+async fn mutual_requests_do_not_deadlock_on_full_windows() {
+    let (dialer, listener) = piped(SessionOptions::default());
+    let payloads = [0, 1, 70_000, 4 << 20, 4 << 20].map(pattern);
+    let mut calls = JoinSet::new();
+    for end in [&dialer, &listener] {
+        for subject in ["echo", "late"] {
+            for payload in payloads.clone() {
+                let channel = end.channel.clone();
+                calls.spawn(async move {
+                    // Shorter than a heartbeat, so that a missed wakeup fails the test.
+                    let reply = channel.request(subject, payload.clone(), Duration::from_secs(1));
+                    assert!(reply.await.unwrap() == payload);
+                });
+            }
+        }
+    }
+    calls.join_all().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_waiting_for_credit_survive_heartbeat_timeout() {
+    const WAIT: Duration = Duration::from_secs(300);
+    let (dialer, mut listener) = piped(SessionOptions::default());
+    let payload = pattern(4 << 20);
+    let mut calls = JoinSet::new();
+    for _ in 0..4 {
+        let channel = dialer.channel.clone();
+        let payload = payload.clone();
+        calls.spawn(async move { channel.request("keep", payload, 2 * WAIT).await });
+    }
+    sleep(WAIT).await;
+    assert_eq!(
+        listener.calls.len(),
+        1,
+        "one subject may use half the window"
+    );
+    for _ in 0..4 {
+        let (_, responder) = listener.calls.recv().await.unwrap().begin().unwrap();
+        responder.reply(Ok(Bytes::new()));
+    }
+    for reply in calls.join_all().await {
+        assert_eq!(reply, Ok(Bytes::new()));
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -403,7 +437,7 @@ async fn silent_peer_fails_calls_as_not_sent() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_calls_and_streams_lose_no_data() {
     let (dialer, mut listener) = piped(SessionOptions::default());
-    let mut callers = tokio::task::JoinSet::new();
+    let mut callers = JoinSet::new();
     for caller in 0..32 {
         let channel = dialer.channel.clone();
         callers.spawn(async move {

@@ -15,11 +15,10 @@ use phalanx_gossip::member::{
 };
 use phalanx_gossip::swim::INCARNATION_JUMP_MAX;
 use phalanx_gossip::wire::frame::{
-    DETAIL_LEN_MAX, FRAME_LEN_MAX, PeerCheckFailure, SyncPageEntry, WireAccusationKind, WireKey,
-    WireKeyring,
+    DETAIL_LEN_MAX, FRAME_LEN_MAX, PeerCheckFailure, SyncPageEntry, WireAccusationKind,
 };
 use phalanx_gossip::wire::hash::{id_hash, sha256};
-use phalanx_gossip::wire::hello::{CHAIN_LEN_MAX, KEY_IDS_MAX};
+use phalanx_gossip::wire::hello::CHAIN_LEN_MAX;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_gossip::wire::update::{
     AccusationKind, AccusationRef, RECORD_LEN_MAX, SIGNATURE_LEN, encode_accusation,
@@ -37,7 +36,6 @@ pub(super) struct BoundaryValues {
     pub(super) members: Vec<(MemberRecord, Vec<u8>)>,
     pub(super) attacker: MemberRecord,
     key: Option<GossipKeyPair>,
-    epoch: u64,
 }
 
 impl BoundaryValues {
@@ -55,7 +53,6 @@ impl BoundaryValues {
             members: members.collect(),
             attacker: in_view.unwrap_or_else(|| attacker.local()).record().clone(),
             key: attacker.parts.local.key_pair().cloned(),
-            epoch: victim.keys().keyring().epochs().1,
         }
     }
 
@@ -180,16 +177,6 @@ impl BoundaryValues {
         vec![vec![0x30; len]; self.count(&[CHAIN_LEN_MAX])]
     }
 
-    pub(super) fn ring(&mut self) -> WireKeyring {
-        let count = self.count(&[KEY_IDS_MAX, FRAME_LEN_MAX / 42]);
-        let key = |_| WireKey {
-            epoch: self.number(self.epoch),
-            secret: self.rng.random(),
-        };
-        let keys = (0..count).map(key).collect();
-        WireKeyring { keys }
-    }
-
     /// Returns metadata that need not respect any limit. Its keys may all be equal.
     pub(super) fn metadata(&mut self) -> Vec<(String, Vec<u8>)> {
         let count = self.size(&[8, METADATA_ENTRIES_MAX]);
@@ -223,7 +210,7 @@ impl BoundaryValues {
 
     /// Returns an unsigned record of a new member, whose identity nobody has. Unknown fields make it
     /// as long as possible.
-    pub(super) fn sybil_record(&mut self) -> Vec<u8> {
+    pub(super) fn unknown_record(&mut self) -> Vec<u8> {
         let record = MemberRecord {
             id: self.new_id(),
             addr: self.addr(),
@@ -292,7 +279,7 @@ impl BoundaryValues {
     pub(super) fn update(&mut self) -> Vec<u8> {
         use AccusationKind::{Dead, Forgotten, Suspect};
         match self.rng.random_range(0..9) {
-            0 => self.sybil_record(),
+            0 => self.unknown_record(),
             1 | 2 => self.record(),
             3 => {
                 let unknown = (self.pick(&[4_u8, 250]), self.unknown_fields(1_400));

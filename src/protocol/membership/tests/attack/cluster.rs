@@ -13,7 +13,7 @@ use crate::membership::peers::RequestOwner;
 use crate::membership::tests::NOW;
 use crate::membership::*;
 use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, FrameHeader, PAGE_LEN_MAX, Request};
-use phalanx_gossip::wire::hello::ConnectionSide;
+use phalanx_gossip::wire::hello::{ConnectionSide, IdentityClaims};
 use phalanx_gossip::wire::update::RECORD_LEN_MAX;
 use phalanx_test_support::TestCertificate;
 use phalanx_trust::{IdentitySignature, PeerClaims, TlsContext, TlsPem};
@@ -46,6 +46,12 @@ pub(super) struct AttackCluster {
     pub(super) peak_memory: usize,
     /// True if the outputs of the victim are checked and then dropped.
     pub(super) is_victim_muted: bool,
+    /// Overrides the victim's verdict on the identities of these members.
+    pub(super) rejected: BTreeMap<MemberId, RefusalCode>,
+    /// True if the victim's verifications never finish.
+    pub(super) is_verifier_stalled: bool,
+    /// If set, collects the attacker's frames from `JoinDone` on instead of delivering them.
+    pub(super) withheld: Option<Vec<(LinkId, Frame)>>,
     queue: VecDeque<(usize, LinkId, QueuedInput)>,
     links: BTreeMap<(usize, LinkId), (usize, LinkId)>,
     /// The names of the requests of honest nodes whose reply has not ended, by node, link and id.
@@ -55,7 +61,7 @@ pub(super) struct AttackCluster {
 }
 
 enum QueuedInput {
-    Datagram(SocketAddr, Vec<u8>),
+    Datagram(Vec<u8>),
     Forged(Frame),
     Frame(Frame),
     Link(LinkChange),
@@ -71,6 +77,9 @@ impl AttackCluster {
             accepted: BTreeSet::new(),
             peak_memory: 0,
             is_victim_muted: false,
+            rejected: BTreeMap::new(),
+            is_verifier_stalled: false,
+            withheld: None,
             queue: VecDeque::new(),
             links: BTreeMap::new(),
             unanswered: BTreeMap::new(),
@@ -171,9 +180,7 @@ impl AttackCluster {
         let victim = &mut self.nodes[VICTIM];
         victim.now = self.now;
         let (mut context, parts) = victim.split();
-        parts
-            .keys
-            .sync_with(&mut context, &mut parts.peers, &attacker);
+        sync::start(&mut context, &mut parts.peers, &attacker);
         victim.run_to_quiescence();
         self.run();
     }
@@ -194,7 +201,7 @@ impl AttackCluster {
 
     /// Sends a datagram from the attacker to the victim.
     pub(super) fn transmit(&mut self, payload: Vec<u8>) {
-        let input = QueuedInput::Datagram(self.addr(ATTACKER), payload);
+        let input = QueuedInput::Datagram(payload);
         self.queue.push_back((VICTIM, LinkId(0), input));
         self.run();
     }
@@ -242,9 +249,7 @@ impl AttackCluster {
             };
             let node = &mut self.nodes[n];
             match input {
-                QueuedInput::Datagram(from, bytes) => {
-                    drop(node.handle_datagram(self.now, from, &bytes))
-                }
+                QueuedInput::Datagram(bytes) => drop(node.handle_datagram(self.now, &bytes)),
                 QueuedInput::Forged(frame) => {
                     let name = frame.name();
                     // A node ignores a connection that it has closed. It has no information about
@@ -326,15 +331,20 @@ impl AttackCluster {
             }
             MembershipOutput::Transmit { to, payload } => {
                 if let Some(to) = self.find(to) {
-                    let input = QueuedInput::Datagram(self.addr(n), payload);
+                    let input = QueuedInput::Datagram(payload);
                     self.queue.push_back((to, LinkId(0), input));
                 }
             }
+            MembershipOutput::VerifyIdentity { .. } if n == VICTIM && self.is_verifier_stalled => {}
             MembershipOutput::VerifyIdentity {
                 id,
                 signed_identity,
             } => {
-                let outcome = self.verify(signed_identity);
+                let claims = IdentityClaims::decode(&signed_identity.claims);
+                let outcome = match claims.ok().and_then(|it| self.rejected.get(&it.id)) {
+                    Some(code) if n == VICTIM => Err(*code),
+                    _ => self.verify(signed_identity),
+                };
                 self.nodes[n].handle_verified(now, id, outcome);
             }
             _ => {}
@@ -345,6 +355,11 @@ impl AttackCluster {
         let Some(&(to, link)) = self.links.get(&(n, link)) else {
             return;
         };
+        if let Some(withheld) = self.withheld.as_mut().filter(|_| n == ATTACKER)
+            && (matches!(frame, Frame::JoinDone { .. }) || !withheld.is_empty())
+        {
+            return withheld.push((link, frame));
+        }
         let replace = self.replace.as_mut().filter(|_| n == ATTACKER);
         if let Some(frames) = replace.and_then(|replace| replace(&frame)) {
             self.replace = None;

@@ -10,13 +10,14 @@ use rand::RngExt;
 use super::boundary_values::{BoundaryValues, unchecked_digest};
 use super::cluster::{ATTACKER, AttackCluster, JOINER, VICTIM};
 use crate::admission::UNAUTHENTICATED_LEN_MAX;
+use crate::membership::PENDING_RECORDS_MAX;
 use crate::membership::peers::{RequestOwner, paginate};
 use crate::membership::sync::{DIGEST_ENTRIES_MAX, DIGEST_ENTRY_LEN_MAX};
-use crate::membership::{PENDING_RECORDS_MAX, UNVALIDATED_PER_KEY_MAX};
 use phalanx_gossip::member::{
     ClusterOrigin, IdentityDigest, Incarnation, METADATA_ENTRIES_MAX, METADATA_KEY_LEN_MAX,
     METADATA_LEN_MAX, MemberRecord, MetadataVersion,
 };
+use phalanx_gossip::swim::BROADCAST_MEMBERS_MAX;
 use phalanx_gossip::swim::RELAYS_MAX;
 use phalanx_gossip::wire::datagram::{self, TAG_LEN};
 use phalanx_gossip::wire::frame::{
@@ -25,9 +26,9 @@ use phalanx_gossip::wire::frame::{
     WANTED_MEMBERS_MAX, WANTED_METADATA_MAX,
 };
 use phalanx_gossip::wire::hello::{
-    CLUSTER_NAME_LEN_MAX, Hello, IdentityClaims, KEY_IDS_MAX, LinkPurpose, SignedIdentity,
+    CLUSTER_NAME_LEN_MAX, Hello, IdentityClaims, LinkPurpose, SignedIdentity,
 };
-use phalanx_gossip::wire::message::{GossipMessage, MessageKind, ProbeOrigin, encode_message};
+use phalanx_gossip::wire::message::{GossipMessage, MessageKind, encode_message};
 use phalanx_gossip::wire::metadata::{
     DELTA_CHANGES_MAX, MetadataDelta, MetadataDeltaRequest, MetadataKeyChange,
 };
@@ -94,7 +95,6 @@ pub(super) fn attack_with_frame(
     match example {
         Frame::Body(_)
         | Frame::Bye
-        | Frame::Keys(_)
         | Frame::Refused { .. }
         | Frame::Request { .. }
         | Frame::Unknown { .. }
@@ -147,7 +147,7 @@ fn attack_with_reply(
             replace(cluster, &["Ack"], example, values);
             cluster.request(RequestOwner::Probe(probe), Request::Ping);
         }
-        Reply::Digest(_) | Reply::Keyring(_) | Reply::Same | Reply::Unsupported => {
+        Reply::Digest(_) | Reply::Same | Reply::Unsupported => {
             replace(cluster, &["Digest", "Same"], example, values);
             cluster.start_sync();
         }
@@ -254,13 +254,8 @@ pub(super) fn forge(mut frame: Frame, values: &mut BoundaryValues) -> Vec<Frame>
             *len = values.count(&[UNAUTHENTICATED_LEN_MAX, FRAME_LEN_MAX]);
         }
         Frame::Identity(signed_identity) => change_identity(signed_identity, values),
-        Frame::JoinAccept { ring, origin, .. } => {
-            if values.flip() {
-                *ring = values.ring();
-            }
-            *origin = values.origin(*origin);
-        }
-        Frame::JoinDone { ring, .. } | Frame::Keys(ring) => *ring = values.ring(),
+        Frame::JoinAccept { origin, .. } => *origin = values.origin(*origin),
+        Frame::JoinDone { .. } => {}
         Frame::JoinRefused {
             code,
             cause,
@@ -314,13 +309,7 @@ fn forge_request(request: &mut Request, values: &mut BoundaryValues) {
     match request {
         Request::CheckPeers | Request::Ping | Request::Unknown => {}
         Request::VerifyChain(chain) => *chain = values.chain(),
-        Request::Sync {
-            key_ids,
-            view,
-            origin,
-        } => {
-            let count = values.count(&[KEY_IDS_MAX, HASHES_MAX - 4]);
-            *key_ids = (0..count).map(|_| values.number(0)).collect();
+        Request::Sync { view, origin } => {
             *view = values.number(*view);
             *origin = values.origin(*origin);
         }
@@ -361,14 +350,6 @@ fn forge_reply(id: u64, mut body: Reply, values: &mut BoundaryValues) -> Vec<Fra
         Reply::Identities(entries) => {
             entries.extend(entries.first().cloned().filter(|_| values.flip()));
             last = values.flip();
-        }
-        Reply::Keyring(_) => {
-            let keys = Frame::Reply {
-                id,
-                last: false,
-                reply: Reply::Keyring(values.ring()),
-            };
-            return vec![keys, reply(id, Reply::Same)];
         }
         Reply::Members(entries) => (*entries, last) = (page(values), values.flip()),
         Reply::Metadata(deltas) => {
@@ -422,28 +403,27 @@ pub(super) fn digest_frames(id: u64, entries: Vec<DigestEntry>) -> Vec<Frame> {
 }
 
 fn page(values: &mut BoundaryValues) -> Vec<SyncPageEntry> {
-    let count = values.count(&[UNVALIDATED_PER_KEY_MAX, PENDING_RECORDS_MAX]);
+    let count = values.count(&[BROADCAST_MEMBERS_MAX, PENDING_RECORDS_MAX]);
     let mut entries: Vec<_> = (0..8).map(|_| values.page_entry()).collect();
     entries = entries.into_iter().cycle().take(count).collect();
     // Each new member costs all nodes several probes, so the flood of them has its own test.
     for entry in entries
         .iter_mut()
-        .take(values.size(&[UNVALIDATED_PER_KEY_MAX]))
+        .take(values.size(&[BROADCAST_MEMBERS_MAX]))
     {
-        entry.record = values.sybil_record();
+        entry.record = values.unknown_record();
     }
     entries
 }
 
 fn change_hello(mut hello: Hello, values: &mut BoundaryValues) -> Hello {
-    match values.rng.random_range(0..8) {
+    match values.rng.random_range(0..7) {
         0 => hello.cluster = BoundaryValues::text(values.size(&[CLUSTER_NAME_LEN_MAX])),
         1 => hello.cluster_id = Some(BoundaryValues::text(values.size(&[CLUSTER_NAME_LEN_MAX]))),
         2 => hello.generation = values.generation(hello.generation),
         3 => hello.id = values.id(),
-        4 => hello.key_ids = vec![u64::MAX; values.size(&[KEY_IDS_MAX])],
-        5 => hello.origin = Some(values.origin(ClusterOrigin([1; 16]))),
-        6 => hello.purpose = values.pick(&[LinkPurpose::Member, LinkPurpose::Messages]),
+        4 => hello.origin = Some(values.origin(ClusterOrigin([1; 16]))),
+        5 => hello.purpose = values.pick(&[LinkPurpose::Member, LinkPurpose::Messages]),
         _ => {}
     }
     hello
@@ -594,18 +574,10 @@ fn body(kind: MessageKind, len: usize, values: &mut BoundaryValues) -> Vec<u8> {
             probe,
             generation,
             view,
-            mac: values.optional(|it| it.rng.random()),
         },
         MessageKind::Gossip => GossipMessage::Gossip,
         MessageKind::Nack => GossipMessage::Nack { probe, generation },
-        MessageKind::Ping => GossipMessage::Ping {
-            probe,
-            view,
-            origin: values.optional(|_| ProbeOrigin {
-                requester: id.as_str(),
-                probe,
-            }),
-        },
+        MessageKind::Ping => GossipMessage::Ping { probe, view },
         MessageKind::PingReq => GossipMessage::PingReq {
             probe,
             target: id.as_str(),
@@ -634,7 +606,7 @@ pub(super) fn attack_with_datagrams(
         let identities = &mut parts.identities;
         let local = &parts.local;
         let datagrams = &mut parts.datagrams;
-        let sealed = datagrams.seal(&context, local, identities, &parts.keys, &victim, body);
+        let sealed = datagrams.seal(&context, local, identities, &victim, body);
         let Some(mut payload) = sealed else {
             return;
         };
@@ -646,7 +618,7 @@ pub(super) fn attack_with_datagrams(
             datagram::encode_header(&header, &mut changed);
             changed.extend(parsed.body);
             if let Some((_, secret)) = identities.pair_secret(local, victim.as_str()) {
-                let tag: [u8; TAG_LEN] = parts.keys.keyring().tag(secret, &changed);
+                let tag: [u8; TAG_LEN] = secret.tag(&changed);
                 changed.extend(tag);
             }
             payload = changed;

@@ -9,6 +9,7 @@ mod cluster;
 mod duplicate_id;
 mod frames;
 mod metadata;
+mod revocation;
 
 use std::alloc::System;
 use std::process::Command;
@@ -53,6 +54,7 @@ fn in_own_process(test: impl FnOnce()) {
     }
     let output = Command::new(env::current_exe().unwrap())
         .args([thread::current().name().unwrap(), "--exact", "--nocapture"])
+        .arg("--include-ignored")
         .env(IS_CHILD, "1")
         .output()
         .unwrap();
@@ -135,6 +137,7 @@ fn tls_node_survives_frames_with_extreme_values() {
 
 /// Fills the member table, or with TLS the table of records that wait for a signed identity.
 #[test]
+#[ignore = "fills a table of 65,536 members"]
 fn member_flood_keeps_memory_bounded() {
     in_own_process(|| {
         for tls in [false, true] {
@@ -143,7 +146,7 @@ fn member_flood_keeps_memory_bounded() {
             cluster.is_victim_muted = true;
             let mut values = BoundaryValues::new(&cluster, 0, 0);
             let entry = |_| SyncPageEntry {
-                record: values.sybil_record(),
+                record: values.unknown_record(),
                 accusation: None,
             };
             cluster.send(pages((0..MEMBERS_MAX + 16).map(entry).collect()));
@@ -219,7 +222,7 @@ fn unsigned_record_in_page_adds_no_member() {
     let mut values = BoundaryValues::new(&cluster, 0, 0);
     let before = cluster.nodes[VICTIM].members().count();
     for accusation in [None, Some(Suspect), Some(Dead)] {
-        let record = values.sybil_record();
+        let record = values.unknown_record();
         cluster.send(pages(vec![SyncPageEntry { record, accusation }]));
         let members = cluster.nodes[VICTIM].members().count();
         assert_eq!(members, before, "{accusation:?}");

@@ -1,9 +1,7 @@
-//! Attacks by outsiders and Byzantine members on the production state machine. A Byzantine member
-//! is admitted. It has the gossip keys, and signs with its own key.
+//! Attacks on the production state machine. Neither an outsider nor an admitted member can forge the
+//! records or datagrams of a live member that has a different key.
 
-mod detection;
-mod gossip_keys;
-mod sybil;
+mod accusations;
 
 use std::time::Duration;
 
@@ -16,8 +14,9 @@ use phalanx_gossip::member::{
     Generation, Incarnation, Lifecycle, MemberId, MemberRecord, MemberState, MetadataDigest,
     MetadataVersion, Role,
 };
-use phalanx_gossip::wire::datagram::{DatagramHeader, DatagramScope, KeyId, encode_header};
+use phalanx_gossip::wire::datagram::{DatagramHeader, TAG_LEN, encode_header, parse};
 use phalanx_gossip::wire::frame::{Frame, Reply, SyncPageEntry, WireAccusationKind};
+use phalanx_gossip::wire::hash::cluster_hash;
 use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity};
 use phalanx_gossip::wire::message::{GossipMessage, encode_message};
 use phalanx_gossip::wire::metadata::MetadataDelta;
@@ -424,57 +423,89 @@ fn attacker_key_cannot_claim_member_id() {
     }
 }
 
+/// The attacker tells the victims that the owner is dead and forgotten. Then it claims the owner's
+/// id.
 #[test]
-fn member_id_is_released_after_grace_period() {
-    let wait = 2 * plain_options(0).params.failure_timeout;
-    let rows: [(StopNodeFn, MemberState, Duration, bool); 4] = [
-        (Network::crash, MemberState::Dead, wait * 9 / 10, false),
-        (Network::crash, MemberState::Dead, wait, true),
-        (Network::leave, MemberState::Left, wait * 9 / 10, false),
-        (Network::leave, MemberState::Left, wait, true),
-    ];
-    for (end, state, waited, is_free) in rows {
-        let mut fixture = ByzantineFixture::new();
-        end(&mut fixture.network, fixture.owner);
-        let victim = fixture.victims[0];
-        let is_over =
-            |network: &Network| network.state_seen_by(victim, fixture.owner) == Some(state);
-        let step = Duration::from_millis(10);
-        let over = fixture
-            .network
-            .run_until(Duration::from_secs(30), step, is_over);
-        assert!(over.unwrap().is_some());
-        fixture.network.run_for(waited).unwrap();
+fn attacker_cannot_steal_live_id_by_forging_removal() {
+    let mut fixture = ByzantineFixture::new();
+    for round in 0..20 {
+        let before = fixture.owner_seen_by(fixture.victims[0]);
+        fixture.send_updates(&[
+            accusation(&before, 0, AccusationKind::Dead),
+            accusation(&before, 0, AccusationKind::Forgotten),
+        ]);
+        fixture.run(100 * round);
         let (identity, record) = claim_owner_id(&fixture, 1_000);
         verify_at_victims(&mut fixture, &identity);
         fixture.send_updates(&[record]);
-        let state = fixture.owner_seen_by(victim).state();
-        assert_eq!(state == MemberState::Alive, is_free, "{waited:?} later");
+        for victim in fixture.victims {
+            let now = fixture.owner_seen_by(victim);
+            assert_eq!(now.record().generation, before.record().generation);
+        }
+    }
+    fixture.run(3_000);
+    for victim in fixture.victims {
+        assert_eq!(fixture.owner_seen_by(victim).state(), MemberState::Alive);
     }
 }
 
-/// An earlier generation has no claim, even if the id is free because its owner has begun a later
-/// one.
+/// Once the owner is gone, a later generation can take the id with any key, but an earlier one
+/// cannot.
 #[test]
-fn earlier_generation_cannot_claim_member_id() {
-    for (later, claim) in [(-1, IdAvailability::Refused), (1, IdAvailability::Granted)] {
-        let mut fixture = ByzantineFixture::new();
-        fixture.network.leave(fixture.owner);
-        fixture.run(25_000);
-        let (identity, _) = claim_owner_id(&fixture, later);
-        verify_at_victims(&mut fixture, &identity);
-        let victim = fixture.membership(fixture.victims[0]);
-        assert_eq!(
-            fixture.owner_seen_by(fixture.victims[0]).state(),
-            MemberState::Left
-        );
-        assert_eq!(
-            victim
-                .certificates()
-                .claim_of_identity(&identity.hash().digest()),
-            claim
-        );
+fn only_later_generation_can_claim_released_id() {
+    let endings: [(StopNodeFn, MemberState); 2] = [
+        (Network::crash, MemberState::Dead),
+        (Network::leave, MemberState::Left),
+    ];
+    for (end, gone) in endings {
+        for (later, expected) in [(-1, gone), (1, MemberState::Alive)] {
+            let mut fixture = ByzantineFixture::new();
+            end(&mut fixture.network, fixture.owner);
+            fixture.run(2_000);
+            assert_eq!(fixture.owner_seen_by(fixture.victims[0]).state(), gone);
+            // The invariants reject versions that the owner has not issued.
+            fixture.network.world.checker.set_unchecked();
+            let (identity, record) = claim_owner_id(&fixture, later);
+            verify_at_victims(&mut fixture, &identity);
+            fixture.send_updates(&[record]);
+            for victim in fixture.victims {
+                assert_eq!(fixture.owner_seen_by(victim).state(), expected, "{later}");
+            }
+        }
     }
+}
+
+/// The tag covers every byte, and its key is specific to the pair of members.
+#[test]
+fn datagram_mac_rejects_tampering_and_spoofing() {
+    let mut fixture = ByzantineFixture::new();
+    let victim = fixture.victims[0];
+    let to = fixture.id(victim);
+    let mut body = Vec::new();
+    encode_message(&GossipMessage::Ping { probe: 1, view: 2 }, &mut body);
+    let [valid, from_attacker] = [fixture.owner, fixture.attacker].map(|sender| {
+        let seal =
+            |core: &mut Membership, now| ByzantineNode::new(core, now).seal_datagram(&to, &body);
+        fixture.network.command(sender, seal).unwrap()
+    });
+    let from = ([127, 0, 0, 1], 9).into();
+    let mut inject = |payload: &[u8]| fixture.network.inject(victim, from, payload).unwrap();
+    for at in 0..valid.len() {
+        let mut altered = valid.clone();
+        altered[at] ^= 1;
+        assert!(inject(&altered).is_err(), "byte {at}");
+    }
+    // The attacker puts the owner's id on a datagram that it has tagged itself.
+    let sender_at = from_attacker.len() - TAG_LEN - parse(&from_attacker).unwrap().body.len() - 3;
+    let mut spoofed = from_attacker;
+    assert_eq!(spoofed[sender_at], b'2');
+    spoofed[sender_at] = b'1';
+    let result = inject(&spoofed);
+    assert!(
+        matches!(result, Err(DatagramError::Tag | DatagramError::Body(_))),
+        "{result:?}"
+    );
+    inject(&valid).unwrap();
 }
 
 #[test]
@@ -488,20 +519,12 @@ fn forged_and_replayed_datagrams_change_nothing() {
             .collect()
     };
     let before = view(&fixture);
-    let key = fixture.membership(victim).keys().active();
     let known = fixture.owner_seen_by(victim);
     let to = fixture.id(victim);
     let captured: Vec<Vec<u8>> = (0..20)
         .map(|_| {
             let mut body = Vec::new();
-            encode_message(
-                &GossipMessage::Ping {
-                    probe: 1,
-                    view: 2,
-                    origin: None,
-                },
-                &mut body,
-            );
+            encode_message(&GossipMessage::Ping { probe: 1, view: 2 }, &mut body);
             let seal = |owner: &mut Membership, now| {
                 ByzantineNode::new(owner, now).seal_datagram(&to, &body)
             };
@@ -517,7 +540,7 @@ fn forged_and_replayed_datagrams_change_nothing() {
     }
     let mut rng = Pcg64::seed_from_u64(SEED);
     for round in 0..500 {
-        let forged = forge(&known, &to, key, &mut rng);
+        let forged = forge(&known, &to, &mut rng);
         for payload in captured.iter().chain(&forged) {
             let result = take(&mut fixture, payload);
             assert!(result.is_err(), "round {round}: {payload:02x?}");
@@ -533,22 +556,17 @@ fn forged_and_replayed_datagrams_change_nothing() {
 
 /// Returns one datagram of each kind in the owner's name. The attacker has seen others, but has no
 /// key.
-fn forge(owner: &Member, to: &MemberId, key: KeyId, rng: &mut Pcg64) -> Vec<Vec<u8>> {
+fn forge(owner: &Member, to: &MemberId, rng: &mut Pcg64) -> Vec<Vec<u8>> {
     let generation = owner.record().generation;
     let probe = rng.random();
     let view = rng.random();
     let messages = [
         GossipMessage::Gossip,
-        GossipMessage::Ping {
-            probe,
-            view,
-            origin: None,
-        },
+        GossipMessage::Ping { probe, view },
         GossipMessage::Ack {
             probe,
             generation,
             view,
-            mac: None,
         },
         GossipMessage::Nack { probe, generation },
         GossipMessage::PingReq {
@@ -562,14 +580,14 @@ fn forge(owner: &Member, to: &MemberId, key: KeyId, rng: &mut Pcg64) -> Vec<Vec<
         accusation(owner, 0, AccusationKind::Suspect),
         owner.encoded().to_vec(),
     ];
-    let newest = key;
-    let plain = DatagramScope::Plain(phalanx_gossip::wire::hash::cluster_hash("zeebe-cluster"));
+    let cluster = cluster_hash(&plain_options(0).cluster);
     let mut all = Vec::new();
-    for scope in [DatagramScope::Tagged { key, newest }, plain] {
+    for is_tagged in [true, false] {
         for message in &messages {
             let mut datagram = Vec::new();
             let header = DatagramHeader {
-                scope,
+                cluster,
+                is_tagged,
                 sender: owner.id().as_str(),
                 generation,
                 recipient: to.as_str(),

@@ -1,0 +1,179 @@
+//! A running node withdraws its trust from a member, which must then stay locked out.
+
+use std::error::Error;
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use phalanx::options::SwimConfig;
+use phalanx::simulation::{Testbed, for_each_seed};
+use phalanx::tls::SystemRoots;
+use phalanx::{Event, Node, StreamItem, TlsConfig};
+use phalanx_node::AdminHandle;
+use phalanx_test_support::{TestCa, TestCertificate, seeds};
+use phalanx_time::Timestamp;
+use rcgen::{CertificateParams, date_time_ymd};
+use tempfile::TempDir;
+use tokio::time::sleep;
+
+use crate::support::with_timeout;
+
+type TestResult<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
+
+#[test]
+fn revoked_members_datagrams_stay_rejected_across_reloads() {
+    for_each_seed(seeds([1]), async |network| {
+        let pair = TwoCaPair::start(&network, Duration::from_secs(86_400)).await?;
+        // Hearing nothing back, the member keeps probing and never presents its certificate again.
+        network.cut_one_way("1", "2");
+        fs::write(pair.path("revoked"), &pair.certificate.leaf)?;
+        for _ in 0..3 {
+            pair.node.reload_tls().await?;
+            pair.assert_locked_out().await;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn expired_member_is_expelled_when_revoked() {
+    assert_expired_member_is_expelled(|pair| {
+        fs::write(pair.path("revoked"), &pair.certificate.leaf).unwrap();
+    });
+}
+
+#[test]
+fn expired_member_is_expelled_when_its_ca_is_revoked() {
+    assert_expired_member_is_expelled(|pair| {
+        fs::write(pair.path("revoked"), TestCa::new("2").pem()).unwrap();
+    });
+}
+
+#[test]
+fn expired_member_is_expelled_when_its_ca_is_removed() {
+    assert_expired_member_is_expelled(|pair| {
+        fs::write(pair.path("1.trusted"), TestCa::new("1").pem()).unwrap();
+    });
+}
+
+fn assert_expired_member_is_expelled(distrust: fn(&TwoCaPair)) {
+    for_each_seed(seeds([1]), async |network| {
+        let pair = TwoCaPair::start(&network, Duration::from_secs(20)).await?;
+        let mut events = pair.node.events();
+        with_timeout(async {
+            while !matches!(
+                events.next().await.unwrap(),
+                StreamItem::Event(Event::CertificateExpired(_))
+            ) {}
+        })
+        .await;
+        // Reloading alone must not expel the member.
+        pair.node.reload_tls().await?;
+        let accepted = pair.accepted();
+        sleep(Duration::from_secs(15)).await;
+        assert_eq!(pair.node.live().len(), 2);
+        assert!(pair.accepted() > accepted);
+
+        distrust(&pair);
+        for _ in 0..2 {
+            pair.node.reload_tls().await?;
+            pair.assert_locked_out().await;
+        }
+        Ok(())
+    });
+}
+
+/// Members 1 and 2, each with its own CA and trusting the other's.
+struct TwoCaPair {
+    /// Member 1, which withdraws its trust.
+    node: Node,
+    /// Member 2.
+    member: Node,
+    /// Member 2's certificate.
+    certificate: TestCertificate,
+    directory: TempDir,
+}
+
+impl TwoCaPair {
+    /// Starts both members. Member 2's certificate expires after `lifetime`.
+    async fn start(network: &Testbed, lifetime: Duration) -> TestResult<Self> {
+        let directory = TempDir::new()?;
+        let path = |name: &str| directory.path().join(name);
+        fs::write(path("revoked"), "# none\n")?;
+        let files = |id: &str, certificate: &TestCertificate, other: &str| -> TestResult<_> {
+            let [chain, key, trusted] =
+                ["pem", "key", "trusted"].map(|it| path(&format!("{id}.{it}")));
+            fs::write(&chain, &certificate.chain)?;
+            fs::write(&key, &certificate.key)?;
+            fs::write(&trusted, TestCa::new(other).pem())?;
+            Ok(TlsConfig {
+                certificate_chain: chain,
+                private_key: key,
+                trusted_certificates: Some(trusted),
+                revoked_certificates: (id == "1").then(|| path("revoked")),
+                system_roots: SystemRoots::Off,
+                ..TlsConfig::default()
+            })
+        };
+
+        let tls = files("1", &TestCa::new("1").issue("node-1"), "2")?;
+        let mut config = network.node("1").tls(tls).config()?;
+        config.trust_overlap = Duration::ZERO;
+        let now = config.runtime.as_ref().unwrap().wall_clock();
+        let node = Node::start(config).await?;
+
+        let mut params = CertificateParams::new(["node-2".to_owned()])?;
+        params.not_after =
+            date_time_ymd(1970, 1, 1) + now.saturating_since(Timestamp::ZERO) + lifetime;
+        let certificate = TestCa::new("2").issue_with(&params);
+        // The member must keep sending datagrams long after the node has stopped answering.
+        let patient = SwimConfig {
+            failure_timeout: Duration::from_secs(600),
+            suspicion_floor: Duration::from_secs(600),
+            ..SwimConfig::lan()
+        };
+        let member = network.node("2").tls(files("2", &certificate, "1")?);
+        let member = member.membership(patient).start().await?;
+        for node in [&node, &member] {
+            with_timeout(node.wait_until(|live| live.len() == 2)).await?;
+        }
+        Ok(Self {
+            node,
+            member,
+            certificate,
+            directory,
+        })
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    /// Returns how many datagrams the node has accepted.
+    fn accepted(&self) -> u64 {
+        AdminHandle::new(&self.node)
+            .stats()
+            .membership
+            .datagrams
+            .received
+    }
+
+    /// Asserts that the member leaves the node's view and that its datagrams are dropped.
+    async fn assert_locked_out(&self) {
+        // A reload verifies members in the background.
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(self.node.live().len(), 1);
+        let sent = || {
+            AdminHandle::new(&self.member)
+                .stats()
+                .membership
+                .datagrams
+                .sent
+        };
+        let (sent_before, accepted) = (sent(), self.accepted());
+        sleep(Duration::from_secs(20)).await;
+        assert!(sent() > sent_before, "the member has given up");
+        assert_eq!(self.accepted(), accepted);
+        assert_eq!(self.node.live().len(), 1);
+    }
+}
