@@ -32,6 +32,8 @@ pub(super) struct Faults {
     blackholes: Vec<(Window, NodeId)>,
     /// The times in which a member may have no address that others reach.
     outages: Vec<(Window, NodeId)>,
+    /// The periods in which one member may refuse another's new key.
+    pub(super) key_conflicts: Vec<(Window, [NodeId; 2])>,
 }
 
 impl Faults {
@@ -80,7 +82,10 @@ impl Faults {
             .chain(&self.outages);
         let of_members = of_members.filter(|(_, node)| [one, other].contains(node));
         let mut spans = on_link.map(|it| &it.0).chain(of_members.map(|it| &it.0));
+        let mut conflicts = self.key_conflicts.iter();
+        let is_pair = |members: &[NodeId; 2]| [[one, other], [other, one]].contains(members);
         !spans.any(|span| overlaps(span, window))
+            && !conflicts.any(|(span, members)| is_pair(members) && overlaps(span, window))
     }
 
     /// Returns whether a firewall has forgotten the connections of a member in the window.

@@ -91,6 +91,9 @@ pub(super) struct Life {
     pub(super) ended_at: Duration,
     /// Each change of the members in its live view.
     pub(super) views: Vec<(Duration, BTreeSet<LifeId>)>,
+    /// Each change of the members that it considers alive or suspect. Unlike the live view, these
+    /// include members that are draining or whose metadata is missing.
+    pub(super) records: Vec<(Duration, BTreeSet<LifeId>)>,
     /// Each time at which a member has left its live view because it was dead.
     pub(super) deaths: Vec<(Duration, LifeId)>,
     /// Its quorum status at each poll.
@@ -126,6 +129,30 @@ pub(super) struct Message {
     pub(super) outcome: Option<(Duration, Result<(), MessageError>)>,
 }
 
+impl History {
+    /// Returns the periods in which one member was running while another still saw its previous
+    /// process as live.
+    pub(super) fn unnoticed_restarts(&self) -> Vec<(Window, [NodeId; 2])> {
+        let mut periods = Vec::new();
+        for observer in &self.lives {
+            let ends = observer.records.iter().skip(1).map(|(at, _)| *at);
+            for ((since, records), until) in
+                observer.records.iter().zip(ends.chain([observer.ended_at]))
+            {
+                for life in self.lives.iter().filter(|life| life.started_at < until) {
+                    let is_previous =
+                        |seen: &LifeId| seen.member == life.id.member && *seen < life.id;
+                    if records.iter().any(is_previous) {
+                        let members = [observer.id.member, life.id.member];
+                        periods.push((life.started_at.max(*since)..=until, members));
+                    }
+                }
+            }
+        }
+        periods
+    }
+}
+
 impl Life {
     pub(super) const fn new(id: LifeId, started_at: Duration) -> Self {
         Self {
@@ -135,6 +162,7 @@ impl Life {
             leave: None,
             ended_at: NEVER,
             views: Vec::new(),
+            records: Vec::new(),
             deaths: Vec::new(),
             quorum: Vec::new(),
             metadata_version: 0,

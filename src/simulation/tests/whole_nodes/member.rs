@@ -343,10 +343,28 @@ impl Member {
         }
     }
 
+    fn record_live_records(&self, now: Duration) {
+        let live = self.cluster.setup.nodes().filter_map(|member| {
+            let known = self.node.member(&member_id(member))?;
+            let generation = known.record().generation;
+            known
+                .state()
+                .is_live()
+                .then_some(LifeId { member, generation })
+        });
+        let live: BTreeSet<_> = live.collect();
+        self.record(|life| {
+            if life.records.last().is_none_or(|(_, last)| *last != live) {
+                life.records.push((now, live));
+            }
+        });
+    }
+
     async fn record_quorum(&self) {
         loop {
             let (now, status) = (self.cluster.network.elapsed(), self.node.quorum());
             self.record(|life| life.quorum.push((now, status)));
+            self.record_live_records(now);
             match status {
                 QuorumStatus::Majority => self.cluster.count(Work::Majority),
                 QuorumStatus::Minority => self.cluster.count(Work::Minority),

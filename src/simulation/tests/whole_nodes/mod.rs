@@ -194,7 +194,7 @@ async fn run(network: Testbed, setup: Setup, faults: Option<&str>) -> TestResult
     let completed = cluster.complete().await;
     verdicts.record(Promise::NothingIsLeftOver, violation(completed));
     let history = cluster.history.lock();
-    let run = Run {
+    let mut run = Run {
         setup: &cluster.setup,
         history: &history,
         faults: Faults::new(
@@ -205,6 +205,9 @@ async fn run(network: Testbed, setup: Setup, faults: Option<&str>) -> TestResult
         transcript: network.transcript(),
         ended_at: network.elapsed(),
     };
+    if cluster.setup.has_unbound_keys() {
+        run.faults.key_conflicts = history.unnoticed_restarts();
+    }
     run.check(&mut verdicts);
     Ok(Report {
         seed,

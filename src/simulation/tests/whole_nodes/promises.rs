@@ -16,7 +16,7 @@ use phalanx_messages::{DeliveryStatus, MessageError};
 use phalanx_protocol::membership::QuorumStatus;
 
 /// The time after which a member that nobody can reach is in no live view.
-const DETECTION_TIME: Duration = secs(15);
+pub(super) const DETECTION_TIME: Duration = secs(15);
 /// The time in which a refutation reaches each healthy member.
 const GOSSIP_TIME: Duration = secs(3);
 /// The time after a fault from which it no longer excuses anything.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
+use super::promises::DETECTION_TIME;
 use super::{Cluster, POLL_INTERVAL, TestResult};
 use crate::Testbed;
 use phalanx_gossip::member::MemberId;
@@ -37,7 +38,10 @@ pub(super) fn serve(messenger: &Messenger) {
 pub(super) async fn check(cluster: &Cluster) -> TestResult<()> {
     let network = &cluster.network;
     let healed_at = cluster.healed_at();
-    let deadline = (healed_at + RECOVERY_TIMEOUT).max(network.elapsed() + RESTART_TIMEOUT);
+    let mut deadline = (healed_at + RECOVERY_TIMEOUT).max(network.elapsed() + RESTART_TIMEOUT);
+    if cluster.setup.has_unbound_keys() {
+        deadline += DETECTION_TIME;
+    }
     let has_all = || {
         let is_missing = cluster.nodes.lock().len() < cluster.setup.nodes().count();
         is_missing.then(|| "a member still restarts".to_owned())

@@ -178,6 +178,12 @@ impl Setup {
         voters > self.voters as usize / 2
     }
 
+    /// Returns whether a member can restart with a key that others refuse until they have removed
+    /// its previous process. They may also have missed a renewal.
+    pub(super) fn has_unbound_keys(&self) -> bool {
+        !self.has_identity_rule && (self.restarts_with_new_key || self.has(Activity::Renewal))
+    }
+
     pub(super) fn has(&self, activity: Activity) -> bool {
         self.workload.contains(&activity)
     }
