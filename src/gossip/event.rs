@@ -23,10 +23,10 @@ macro_rules! events {
     )+) => {
         /// A change that a node reports.
         ///
-        /// The events of one member follow each other as `MemberJoined (MemberSuspected
-        /// MemberRefuted)* (MemberLeft | MemberDied) MemberJoined …`. `MemberUpdated` and the two
-        /// events about UDP may appear at any point while the member is live. Every death and every
-        /// return is reported, so applying the events in order reproduces the node's view.
+        /// A member's events follow the pattern `MemberJoined (MemberSuspected MemberRefuted)*
+        /// MemberSuspected? (MemberLeft | MemberDied) MemberJoined …`. `MemberUpdated` and the two
+        /// UDP events may appear at any point while the member is live. Every death and every
+        /// return is reported, so applying the events in order tells you which members are live.
         ///
         /// # Examples
         ///
