@@ -137,7 +137,7 @@ pub enum MembershipTimer {
     Healing,
     /// The deadline for acks of a leave.
     Leave,
-    /// A sync or a request without progress or a quorum probe.
+    /// A stalled sync or request, or a quorum probe.
     Links,
     /// Failure detection, gossip or a tombstone.
     Swim(phalanx_gossip::swim::SwimTimer),
