@@ -110,7 +110,7 @@ async fn garbage_on_message_connection_is_refused(fixture: NodeFixture) {
 async fn start_victim(fixture: &NodeFixture) -> Node {
     fixture.issue("victim");
     let mut config = fixture.builder("victim").config().unwrap();
-    config.dial_back = Some(DialBackPolicy::Off);
+    config.dial_back = DialBackPolicy::Off;
     Node::start(config).await.unwrap()
 }
 
