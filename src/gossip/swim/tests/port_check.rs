@@ -218,26 +218,19 @@ fn delayed_refutation_does_not_hide_process_exit() {
 #[test]
 fn only_ping_sent_after_disconnect_disproves_crash() {
     for is_pinged_first in [true, false] {
-        let mut swim = swim_with_members(SwimConfig::lan(), &[record("b", 1, 0)]);
-        let update = encode_record(&record("a", 1, 0), &[]);
-        receive(&mut swim, START, "b", &GossipMessage::Gossip, &[update]);
+        let mut swim = swim_with_four_peers();
+        let index = swim.view.members.find("a").unwrap();
         if !is_pinged_first {
             lose_link(&mut swim, START, Closed);
             assert!(!is_proven(&mut swim, START, NoResponse));
         }
-        let actions = run_until(&mut swim, START);
-        let sent = sends(&actions);
-        let (_, ping) = sent.iter().find(|(to, _)| *to == "a").unwrap();
-        let GossipMessage::Ping { probe, .. } = GossipBody::decode(ping).unwrap().message else {
-            panic!("a new member gets a ping");
-        };
+        let probe = swim.probes(START).ping(index, PingPurpose::Check);
         let now = START + Duration::from_millis(1);
         if is_pinged_first {
             lose_link(&mut swim, now, Closed);
             assert!(!is_proven(&mut swim, now, NoResponse));
         }
         receive(&mut swim, now, "a", &ack(probe), &[]);
-        let index = swim.view.members.find("a").unwrap();
         swim.probes(now).check_port(index);
         assert_eq!(is_proven(&mut swim, now, Refused), is_pinged_first);
     }
