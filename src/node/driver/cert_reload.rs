@@ -27,14 +27,14 @@ use crate::transport::signed_identity;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::VerifiedIdentity;
 use phalanx_time::{ErrorChain, Timestamp, UtcDateTime};
-use phalanx_trust::{TlsConfig, TlsContext};
+use phalanx_trust::{CertLoadError, TlsConfig, TlsContext, TlsWarning};
 
 /// The time without a change after which files are loaded.
 pub(crate) const DEBOUNCE_DELAY: Duration = Duration::from_secs(1);
 /// The maximum number of requests that wait for the reloader.
 pub(crate) const REQUESTS_MAX: usize = 8;
-/// Minimum delay between reviews of the previous anchors, per member, which keeps them to about 1 %
-/// of a core. Scaling the measured duration instead would let one stall keep an old CA trusted for
+/// Minimum delay between reviews of the previous anchors, per member, since a review verifies
+/// them all. Scaling the measured duration instead would let one stall keep an old CA trusted for
 /// a hundred times as long.
 const REVIEW_DELAY_PER_MEMBER: Duration = Duration::from_millis(10);
 
@@ -145,7 +145,8 @@ impl CertReloader {
         let clock = self.clock.clone();
         let now = self.clock.wall();
         let load = move || {
-            let (files, warnings) = TlsContext::load(&options, now)?;
+            let current = shared.tls().expect("only a TLS node has files");
+            let (files, warnings) = load_files(&options, &current, now)?;
             let files = clock.with_runtime(&files);
             for warning in warnings {
                 tracing::warn!("{warning}");
@@ -228,6 +229,28 @@ impl CertReloader {
         let contents = move || options.contents_sha256();
         self.clock.runtime.run_blocking(contents).await
     }
+}
+
+/// Loads the certificate files, tolerating an expired certificate if the node already uses it.
+///
+/// Certificates that were issued together also expire together, and a node that is kept despite
+/// its own must still be able to revoke others.
+fn load_files(
+    options: &TlsConfig,
+    current: &TlsContext,
+    now: Timestamp,
+) -> Result<(TlsContext, Vec<TlsWarning>), CertLoadError> {
+    TlsContext::load(options, now).or_else(|error| {
+        if now > current.not_after()
+            && let Ok((files, _)) = TlsContext::load(options, current.not_after())
+            && files.leaf_sha256() == current.leaf_sha256()
+        {
+            // The warnings would describe the certificate as still valid.
+            Ok((files, Vec::new()))
+        } else {
+            Err(error)
+        }
+    })
 }
 
 /// Logs the certificate that the node now presents.

@@ -18,12 +18,16 @@ use tokio::time::sleep;
 
 use crate::support::with_timeout;
 
+/// Certificate lifetimes.
+const SHORT: Duration = Duration::from_secs(20);
+const LONG: Duration = Duration::from_secs(86_400);
+
 type TestResult<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
 #[test]
 fn revoked_members_datagrams_stay_rejected_across_reloads() {
     for_each_seed(seeds([1]), async |network| {
-        let pair = TwoCaPair::start(&network, Duration::from_secs(86_400)).await?;
+        let pair = TwoCaPair::start(&network, [LONG, LONG]).await?;
         // Hearing nothing back, the member keeps probing and never presents its certificate again.
         network.cut_one_way("1", "2");
         fs::write(pair.path("revoked"), &pair.certificate.leaf)?;
@@ -37,28 +41,35 @@ fn revoked_members_datagrams_stay_rejected_across_reloads() {
 
 #[test]
 fn expired_member_is_expelled_when_revoked() {
-    assert_expired_member_is_expelled(|pair| {
+    assert_expired_member_is_expelled(LONG, |pair| {
         fs::write(pair.path("revoked"), &pair.certificate.leaf).unwrap();
     });
 }
 
 #[test]
 fn expired_member_is_expelled_when_its_ca_is_revoked() {
-    assert_expired_member_is_expelled(|pair| {
+    assert_expired_member_is_expelled(LONG, |pair| {
         fs::write(pair.path("revoked"), TestCa::new("2").pem()).unwrap();
     });
 }
 
 #[test]
 fn expired_member_is_expelled_when_its_ca_is_removed() {
-    assert_expired_member_is_expelled(|pair| {
+    assert_expired_member_is_expelled(LONG, |pair| {
         fs::write(pair.path("1.trusted"), TestCa::new("1").pem()).unwrap();
     });
 }
 
-fn assert_expired_member_is_expelled(distrust: fn(&TwoCaPair)) {
+#[test]
+fn expired_node_can_still_revoke() {
+    assert_expired_member_is_expelled(SHORT, |pair| {
+        fs::write(pair.path("revoked"), &pair.certificate.leaf).unwrap();
+    });
+}
+
+fn assert_expired_member_is_expelled(own_lifetime: Duration, distrust: fn(&TwoCaPair)) {
     for_each_seed(seeds([1]), async |network| {
-        let pair = TwoCaPair::start(&network, Duration::from_secs(20)).await?;
+        let pair = TwoCaPair::start(&network, [own_lifetime, SHORT]).await?;
         let mut events = pair.node.events();
         with_timeout(async {
             while !matches!(
@@ -95,8 +106,8 @@ struct TwoCaPair {
 }
 
 impl TwoCaPair {
-    /// Starts both members. Member 2's certificate expires after `lifetime`.
-    async fn start(network: &Testbed, lifetime: Duration) -> TestResult<Self> {
+    /// Starts both members, with certificates that expire after these lifetimes.
+    async fn start(network: &Testbed, lifetimes: [Duration; 2]) -> TestResult<Self> {
         let directory = TempDir::new()?;
         let path = |name: &str| directory.path().join(name);
         fs::write(path("revoked"), "# none\n")?;
@@ -116,16 +127,21 @@ impl TwoCaPair {
             })
         };
 
-        let tls = files("1", &TestCa::new("1").issue("node-1"), "2")?;
+        let config = network.node("1").config()?;
+        let now = config.runtime.as_ref().unwrap().wall_clock();
+        let issue = |id: &str, lifetime: Duration| -> TestResult<_> {
+            let mut params = CertificateParams::new([format!("node-{id}")])?;
+            params.not_after =
+                date_time_ymd(1970, 1, 1) + now.saturating_since(Timestamp::ZERO) + lifetime;
+            Ok(TestCa::new(id).issue_with(&params))
+        };
+
+        let tls = files("1", &issue("1", lifetimes[0])?, "2")?;
         let mut config = network.node("1").tls(tls).config()?;
         config.trust_overlap = Duration::ZERO;
-        let now = config.runtime.as_ref().unwrap().wall_clock();
         let node = Node::start(config).await?;
 
-        let mut params = CertificateParams::new(["node-2".to_owned()])?;
-        params.not_after =
-            date_time_ymd(1970, 1, 1) + now.saturating_since(Timestamp::ZERO) + lifetime;
-        let certificate = TestCa::new("2").issue_with(&params);
+        let certificate = issue("2", lifetimes[1])?;
         // The member must keep sending datagrams long after the node has stopped answering.
         let patient = SwimConfig {
             failure_timeout: Duration::from_secs(600),
