@@ -39,7 +39,10 @@ pub(super) async fn check(cluster: &Cluster) -> TestResult<()> {
     let network = &cluster.network;
     let healed_at = cluster.healed_at();
     let mut deadline = (healed_at + RECOVERY_TIMEOUT).max(network.elapsed() + RESTART_TIMEOUT);
-    if cluster.setup.has_unbound_keys() {
+    let members = cluster.setup.nodes().count();
+    let has_restarts =
+        cluster.history.lock().lives.len() > members || cluster.nodes.lock().len() < members;
+    if has_restarts && cluster.setup.has_unbound_keys() {
         deadline += DETECTION_TIME;
     }
     let has_all = || {
