@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use super::cluster::{ATTACKER, AttackCluster, JOINER, VICTIM};
+use super::frames::request;
 use crate::crypto::JoinToken;
-use crate::membership::{DatagramError, EnvironmentChange, PeerInfo};
+use crate::membership::tests::outputs;
+use crate::membership::{DatagramError, EnvironmentChange, LinkId, MembershipOutput, PeerInfo};
 use phalanx_gossip::member::{Generation, MemberId};
 use phalanx_gossip::swim::{GossipBodyError, UNTRUSTED_MAX};
 use phalanx_gossip::wire::datagram::{DatagramHeader, encode_header};
-use phalanx_gossip::wire::frame::Frame;
+use phalanx_gossip::wire::frame::{Frame, Request};
 use phalanx_gossip::wire::hash::cluster_hash;
 use phalanx_gossip::wire::hello::IdentityClaims;
 use phalanx_gossip::wire::message::{GossipMessage, encode_message};
@@ -167,13 +169,71 @@ fn revoked_member_stays_out_despite_many_other_rejections() {
 
 #[test]
 fn member_revoked_while_dead_stays_out() {
+    let mut cluster = cluster_with_dead_attacker();
+    revoke_attacker(&mut cluster);
+    assert_locked_out(&mut cluster);
+}
+
+fn cluster_with_dead_attacker() -> AttackCluster {
     let mut cluster = AttackCluster::new(true);
     cluster.is_victim_muted = true;
     cluster.advance(30 * SECOND);
     assert!(!is_attacker_live(&cluster));
     cluster.is_victim_muted = false;
-    revoke_attacker(&mut cluster);
+    cluster
+}
+
+/// Gives the attacker an authenticated connection, as if its handshake had just completed.
+fn connect_attacker(cluster: &mut AttackCluster) -> LinkId {
+    let link = LinkId::accepted(u64::from(u32::MAX));
+    let record = cluster.nodes[ATTACKER].local().record().clone();
+    let table = &mut cluster.nodes[VICTIM].parts.peers.table;
+    table.open_member(cluster.now, link, &record.id, record.generation);
+    link
+}
+
+/// Returns whether the victim answers a request on this connection.
+fn is_served(cluster: &mut AttackCluster, link: LinkId) -> bool {
+    let victim = &mut cluster.nodes[VICTIM];
+    victim.dispatch_frame(link, request(Request::Ping)).unwrap();
+    let is_reply = |output: &MembershipOutput| matches!(output, MembershipOutput::Send(to, Frame::Reply { .. }) if *to == link);
+    outputs(victim).iter().any(is_reply)
+}
+
+#[test]
+fn handshake_completed_after_revocation_is_not_served() {
+    let mut cluster = cluster_with_revoked_attacker();
+    let link = connect_attacker(&mut cluster);
+    assert!(!is_served(&mut cluster, link));
     assert_locked_out(&mut cluster);
+}
+
+#[test]
+fn forgotten_member_loses_its_connection() {
+    let mut cluster = cluster_with_dead_attacker();
+    let link = connect_attacker(&mut cluster);
+    assert!(is_served(&mut cluster, link), "a dead member may refute");
+    let attacker = cluster.id(ATTACKER);
+    cluster.is_victim_muted = true;
+    cluster.nodes[VICTIM]
+        .forget(cluster.now, &attacker)
+        .unwrap();
+    cluster.advance(SECOND);
+    assert!(cluster.nodes[VICTIM].member(&attacker).is_none());
+    assert!(!is_served(&mut cluster, link));
+    assert!(cluster.nodes[VICTIM].connections().peer(link).is_none());
+}
+
+#[test]
+fn successor_ends_connections_of_its_predecessor() {
+    let mut cluster = cluster_with_dead_attacker();
+    let link = connect_attacker(&mut cluster);
+    let (id, contact) = (cluster.id(ATTACKER), cluster.addr(VICTIM));
+    cluster.start_as(ATTACKER, id.as_str());
+    cluster.nodes[ATTACKER].join(cluster.now, &[contact.into()]);
+    cluster.advance(Duration::from_millis(200));
+    assert!(is_attacker_live(&cluster));
+    assert!(cluster.nodes[VICTIM].connections().peer(link).is_none());
 }
 
 #[test]
