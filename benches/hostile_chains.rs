@@ -1,0 +1,139 @@
+//! Measures the CPU time that an unauthenticated peer can make a node spend on its certificates.
+//!
+//! ```sh
+//! cargo bench --bench hostile_chains
+//! ```
+//!
+//! Each chain is refused, and its cost is reported as a multiple of accepting an ordinary chain in
+//! the same run. The trusted CA has a P-521 key, the slowest curve that nodes support. All chains
+//! fit into a TLS handshake message, which rustls limits to 64 KiB.
+
+use std::hint::black_box;
+use std::time::{Duration, Instant};
+
+use phalanx_time::Timestamp;
+use phalanx_trust::{PeerRole, TlsContext, TlsPem};
+use rcgen::{
+    BasicConstraints, CertificateParams, CustomExtension, DistinguishedName, DnType, IsCa, Issuer,
+    KeyPair, PKCS_ECDSA_P521_SHA512, date_time_ymd,
+};
+use rustls::pki_types::CertificateDer;
+
+type Chain = Vec<CertificateDer<'static>>;
+
+/// 2026-01-01.
+const NOW: Timestamp = Timestamp::from_secs(1_767_225_600);
+const ROUNDS: usize = 15;
+
+fn main() {
+    let root = Party::ca("root");
+    let own = Party::leaf();
+    let pem = [own.signed_by(&root).pem(), root.signed_by(&root).pem()].concat();
+    let key = own.key.serialize_pem();
+    let files = TlsPem {
+        certificate_chain: pem.as_bytes(),
+        private_key: key.as_bytes(),
+        ..TlsPem::default()
+    };
+    let (node, _) = TlsContext::from_pem(&files, NOW).expect("valid files");
+
+    let team = Party::ca("team");
+    let ordinary = [Party::leaf().signed_by(&team), team.signed_by(&root)].map(Into::into);
+    let (baseline, outcome) = measure(&node, &ordinary);
+    assert_eq!(outcome, "accepted");
+    println!("{:<44}{baseline:>10.2?}", "ordinary chain");
+
+    for (name, chain) in [
+        ("47 CAs sharing a key and the root's name", twins()),
+        ("15 CAs sharing a name", namesakes("other", 15, 0, false)),
+        (
+            "15 CAs named like the root",
+            namesakes("root", 15, 0, false),
+        ),
+        ("the same, one expired", namesakes("root", 15, 0, true)),
+        (
+            "5 CAs with 1,200 extensions each",
+            namesakes("other", 5, 1200, false),
+        ),
+        (
+            "the same, named like the root",
+            namesakes("root", 5, 1200, false),
+        ),
+        ("the same, one expired", namesakes("root", 5, 1200, true)),
+    ] {
+        assert!(chain.iter().map(|der| der.len() + 5).sum::<usize>() < 1 << 16);
+        let (time, outcome) = measure(&node, &chain);
+        assert_ne!(outcome, "accepted");
+        let ratio = time.as_secs_f64() / baseline.as_secs_f64();
+        println!("{name:<44}{time:>10.2?}{ratio:>7.1}x  {outcome}");
+    }
+}
+
+/// Returns the fastest round, which is the one least disturbed by other processes.
+fn measure(node: &TlsContext, chain: &[CertificateDer<'_>]) -> (Duration, &'static str) {
+    let round = |_| {
+        #[expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
+        let start = Instant::now();
+        let result = black_box(node.verify_peer(chain, PeerRole::Server, NOW));
+        let outcome = result.map_or_else(|error| error.reason(), |_| "accepted");
+        (start.elapsed(), outcome)
+    };
+    (0..ROUNDS).map(round).min().expect("at least one round")
+}
+
+/// Every certificate has a valid signature from every other, which maximizes the work of a
+/// verifier that checks signatures from the leaf upwards.
+fn twins() -> Chain {
+    let ca = Party::ca("root");
+    let cas = (0..47).map(|_| ca.signed_by(&ca));
+    let chain = [Party::leaf().signed_by(&ca)].into_iter().chain(cas);
+    chain.map(Into::into).collect()
+}
+
+/// CAs with one name but different keys can be arranged in any order, which maximizes the work of
+/// a verifier that builds paths before checking signatures. An expired CA prompts a second attempt.
+fn namesakes(name: &str, count: usize, extensions: u64, is_one_expired: bool) -> Chain {
+    let mut cas: Vec<_> = (0..count).map(|_| Party::ca(name)).collect();
+    for ca in &mut cas {
+        let extension = |id| CustomExtension::from_oid_content(&[1, 2, id], Vec::new());
+        ca.params.custom_extensions = (0..extensions).map(extension).collect();
+    }
+    if is_one_expired {
+        cas[4].params.not_after = date_time_ymd(2020, 1, 1);
+    }
+    let mut chain = vec![Party::leaf().signed_by(&cas[0]).into()];
+    for (index, ca) in cas.iter().enumerate() {
+        chain.push(ca.signed_by(&cas[(index + 1) % count]).into());
+    }
+    chain
+}
+
+struct Party {
+    params: CertificateParams,
+    key: KeyPair,
+}
+
+impl Party {
+    fn new(name: &str, is_ca: IsCa) -> Self {
+        let mut params = CertificateParams::default();
+        params.distinguished_name = DistinguishedName::new();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.is_ca = is_ca;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P521_SHA512).expect("a supported curve");
+        Self { params, key }
+    }
+
+    fn ca(name: &str) -> Self {
+        Self::new(name, IsCa::Ca(BasicConstraints::Unconstrained))
+    }
+
+    fn leaf() -> Self {
+        Self::new("node", IsCa::ExplicitNoCa)
+    }
+
+    fn signed_by(&self, issuer: &Self) -> rcgen::Certificate {
+        let issuer = Issuer::from_params(&issuer.params, &issuer.key);
+        let signed = self.params.signed_by(&self.key, &issuer);
+        signed.expect("valid parameters")
+    }
+}
