@@ -113,7 +113,7 @@ fn verify_leaf(certificates: &[ParsedCertificate], now: Timestamp) -> Result<(),
     if check_anchor_ca(own).is_ok() {
         return Ok(());
     }
-    check_end_entity(own, PeerRole::Server, Some(now))?;
+    check_end_entity(own, PeerRole::Server, now)?;
     // If it is alone in the file, its CA is in other files.
     if certificates.len() == 1 || is_self_signed(own) {
         return Ok(());

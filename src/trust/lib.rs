@@ -9,14 +9,12 @@
 //! because `phalanx-node` does that. It does not read the contents of signed identities, because
 //! `phalanx-protocol` does that.
 //!
-//! # Why this package has its own verifier
+//! # How certificates are verified
 //!
-//! The certificate file of a node has the node's certificate first and then its chain. Every
-//! certificate in it is trusted, as in Zeebe. rustls cannot do this for two reasons. It refuses
-//! some certificates of Zeebe's users, which have version 1, are shared and self-signed, or are in
-//! `TRUSTED CERTIFICATE` blocks. It would also let every node's own certificate sign others. The
-//! rules here use webpki only to check signatures. `docs/SECURITY.md` lists each difference from
-//! webpki, with its test. No option switches verification off.
+//! webpki validates certificate paths, and a refused certificate fails the TLS handshake. As in
+//! Zeebe, a node's chain file doubles as its truststore, so this package decides which of the listed
+//! certificates may act as CAs. It also accepts two forms that Zeebe's guides produce and webpki
+//! refuses, both confined to `verify::exceptions`. No option turns verification off.
 //!
 //! # Where to start
 //!
@@ -24,7 +22,7 @@
 //! |---|---|
 //! | `x509` | parsing of PEM, DER, certificates and names; signature checks |
 //! | `load` | reading of files, inline text and private keys; errors that name the file and its format |
-//! | `verify` | the truststore, path building, revocation, and the rules for member ids |
+//! | `verify` | the truststore, path validation, revocation, and the rules for member ids |
 //! | `store` | the configuration, the node's own credentials, system roots and warnings |
 //! | `tls` | the rustls configurations and verifiers, and signed identities |
 //! | `context` | [`TlsContext`], which combines these, and certificate rotation |
@@ -37,10 +35,9 @@
 //! * Only this package can create a [`VerifiedPeer`] or a [`VerifiedIdentitySignature`]. Code that
 //!   skips the check does not compile.
 //! * There is only TLS 1.3, without resumption and without early data.
-//! * For each decision, a peer can cause at most 64 checks of signatures.
+//! * webpki never sees more than five intermediates, which bounds the cost of a hostile chain.
 //!
-//! Run the tests with `cargo test -p phalanx-trust --all-features`. They also compare the verifier
-//! with webpki on thousands of generated chains.
+//! Run the tests with `cargo test -p phalanx-trust --all-features`.
 //!
 //! The sources are RFC 5280 (paths), RFC 8446 §4.4 (handshakes) and RFC 7468 (PEM).
 

@@ -136,7 +136,7 @@ impl TlsContext {
         let read = NodeCredentials::read(&inputs.chain, &inputs.key, passphrase.as_ref(), now)?;
         let (credentials, chain) = read;
         if options.client_auth != ClientAuth::None {
-            let cause = path::check_end_entity(credentials.leaf(), PeerRole::Client, Some(now));
+            let cause = path::check_end_entity(credentials.leaf(), PeerRole::Client, now);
             cause.map_err(|cause| inputs.chain.error(CertLoadErrorKind::Unusable(cause)))?;
         }
         let trusted = inputs
@@ -171,6 +171,8 @@ impl TlsContext {
             truststore.set_revocations(revocations);
             warnings.extend(revocation_warnings);
         }
+        lint::check_supported(&truststore, credentials.leaf(), now)
+            .map_err(|cause| inputs.chain.error(CertLoadErrorKind::Unusable(cause)))?;
         warnings.extend(lint::own_issuer_warnings(&credentials, &truststore, now));
         warnings.extend(lint::development_warning(&truststore));
         warnings.extend(lint::expiry_warnings(&credentials, &truststore, now));
@@ -458,7 +460,7 @@ impl TlsContext {
     ///
     /// # Errors
     ///
-    /// [`VerifyError`] with the most helpful failure. The peer must be refused.
+    /// [`VerifyError`] with the reason. The peer must be refused.
     pub fn verify_peer(
         &self,
         chain: &[CertificateDer<'_>],

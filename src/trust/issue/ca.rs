@@ -169,13 +169,14 @@ impl Ca {
         let mut truststore = Truststore::new(IdentityRules::default(), Vec::new());
         truststore.add(self.certificates.iter().cloned(), AnchorOrigin::ChainFile);
         let chain = std::slice::from_ref(leaf);
+        let refused = |cause| IssueError::Refused {
+            authority: self.subject(),
+            cause: Box::new(cause),
+        };
+        // An expired CA leaves the certificate no time to be valid in, which would hide the cause.
+        path::check_dates(self.own(), now).map_err(refused)?;
         for role in [PeerRole::Server, PeerRole::Client] {
-            path::verify(&truststore, chain, role, &PeerClaims::default(), now).map_err(
-                |cause| IssueError::Refused {
-                    authority: self.subject(),
-                    cause: Box::new(cause),
-                },
-            )?;
+            path::verify(&truststore, chain, role, &PeerClaims::default(), now).map_err(refused)?;
         }
         Ok(())
     }

@@ -360,6 +360,7 @@ const fn own_certificate_remedy(cause: &VerifyError) -> &'static str {
         }
         VerifyError::UnknownCriticalExtension { .. }
         | VerifyError::UnknownIssuer { .. }
+        | VerifyError::Unsupported { .. }
         | VerifyError::WeakSignature { .. } => "",
         _ => ". Issue it again without this flaw",
     }

@@ -5,6 +5,7 @@ use std::fmt;
 use rustls::pki_types::CertificateDer;
 
 use super::credentials::presented_chain;
+use super::lint::check_supported;
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
 use crate::load::input::LoadedPem;
 use crate::verify::error::VerifyError;
@@ -34,11 +35,13 @@ impl CandidateChain {
         let leaf = chain
             .first()
             .expect("a chain file has yielded at least one certificate");
-        check_end_entity(leaf, PeerRole::Server, Some(now))
+        let truststore = current.with_chain_file(chain.clone());
+        check_end_entity(leaf, PeerRole::Server, now)
+            .and_then(|()| check_supported(&truststore, leaf, now))
             .map_err(|cause| input.error(CertLoadErrorKind::Unusable(cause)))?;
         Ok(Self {
             path: presented_chain(&chain),
-            truststore: current.with_chain_file(chain),
+            truststore,
         })
     }
 

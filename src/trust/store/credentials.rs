@@ -46,7 +46,7 @@ impl NodeCredentials {
     ) -> Result<(Self, Vec<ParsedCertificate>), CertLoadError> {
         let (certificates, key) = read_pair(chain, key, passphrase)?;
         let leaf = certificates[0].clone();
-        check_end_entity(&leaf, PeerRole::Server, Some(now))
+        check_end_entity(&leaf, PeerRole::Server, now)
             .map_err(|cause| chain.error(CertLoadErrorKind::Unusable(cause)))?;
         let path = presented_chain(&certificates);
         let credentials = Self {

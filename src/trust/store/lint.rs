@@ -1,4 +1,4 @@
-//! Checks of loaded certificates and rules that produce a [`TlsWarning`].
+//! Checks of loaded certificates and rules, most of which only produce a [`TlsWarning`].
 
 use super::credentials::NodeCredentials;
 use super::warning::TlsWarning;
@@ -22,6 +22,19 @@ pub(crate) fn lists_issuer(
         Err(VerifyError::UnknownIssuer { .. } | VerifyError::BadSignature { .. })
     );
     is_self_signed(leaf) || !is_unlisted
+}
+
+/// Fails if nodes with the same CAs would refuse the node's own certificate as unsupported.
+pub(crate) fn check_supported(
+    truststore: &Truststore,
+    leaf: &ParsedCertificate,
+    now: Timestamp,
+) -> Result<(), VerifyError> {
+    match check_issuer(truststore, leaf, now) {
+        // Peers have to list a self-signed certificate, so its path doesn't matter.
+        Err(error @ VerifyError::Unsupported { .. }) if !is_self_signed(leaf) => Err(error),
+        _ => Ok(()),
+    }
 }
 
 /// Returns the warnings about the node's own certificate. Other nodes with the same files would

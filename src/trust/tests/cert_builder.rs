@@ -207,15 +207,15 @@ pub(crate) fn extended_key_usage(usages: &[u8]) -> Vec<u8> {
     )
 }
 
-/// Returns critical certificate policies. Each value is the encoded contents of an object
+/// Returns certificate policies. Each value is the encoded contents of an object
 /// identifier.
-pub(crate) fn policies(policies: &[&[u8]]) -> Vec<u8> {
+pub(crate) fn policies(policies: &[&[u8]], critical: bool) -> Vec<u8> {
     let policies: Vec<Vec<u8>> = policies
         .iter()
         .map(|policy| sequence(&[&tlv(0x06, policy)]))
         .collect();
     let policies: Vec<&[u8]> = policies.iter().map(Vec::as_slice).collect();
-    extension(&[0x55, 0x1d, 32], true, &sequence(&policies))
+    extension(&[0x55, 0x1d, 32], critical, &sequence(&policies))
 }
 
 /// Returns a subjectAltName with one DNS name.
@@ -283,7 +283,6 @@ pub(crate) const PUBLIC_POLICY: &[u8] = &[0x67, 0x81, 0x0c, 1, 2, 1];
 /// 2.5.29.32.0, which stands for any policy.
 pub(crate) const ANY_POLICY: &[u8] = &[0x55, 0x1d, 32, 0];
 pub(crate) const ECDSA_SHA256: &[u8] = &[0x06, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 2];
-pub(crate) const ECDSA_SHA1: &[u8] = &[0x06, 7, 0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 1];
 pub(crate) const ECDSA_SHA384: &[u8] = &[0x06, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 3];
 const EC_PUBLIC_KEY: [u8; 9] = [0x06, 7, 0x2a, 0x86, 0x48, 0xce, 0x3d, 2, 1];
 const P256: [u8; 10] = [0x06, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1, 7];

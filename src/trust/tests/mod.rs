@@ -11,7 +11,7 @@ use cert_builder::*;
 
 pub(crate) mod cert_builder;
 mod cert_sources;
-mod differential;
+mod exceptions;
 mod identity;
 mod loading;
 mod path_building;
@@ -19,6 +19,7 @@ mod public_ca;
 mod revocation;
 mod signed_identity;
 mod system_roots;
+mod unsupported;
 
 fn verify_chain(
     verifier: &TlsContext,
@@ -135,14 +136,12 @@ fn pinned_certificate_must_match_byte_for_byte() {
     }
 }
 
-/// anyExtendedKeyUsage includes both roles.
 #[test]
 fn extended_key_usage_must_allow_role() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));
     let verifier = pki.verifier();
     for (usages, as_server, as_client) in [
-        (&[0_u8][..], true, true),
-        (&[1], true, false),
+        (&[1_u8][..], true, false),
         (&[2], false, true),
         (&[1, 2], true, true),
         (&[4], false, false),
@@ -375,9 +374,9 @@ fn path_building_skips_bad_candidates() {
 }
 
 #[test]
-fn path_allows_at_most_eight_intermediates() {
+fn path_allows_at_most_five_intermediates() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));
-    let names = ["i0", "i1", "i2", "i3", "i4", "i5", "i6", "i7", "i8", "i9"];
+    let names = ["i0", "i1", "i2", "i3", "i4", "i5", "i6"];
     let mut issuer = "root";
     let mut issuer_key = &pki.root_key;
     let keys: Vec<TestKey> = names.iter().map(|_| TestKey::new()).collect();
@@ -388,8 +387,12 @@ fn path_allows_at_most_eight_intermediates() {
         let leaf = CertBuilder::v3("peer", name).sign(&TestKey::new(), key);
         let sent: Vec<_> = [&leaf].into_iter().chain(&chain).collect();
         match count + 1 {
-            0..=8 => drop(assert_accepted(&pki.verifier(), &sent)),
-            _ => drop(assert_refused(&pki.verifier(), &sent, "path-length")),
+            0..=5 => drop(assert_accepted(&pki.verifier(), &sent)),
+            _ => drop(assert_refused(
+                &pki.verifier(),
+                &sent,
+                "too-many-intermediates",
+            )),
         }
     }
 }
@@ -418,9 +421,9 @@ fn path_building_work_is_bounded() {
     let error = assert_refused(
         &pki.verifier(),
         &sent.iter().collect::<Vec<_>>(),
-        "path-length",
+        "too-many-intermediates",
     );
-    assert!(error.to_string().contains("8 intermediates"), "{error}");
+    assert!(error.to_string().contains("more than 5"), "{error}");
     let impostors: Vec<_> = (0..47)
         .map(|_| CertBuilder::ca("a", "a").self_signed(&TestKey::new()))
         .collect();
@@ -435,8 +438,6 @@ fn path_building_work_is_bounded() {
     assert_refused(&pki.verifier(), &[], "no-certificate");
 }
 
-/// If a CA has constraints, webpki checks the names. A version 1 certificate is refused there,
-/// because webpki cannot read it.
 #[test]
 fn name_constraints_are_enforced() {
     for root in [
@@ -465,111 +466,64 @@ fn name_constraints_are_enforced() {
             ],
             "name-constraint",
         );
-        assert_refused(
-            &verifier,
-            &[&leaf(CertBuilder::v1("peer", "int")), &int],
-            "name-constraint",
-        );
     }
 }
 
-/// A CA with constraints must not be able to add members by the common name alone. On the other
-/// hand, a common name must not exclude a member if no rule uses it. OpenSSL checks the common name
-/// unless there is a DNS name in the subjectAltName.
+/// webpki doesn't apply name constraints to common names, so a constrained CA could otherwise admit
+/// anyone under a `commonName` rule.
 #[test]
-fn name_constraints_apply_to_common_name_used_as_identity() {
-    let permitted = permitted_dns("a.test");
-    let excluded = excluded_dns("b.test");
-    // The last two values say whether it matches a rule for common names, and whether OpenSSL
-    // accepts it.
+fn common_name_below_constrained_ca_counts_only_if_also_an_alt_name() {
+    // The common name, the alternative name, and whether a rule for common names admits the peer.
     let rows = [
-        ("node-1.a.test", None, &permitted, true, true),
-        ("NODE-1.A.test", None, &permitted, true, true),
-        ("a.test", None, &permitted, true, true),
-        ("node-1.b.test", None, &permitted, false, false),
-        ("node-1.ba.test", None, &permitted, false, false),
-        ("node-1.b.test", Some("x.a.test"), &permitted, false, true),
-        ("node-1.a.test", Some("x.b.test"), &permitted, false, false),
-        // These are not host names.
-        ("node-1", None, &permitted, true, true),
-        ("Example Inc. node 1", None, &permitted, true, true),
-        ("node-1.a.test", None, &excluded, true, true),
-        ("node-1.b.test", None, &excluded, false, false),
-        ("NODE-1.B.test", None, &excluded, false, false),
+        ("n.a.test", Some("n.a.test"), Ok(())),
+        ("N.A.test", Some("n.a.test"), Ok(())),
+        ("n.b.test", Some("n.b.test"), Err("name-constraint")),
+        ("n.b.test", Some("x.a.test"), Err("unsupported")),
+        ("n.b.test", None, Err("unsupported")),
+        ("n.a.test", None, Err("unsupported")),
+        ("node-1", None, Err("unsupported")),
     ];
-    for (name, alternative, constraint, passes_rule, openssl) in rows {
-        let pki = TestPki::new(&CertBuilder::ca("root", "root"));
-        let key = TestKey::new();
-        let narrow = CertBuilder::ca("narrow", "root")
-            .with(constraint.to_vec())
-            .sign(&key, &pki.root_key);
-        let leaf = CertBuilder::v3(name, "narrow");
-        let leaf = alternative
-            .into_iter()
-            .map(dns_name)
-            .fold(leaf, CertBuilder::with)
-            .sign(&TestKey::new(), &key);
-        let case = format!("CN={name}, subjectAltName {alternative:?}");
-        let chain = [leaf.clone(), narrow.clone()];
-        let verdict = |common_name: &[&str], dns: &[&str]| {
-            let texts = |rules: &[&str]| rules.iter().map(ToString::to_string).collect();
-            let identity = PeerIdentityConfig {
-                common_name: texts(common_name),
-                dns: texts(dns),
-                ..PeerIdentityConfig::default()
-            };
-            let verdict =
-                pki.verifier_with_rules(identity)
-                    .verify_peer(&chain, PeerRole::Client, NOW);
-            verdict.map_err(|error| error.reason())
-        };
-        let is_permitted = alternative != Some("x.b.test");
-        assert_eq!(verdict(&[], &[]).is_ok(), is_permitted, "{case}");
-        let by_common_name = verdict(&[".*"], &[]).map(drop);
-        let expected = if passes_rule {
-            Ok(())
-        } else {
-            Err("name-constraint")
-        };
-        assert_eq!(by_common_name, expected, "{case}");
-        let is_listed = alternative == Some("x.a.test");
-        let by_either = verdict(&[".*"], &["x.a.test"]);
-        assert_eq!(by_either.is_ok(), passes_rule || is_listed, "{case}");
-        // If the peer matches another rule, its common name is still not trusted.
-        let names = by_either.map(|peer| peer.names().common_names().len());
-        assert!(!is_listed || names == Ok(0), "{case}: {names:?}");
-        if let Some(verdict) = openssl_verifies(&leaf, &narrow, &pki.root) {
-            assert_eq!(verdict, openssl, "OpenSSL: {case}");
+    for constraint in [permitted_dns("a.test"), excluded_dns("b.test")] {
+        for is_on_root in [true, false] {
+            let mut cas = [
+                CertBuilder::ca("root", "root"),
+                CertBuilder::ca("int", "root"),
+            ];
+            cas[usize::from(!is_on_root)]
+                .extensions
+                .push(constraint.clone());
+            let pki = TestPki::new(&cas[0]);
+            let key = TestKey::new();
+            let int = cas[1].sign(&key, &pki.root_key);
+            // The verifier's own certificate has to satisfy the rules too.
+            let own = CertBuilder::v3("own", "own").self_signed(&pki.own_key);
+            let pki = TestPki { own, ..pki };
+            for (name, alternative, expected) in rows {
+                let leaf = (alternative.into_iter().map(dns_name))
+                    .fold(CertBuilder::v3(name, "int"), CertBuilder::with)
+                    .sign(&TestKey::new(), &key);
+                let verify = |common_name: &[&str], dns: &[&str]| {
+                    let texts = |rules: &[&str]| rules.iter().map(ToString::to_string).collect();
+                    let verifier = pki.verifier_with_rules(PeerIdentityConfig {
+                        common_name: texts(common_name),
+                        dns: texts(dns),
+                        ..PeerIdentityConfig::default()
+                    });
+                    verify_chain(&verifier, &[&leaf, &int], PeerRole::Client)
+                };
+                let case = format!("CN={name}, subjectAltName {alternative:?}");
+                let result = verify(&[".*"], &[]).map(drop);
+                assert_eq!(result.map_err(|error| error.reason()), expected, "{case}");
+                // An unchecked common name does no harm as long as no rule needs it.
+                let is_permitted = expected != Err("name-constraint");
+                assert_eq!(verify(&[], &[]).is_ok(), is_permitted, "{case}");
+                if alternative == Some("x.a.test") {
+                    let peer = verify(&[".*"], &["x.a.test"]).unwrap();
+                    assert_eq!(peer.names().common_name(), None);
+                }
+            }
         }
     }
-}
-
-/// Returns the result of `openssl verify`, or `None` if openssl is not installed.
-fn openssl_verifies(
-    leaf: &CertificateDer<'_>,
-    intermediate: &CertificateDer<'_>,
-    root: &CertificateDer<'_>,
-) -> Option<bool> {
-    let directory = tempfile::tempdir().unwrap();
-    let files = [
-        ("leaf", leaf),
-        ("intermediate", intermediate),
-        ("root", root),
-    ];
-    let [leaf, intermediate, root] = files.map(|(name, der)| {
-        let file = directory.path().join(name);
-        std::fs::write(&file, chain_file(&[der])).unwrap();
-        file
-    });
-    let mut command = std::process::Command::new("openssl");
-    command.args(["verify", "-attime", &NOW.as_secs().to_string()]);
-    command
-        .arg("-CAfile")
-        .arg(root)
-        .arg("-untrusted")
-        .arg(intermediate)
-        .arg(leaf);
-    phalanx_test_support::require("openssl").then(|| command.output().unwrap().status.success())
 }
 
 #[test]

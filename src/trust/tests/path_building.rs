@@ -2,7 +2,6 @@
 //! CAs.
 
 use super::*;
-use crate::x509::der::{SEQUENCE, tlv};
 
 /// This is the most common mistake with tutorials that accept openssl's defaults. The chain files
 /// lack the CA, and all certificates have the same name.
@@ -83,16 +82,7 @@ fn cross_signed_chain_verifies_under_either_root() {
 /// each certificate of the path.
 #[test]
 fn unsupported_critical_extension_is_rejected_with_remedy() {
-    let policy_mappings = extension(
-        &[0x55, 0x1d, 33],
-        true,
-        &[0x30, 12, 0x30, 10, 6, 3, 0x2a, 3, 4, 6, 3, 0x2a, 3, 5],
-    );
     let rows = [
-        (policies(&[ANY_POLICY]), None),
-        (policies(&[&[0x2a, 3, 4]]), None),
-        (policy_mappings, None),
-        (extension(&[0x55, 0x1d, 54], true, &[2, 1, 0]), None),
         (key_usage(0x84), None),
         (
             extension(&[0x55, 0x1d, 36], true, &[0x30, 3, 0x80, 1, 0]),
@@ -154,39 +144,15 @@ fn certificates_above_anchor_are_ignored() {
     assert_accepted(&verifier, &[&leaf, &int, &policy]);
 }
 
-/// Name constraints also apply if there are critical policies, which webpki does not know.
 #[test]
-fn name_constraints_apply_with_critical_policies() {
-    let pki = TestPki::new(&CertBuilder::ca("root", "root").with(permitted_dns("good.example")));
-    let int_key = TestKey::new();
-    let int = CertBuilder::ca("int", "root")
-        .with(policies(&[ANY_POLICY]))
-        .sign(&int_key, &pki.root_key);
-    let leaf = |name| {
-        CertBuilder::v3("peer", "int")
-            .with(dns_name(name))
-            .sign(&TestKey::new(), &int_key)
-    };
-    assert_accepted(&pki.verifier(), &[&leaf("a.good.example"), &int]);
-    assert_refused(
-        &pki.verifier(),
-        &[&leaf("bad.example"), &int],
-        "name-constraint",
-    );
-}
-
-/// The host is also found in a certificate with critical policies.
-#[test]
-fn hostname_verification_works_with_critical_policies() {
+fn hostname_verification_distinguishes_addresses_from_dns_names() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));
     let context = pki.verifier_with_rules(PeerIdentityConfig {
         hostname_verification: HostnameVerification::Require,
         ..PeerIdentityConfig::default()
     });
     let leaf = |san| {
-        let builder = CertBuilder::v3("peer", "root")
-            .with(policies(&[ANY_POLICY]))
-            .with(san);
+        let builder = CertBuilder::v3("peer", "root").with(san);
         builder.sign(&TestKey::new(), &pki.root_key)
     };
     let verdict = |leaf: CertificateDer<'static>, host: &str| {
@@ -208,46 +174,111 @@ fn hostname_verification_works_with_critical_policies() {
     );
 }
 
-/// Companies limit their CAs to names of their directory, and clouds to URIs. webpki refuses both
-/// completely.
+/// Returns a leaf followed by `depth` intermediates that lead to the root of `pki`.
+fn deep_chain(pki: &TestPki, depth: usize) -> Vec<CertificateDer<'static>> {
+    let names = ["root", "i1", "i2", "i3", "i4", "i5", "i6", "i7", "i8"];
+    let keys: Vec<_> = (0..depth).map(|_| TestKey::new()).collect();
+    let keys: Vec<_> = [&pki.root_key].into_iter().chain(&keys).collect();
+    let leaf = CertBuilder::v3("peer", names[depth]).sign(&TestKey::new(), keys[depth]);
+    let cas = (1..=depth)
+        .rev()
+        .map(|at| CertBuilder::ca(names[at], names[at - 1]).sign(keys[at], keys[at - 1]));
+    [leaf].into_iter().chain(cas).collect()
+}
+
 #[test]
-fn directory_name_and_uri_constraints_are_enforced() {
-    let constraint = |subtrees: u8, base: &[u8]| {
-        let subtrees = tlv(subtrees, &tlv(SEQUENCE, base));
-        extension(&[0x55, 0x1d, 30], true, &tlv(SEQUENCE, &subtrees))
+fn unrelated_certificates_do_not_count_towards_intermediate_limit() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let chain = deep_chain(&pki, 5);
+    let bundle: Vec<_> = (0..30)
+        .map(|_| CertBuilder::ca("unrelated", "root").sign(&TestKey::new(), &pki.root_key))
+        .collect();
+    let mut sent = vec![&chain[0], &pki.root];
+    sent.extend(bundle.iter().chain(&chain).chain(&chain));
+    assert_accepted(&pki.verifier(), &sent);
+}
+
+#[test]
+fn listing_an_intermediate_shortens_a_long_path() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let chain = deep_chain(&pki, 8);
+    let sent: Vec<_> = chain.iter().collect();
+    assert_refused(&pki.verifier(), &sent, "too-many-intermediates");
+    assert_accepted(&node(&[&pki.own, &chain[6]], &pki.own_key), &sent);
+}
+
+/// A rotating node sends its current chain followed by its next one, usually with the same names.
+#[test]
+fn both_chains_of_a_rotation_may_have_five_intermediates() {
+    let [old, new] = [(); 2].map(|()| TestPki::new(&CertBuilder::ca("root", "root")));
+    let sent = [deep_chain(&old, 5), deep_chain(&new, 5)].concat();
+    assert_accepted(&old.verifier(), &sent.iter().collect::<Vec<_>>());
+    assert!(
+        new.verifier()
+            .would_trust_next(&sent, PeerRole::Server, NOW)
+    );
+}
+
+/// The valid intermediate is ignored if it comes sixth, which shows that webpki never sees it.
+#[test]
+fn at_most_five_intermediates_reach_webpki() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let chain = deep_chain(&pki, 1);
+    let impostors = [(); 5].map(|()| CertBuilder::ca("i1", "nobody").self_signed(&TestKey::new()));
+    let behind = |count| -> Vec<_> {
+        let sent = [&chain[0]].into_iter().chain(&impostors[..count]);
+        sent.chain([&chain[1]]).collect()
     };
-    let name = |text: &str| {
-        let attribute = [&[0x06, 3, 0x55, 4, 3], &tlv(0x13, text.as_bytes())[..]].concat();
-        tlv(0xa4, &tlv(SEQUENCE, &tlv(0x31, &tlv(SEQUENCE, &attribute))))
-    };
-    let uri = |base: &str| tlv(0x86, base.as_bytes());
-    let permitted = 0xa0;
-    let excluded = 0xa1;
-    let peer = || CertBuilder::v3("peer", "root");
-    let mut rows = vec![
-        (constraint(permitted, &name("PEER")), peer(), true),
-        (constraint(permitted, &name("other")), peer(), false),
-        (constraint(excluded, &name("Peer")), peer(), false),
-        (constraint(excluded, &name("other")), peer(), true),
-    ];
-    let other_kind = peer().with(dns_name("b.test"));
-    rows.push((constraint(permitted, &uri("a.test")), other_kind, true));
-    for (subtrees, base, shown, is_permitted) in [
-        (permitted, "a.test", "spiffe://a.test/x", true),
-        (permitted, "a.test", "spiffe://b.a.test/x", false),
-        (permitted, ".a.test", "spiffe://b.a.test/x", true),
-        (permitted, ".a.test", "spiffe://a.test/x", false),
-        (excluded, "a.test", "spiffe://A.test", false),
-        (excluded, "a.test", "urn:a", false),
+    assert_accepted(&pki.verifier(), &behind(4));
+    assert_refused(&pki.verifier(), &behind(5), "too-many-intermediates");
+}
+
+#[test]
+fn renewed_anchor_is_preferred_to_its_expired_predecessor() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let expired =
+        (CertBuilder::ca("root", "root").valid_until("251231000000Z")).self_signed(&pki.root_key);
+    let verifier = node(&[&pki.own, &expired, &pki.root], &pki.own_key);
+    for leaf in [
+        CertBuilder::v1("peer", "root"),
+        CertBuilder::v3("peer", "root"),
     ] {
-        let san = extension(&[0x55, 0x1d, 17], false, &tlv(SEQUENCE, &uri(shown)));
-        let constraint = constraint(subtrees, &uri(base));
-        rows.push((constraint, peer().with(san), is_permitted));
+        let peer = assert_accepted(&verifier, &[&leaf.sign(&TestKey::new(), &pki.root_key)]);
+        assert_eq!(peer.anchor().fingerprint, Fingerprint::of(&pki.root));
     }
-    for (index, (constraint, leaf, is_permitted)) in rows.into_iter().enumerate() {
-        let pki = TestPki::new(&CertBuilder::ca("root", "root").with(constraint));
-        let leaf = leaf.sign(&TestKey::new(), &pki.root_key);
-        let verdict = verify_chain(&pki.verifier(), &[&leaf], PeerRole::Server);
-        assert_eq!(verdict.is_ok(), is_permitted, "row {index}: {verdict:?}");
+}
+
+/// Members survive a date error, so it must not mask a problem that only webpki can find.
+#[test]
+fn date_error_is_reported_only_for_an_otherwise_valid_path() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root").with(permitted_dns("a.test")));
+    let key = TestKey::new();
+    let int = CertBuilder::ca("int", "root").valid_until("250601000000Z");
+    let int = int.sign(&key, &pki.root_key);
+    let leaf = |name| CertBuilder::v3("peer", "int").with(dns_name(name));
+    for (leaf, reason) in [
+        (leaf("a.test"), "expired"),
+        (leaf("b.test"), "name-constraint"),
+        (leaf("a.test").valid_from("250701000000Z"), "bad-path"),
+    ] {
+        let leaf = leaf.sign(&TestKey::new(), &key);
+        let error = assert_refused(&pki.verifier(), &[&leaf, &int], reason).to_string();
+        let names_the_expired_ca = error.contains("CN=int expired");
+        assert_eq!(names_the_expired_ca, reason != "name-constraint", "{error}");
+    }
+}
+
+#[test]
+fn signature_cache_does_not_admit_a_forged_certificate() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let verifier = pki.verifier();
+    verifier.set_signature_cache(SignatureCache::default());
+    let key = TestKey::new();
+    for form in [
+        CertBuilder::v1("peer", "root"),
+        CertBuilder::v3("peer", "root"),
+    ] {
+        assert_accepted(&verifier, &[&form.sign(&key, &pki.root_key)]);
+        assert_refused(&verifier, &[&form.sign(&key, &key)], "bad-signature");
     }
 }

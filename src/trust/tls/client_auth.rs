@@ -248,7 +248,7 @@ mod tests {
         for (presented, expected) in [
             (revoked, "is revoked"),
             (
-                issue(leaf().with(policies(&[ANY_POLICY, PUBLIC_POLICY]))),
+                issue(leaf().with(policies(&[ANY_POLICY, PUBLIC_POLICY], false))),
                 "public CA",
             ),
             (

@@ -5,7 +5,7 @@ use std::fmt;
 
 use thiserror::Error;
 
-use crate::x509::certificate::CertificateError;
+use crate::x509::certificate::{CertificateError, ParsedCertificate};
 use crate::x509::fingerprint::Fingerprint;
 use crate::x509::peer_role::PeerRole;
 use phalanx_time::{Timestamp, UtcDateTime};
@@ -13,7 +13,7 @@ use phalanx_time::{Timestamp, UtcDateTime};
 /// The reason why a peer's certificates or its signature were refused.
 ///
 /// The text is only for the log of this node. An unauthenticated peer gets at most
-/// [`VerifyError::reason`]. If there were several paths, this is the most helpful failure.
+/// [`VerifyError::reason`].
 #[derive(Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum VerifyError {
@@ -24,6 +24,14 @@ pub enum VerifyError {
         position: usize,
         /// Why it cannot be parsed.
         problem: CertificateError,
+    },
+    /// webpki refused the path for a reason that no other variant covers.
+    #[error("the path from {subject} to a trusted CA is invalid: {cause}")]
+    BadPath {
+        /// The subject of the peer's own certificate.
+        subject: String,
+        /// webpki's reason.
+        cause: String,
     },
     /// A signature is not valid, although the issuer's name is right.
     #[error(
@@ -69,7 +77,7 @@ pub enum VerifyError {
         /// The rules that were tried.
         rules: String,
     },
-    /// A CA on the path may not sign one of the names, or its constraints cannot be checked.
+    /// A CA on the path may not sign one of the names.
     #[error("the names of {subject} are not within the name constraints of {issuer}")]
     NameConstraint {
         /// The subject of the certificate.
@@ -115,8 +123,8 @@ pub enum VerifyError {
         /// The first second at which it is valid.
         not_before: Timestamp,
     },
-    /// There are more CAs between the peer and the trusted certificate than a CA on the path, or
-    /// this node, permits.
+    /// There are more CAs between the peer and the trusted certificate than a CA on the path
+    /// permits.
     #[error(
         "the path from {subject} is longer than the {len_max} intermediates that {limited_by} allows"
     )]
@@ -136,22 +144,22 @@ pub enum VerifyError {
         /// The SHA-256 of the key.
         key: Fingerprint,
     },
-    /// The search for a path needed more signature checks than this node permits for a peer.
-    #[error(
-        "no path from {subject} to a trusted certificate was found within {checks_max} signature checks"
-    )]
-    TooComplex {
-        /// The subject of the peer's own certificate.
-        subject: String,
-        /// The most signature checks that are permitted.
-        checks_max: usize,
-    },
     /// The peer sent more certificates than this node reads.
     #[error("the peer sent {count} certificates, more than {count_max}")]
     TooManyCertificates {
         /// The number of certificates.
         count: usize,
         /// The most certificates that this node reads.
+        count_max: usize,
+    },
+    /// The peer's path depends on too many CAs that this node doesn't list.
+    #[error(
+        "{subject} came with more than {count_max} unlisted intermediates. List its issuing CA in the chain file of every node"
+    )]
+    TooManyIntermediates {
+        /// The subject of the peer's own certificate.
+        subject: String,
+        /// The maximum number of intermediates that this node considers.
         count_max: usize,
     },
     /// A certificate has an unknown critical extension.
@@ -173,6 +181,14 @@ pub enum VerifyError {
         issuer: String,
         /// The number of trusted certificates.
         anchors: usize,
+    },
+    /// A certificate uses a feature of X.509 that nodes don't support.
+    #[error("{subject} {problem}")]
+    Unsupported {
+        /// The subject of the certificate.
+        subject: String,
+        /// The feature, and a workaround.
+        problem: &'static str,
     },
     /// The peer's own key is too weak, or cannot sign a TLS 1.3 handshake.
     #[error(
@@ -214,6 +230,7 @@ impl VerifyError {
     pub const fn reason(&self) -> &'static str {
         match self {
             Self::BadCertificate { .. } => "bad-certificate",
+            Self::BadPath { .. } => "bad-path",
             Self::BadSignature { .. } | Self::BadIdentitySignature { .. } => "bad-signature",
             Self::Expired { .. } => "expired",
             Self::HostMismatch { .. } | Self::NameMismatch { .. } => "name-mismatch",
@@ -225,15 +242,42 @@ impl VerifyError {
             Self::NotYetValid { .. } => "not-yet-valid",
             Self::PathLength { .. } => "path-length",
             Self::Revoked { .. } => "revoked",
-            Self::TooComplex { .. } => "too-complex",
             Self::TooManyCertificates { .. } => "too-many-certificates",
+            Self::TooManyIntermediates { .. } => "too-many-intermediates",
             Self::UnknownCriticalExtension { .. } => "unknown-critical-extension",
             Self::UnknownIssuer { .. } => "unknown-issuer",
+            Self::Unsupported { .. } => "unsupported",
             Self::WeakKey { .. } => "weak-key",
             Self::WeakSignature { .. } => "weak-signature",
             Self::WrongUsage { .. } => "wrong-usage",
         }
     }
+}
+
+pub(super) fn unsupported(certificate: &ParsedCertificate, problem: &'static str) -> VerifyError {
+    let subject = certificate.subject().to_string();
+    VerifyError::Unsupported { subject, problem }
+}
+
+/// The problems that [`VerifyError::Unsupported`] reports.
+pub(super) mod unsupported {
+    pub(crate) const ANY_USAGE: &str = "relies on anyExtendedKeyUsage, which is not supported. \
+        Reissue it with serverAuth and clientAuth";
+    pub(crate) const CONSTRAINED_COMMON_NAME: &str = "matches peerIdentity only by its common \
+        name, which its CA's name constraints don't cover. Use a peerIdentity.dns rule, or reissue \
+        it with the common name as a DNS name in its subjectAltName";
+    pub(crate) const CRITICAL_POLICIES: &str = "has a critical policy extension, which is only \
+        supported in listed certificates. Reissue it with the extension non-critical or, if it is \
+        a CA, list it in the chain file of every node";
+    pub(crate) const IRREGULAR_LEAF: &str = "is a version 1 or CA:TRUE certificate, so it must be \
+        signed directly by a listed CA without name constraints. Reissue it as version 3 with \
+        CA:FALSE";
+    pub(crate) const NAME_CONSTRAINTS: &str = "has name constraints on directory names or URIs, \
+        which are not supported. Issue node certificates from a CA without them, such as a \
+        subordinate CA, and list that CA in the chain file of every node";
+    pub(crate) const REENCODED_ISSUER: &str = "was signed with the key of a listed CA, but \
+        encodes the CA's name differently (string type, case or spacing). List the CA certificate \
+        that it was issued under as well, or reissue it";
 }
 
 /// A critical extension with its remedy.

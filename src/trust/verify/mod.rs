@@ -1,8 +1,10 @@
-//! Verification of a peer's certificate chain: path building, trust anchors, revocation and the
-//! rules for member ids.
+//! Verification of a peer's certificate chain: trust anchors, path validation, revocation and
+//! the rules for member ids.
 
 pub(crate) mod anchor_origin;
+mod diagnosis;
 pub(crate) mod error;
+mod exceptions;
 pub(crate) mod identity;
 pub(crate) mod path;
 pub(crate) mod revocation;

@@ -1,29 +1,32 @@
-//! Decides whether a peer's certificates lead to a trusted certificate. This is a pure function of
-//! truststore, bytes, role and time.
+//! Verifies a peer's certificate chain, as a pure function of truststore, chain, role and time.
 //!
-//! A peer is accepted if the truststore has its certificate, or if a path of signatures leads from
-//! it to a trusted CA, through CAs that the peer sent (RFC 5280 §6.1). Names only suggest
-//! candidates, and signatures decide. A wrong candidate does not end the search, and the error has
-//! the most helpful failure. The search has limits, so a malicious chain costs at most about 25 ms.
-//!
-//! `docs/SECURITY.md` lists the differences from stock webpki, with their reasons.
+//! webpki builds and validates the path, unless one of the two [`exceptions`] applies. It takes
+//! trust anchors on faith, though, and knows nothing of revoked keys or identity rules, so every
+//! path must also pass [`PathVerifier::check_path`].
 
+use std::cell::RefCell;
 use std::time::Duration;
 
-use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
-use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
+use rustls::pki_types::{CertificateDer, UnixTime};
+use webpki::{EndEntityCert, KeyUsage, VerifiedPath, anchor_from_trusted_cert};
 
 use super::anchor_origin::AnchorOrigin;
-use super::error::{NotCaReason, VerifyError};
+use super::error::{VerifyError, unsupported};
 use super::identity::PeerClaims;
 use super::truststore::{TrustedCertificate, Truststore, check_v3_ca};
 use super::verified_peer::VerifiedPeer;
-use crate::x509::certificate::{CertVersion, ParsedCertificate};
-use crate::x509::name_constraints::NameConstraints;
+use super::{diagnosis, exceptions};
+use crate::x509::certificate::ParsedCertificate;
 use crate::x509::names::CertNames;
 use crate::x509::peer_role::PeerRole;
-use crate::x509::signature::{self, SignatureError};
+use crate::x509::signature;
 use phalanx_time::Timestamp;
+
+/// The maximum number of certificates that a peer may send, including its own.
+const SENT_MAX: usize = 48;
+/// The maximum number of intermediates passed to webpki. It tries every order of CAs that share a
+/// name before checking a signature, so its work grows with the factorial of this number.
+pub(super) const INTERMEDIATES_MAX: usize = 5;
 
 /// A peer's own certificate, and the proof that it was verified.
 pub(crate) struct VerifiedLeaf {
@@ -31,9 +34,8 @@ pub(crate) struct VerifiedLeaf {
     pub(crate) peer: VerifiedPeer,
 }
 
-/// Verifies the certificates that a peer has presented. Its own must be the first, and the others
-/// may have any order. A path must lead to a trusted certificate, and the certificate must permit
-/// what the peer claims.
+/// Verifies the certificates that a peer has presented. Its own must come first, and the rest may
+/// be in any order.
 ///
 /// A validity period is reported as the error only if nothing else is wrong. Callers tolerate that
 /// error in existing members, so it must not hide a revoked or removed CA.
@@ -43,21 +45,6 @@ pub(crate) fn verify(
     role: PeerRole,
     claims: &PeerClaims<'_>,
     now: Timestamp,
-) -> Result<VerifiedLeaf, VerifyError> {
-    let result = verify_at(truststore, chain, role, claims, Some(now));
-    if let Err(VerifyError::Expired { .. } | VerifyError::NotYetValid { .. }) = result {
-        verify_at(truststore, chain, role, claims, None)?;
-    }
-    result
-}
-
-/// Like [`verify`], but reports the first error found, and ignores validity periods without `now`.
-fn verify_at(
-    truststore: &Truststore,
-    chain: &[CertificateDer<'_>],
-    role: PeerRole,
-    claims: &PeerClaims<'_>,
-    now: Option<Timestamp>,
 ) -> Result<VerifiedLeaf, VerifyError> {
     let (first, others) = chain.split_first().ok_or(VerifyError::NoCertificate)?;
     if chain.len() > SENT_MAX {
@@ -72,388 +59,237 @@ fn verify_at(
             problem,
         })?;
     truststore.revocations().check(&leaf)?;
-    check_end_entity(&leaf, role, now)?;
-    let (sent, unreadable) = read_others(&leaf, others);
-    let mut builder = CertPathBuilder {
+    check_leaf(&leaf, role)?;
+    let verifier = PathVerifier {
         truststore,
-        sent: &sent,
         leaf: &leaf,
         role,
+        claims,
         now,
-        path: Vec::new(),
-        checks: 0,
-        failure: unreadable,
     };
-    match builder.run() {
-        Some(anchor) => {
-            let rules = truststore.identity();
-            let subject = leaf.subject().to_string();
-            let mut names = CertNames::of(leaf.der());
-            rules.authorize(&subject, &names, claims)?;
-            if let Some(ca) = builder.find_ca_excluding_common_names(anchor, &names) {
-                names = names.without_common_names();
-                let verdict = rules.authorize(&subject, &names, claims);
-                verdict.map_err(|_| VerifyError::NameConstraint {
-                    subject,
-                    issuer: ca.subject().to_string(),
-                })?;
-            }
-            let peer = VerifiedPeer::new(&leaf, names, &builder.path, anchor);
-            Ok(VerifiedLeaf { peer, leaf })
-        }
-        None => Err(builder.into_failure()),
-    }
+    let peer = match exceptions::find_listed(truststore, &leaf) {
+        Some(listed) => verifier.authorize(CertNames::of(leaf.der()), &[], listed)?,
+        None => verifier.verify_issuer(others)?,
+    };
+    Ok(VerifiedLeaf { leaf, peer })
 }
 
-/// Looks for the CA of a certificate, even if the certificate itself is trusted.
-///
-/// # Errors
-///
-/// [`VerifyError`] if there is no such CA.
+/// Checks that a listed CA vouches for a certificate, even if the certificate is itself listed.
 pub(crate) fn check_issuer(
     truststore: &Truststore,
     leaf: &ParsedCertificate,
     now: Timestamp,
 ) -> Result<(), VerifyError> {
-    let mut builder = CertPathBuilder {
+    let verifier = PathVerifier {
         truststore,
-        sent: &[],
         leaf,
         role: PeerRole::Server,
-        now: Some(now),
-        path: Vec::new(),
-        checks: 0,
-        failure: None,
+        claims: &PeerClaims::default(),
+        now,
     };
-    match builder.find_anchor(leaf) {
-        Some(_) => Ok(()),
-        None => Err(builder.into_failure()),
-    }
+    verifier.verify_issuer(&[]).map(drop)
 }
 
-/// Checks the rules for a peer's own certificate. They also apply if it is a trusted certificate.
+/// Checks everything about a node's certificate that doesn't depend on its issuer.
 pub(crate) fn check_end_entity(
     leaf: &ParsedCertificate,
     role: PeerRole,
-    now: Option<Timestamp>,
+    now: Timestamp,
 ) -> Result<(), VerifyError> {
-    check_common(leaf, role, now)?;
-    let subject = || leaf.subject().to_string();
-    if leaf
-        .extensions()
-        .key_usage
-        .is_some_and(|usage| !usage.digital_signature)
-    {
-        return Err(VerifyError::NotForHandshake { subject: subject() });
-    }
-    match signature::unusable_key(leaf.spki()) {
-        Some(key) => Err(VerifyError::WeakKey {
-            subject: subject(),
-            key,
-        }),
-        None => Ok(()),
-    }
+    check_leaf(leaf, role)?;
+    check_dates(leaf, now)
 }
 
-/// Checks the rules for every certificate on a path, including the trusted one.
-fn check_common(
-    certificate: &ParsedCertificate,
-    role: PeerRole,
-    now: Option<Timestamp>,
-) -> Result<(), VerifyError> {
-    let subject = || certificate.subject().to_string();
-    let validity = certificate.validity();
-    if now.is_some_and(|now| now < validity.not_before) {
-        return Err(VerifyError::NotYetValid {
-            subject: subject(),
-            not_before: validity.not_before,
-        });
-    }
-    if now.is_some_and(|now| now > validity.not_after) {
-        return Err(VerifyError::Expired {
-            subject: subject(),
-            not_after: validity.not_after,
-        });
-    }
-    let extensions = certificate.extensions();
-    if let Some(oid) = &extensions.unknown_critical {
-        return Err(VerifyError::UnknownCriticalExtension {
-            subject: subject(),
-            oid: oid.clone(),
-        });
-    }
-    if extensions
-        .extended_key_usage
-        .is_some_and(|usage| !usage.allows(role))
-    {
-        return Err(VerifyError::WrongUsage {
-            subject: subject(),
-            role,
-        });
-    }
-    Ok(())
+/// The inputs for verifying one peer.
+pub(super) struct PathVerifier<'a> {
+    pub(super) truststore: &'a Truststore,
+    pub(super) leaf: &'a ParsedCertificate,
+    pub(super) role: PeerRole,
+    claims: &'a PeerClaims<'a>,
+    pub(super) now: Timestamp,
 }
 
-/// Reads the other certificates of the peer, each only once. Also returns the first error.
-fn read_others(
-    leaf: &ParsedCertificate,
-    others: &[CertificateDer<'_>],
-) -> (Vec<ParsedCertificate>, Option<VerifyError>) {
-    let mut read: Vec<ParsedCertificate> = Vec::new();
-    let mut unreadable = None;
-    for (index, der) in others.iter().enumerate() {
-        if leaf.der() == der || read.iter().any(|existing| existing.der() == der) {
-            continue;
-        }
-        match ParsedCertificate::from_der(der) {
-            Ok(certificate) => read.push(certificate),
-            Err(problem) => {
-                let position = index + 2;
-                unreadable.get_or_insert(VerifyError::BadCertificate { position, problem });
-            }
-        }
-    }
-    (read, unreadable)
+/// Why no path was accepted.
+enum PathError {
+    /// webpki found no valid path.
+    Invalid(webpki::Error),
+    /// A valid path failed [`PathVerifier::check_path`].
+    Refused(VerifyError),
 }
 
-/// A depth-first search from the peer's certificate to a trusted certificate.
-struct CertPathBuilder<'a> {
-    truststore: &'a Truststore,
-    sent: &'a [ParsedCertificate],
-    leaf: &'a ParsedCertificate,
-    role: PeerRole,
-    /// The time to check validity periods against, or `None` to ignore them.
-    now: Option<Timestamp>,
-    /// The intermediates of the current path, the issuer of the peer's certificate first.
-    path: Vec<&'a ParsedCertificate>,
-    /// The number of signature checks so far.
-    checks: usize,
-    /// The most helpful failure so far.
-    failure: Option<VerifyError>,
-}
-
-impl<'a> CertPathBuilder<'a> {
-    fn run(&mut self) -> Option<&'a TrustedCertificate> {
-        let listed = self.truststore.find_by_der(self.leaf.der()).find(|anchor| {
-            anchor.origin() != AnchorOrigin::SystemRoots || self.check_public_ca(anchor).is_ok()
-        });
-        listed.or_else(|| self.find_anchor(self.leaf))
-    }
-
-    /// Finds a trusted certificate above `child`, the last certificate of the current path. `path`
-    /// then has the intermediates.
-    fn find_anchor(&mut self, child: &'a ParsedCertificate) -> Option<&'a TrustedCertificate> {
-        let mut known = false;
-        for anchor in self.truststore.find_by_subject(child.issuer()) {
-            let verdict = self
-                .check_issued(child, anchor.certificate(), anchor.ca_status())
-                .and_then(|()| self.check_whole_path(anchor));
-            match verdict {
-                Ok(()) => return Some(anchor),
-                Err(failure) => known |= self.record_candidate_failure(failure, anchor.ca_status()),
-            }
-        }
-        let sent = self.sent;
-        for candidate in sent.iter().filter(|sent| sent.subject() == child.issuer()) {
-            if self
-                .path
-                .iter()
-                .any(|existing| std::ptr::eq(*existing, candidate))
-            {
-                continue;
-            }
-            let ca_status = check_intermediate_ca(candidate);
-            let verdict = self
-                .check_depth()
-                .and_then(|()| self.check_issued(child, candidate, ca_status));
-            if let Err(failure) = verdict {
-                known |= self.record_candidate_failure(failure, ca_status);
-                continue;
-            }
-            known = true;
-            self.path.push(candidate);
-            if let Some(anchor) = self.find_anchor(candidate) {
-                return Some(anchor);
-            }
-            self.path.pop();
-        }
-        if !known {
-            self.record_failure(self.unknown_issuer());
-        }
-        None
-    }
-
-    /// Records why a certificate with the issuer's name did not sign another one. Returns whether
-    /// it was a candidate. If it is not a CA and has signed nothing, it may have the same name by
-    /// accident.
-    fn record_candidate_failure(
-        &mut self,
-        failure: VerifyError,
-        ca_status: Result<(), NotCaReason>,
-    ) -> bool {
-        let is_name_collision =
-            ca_status.is_err() && matches!(failure, VerifyError::BadSignature { .. });
-        if !is_name_collision {
-            self.record_failure(failure);
-        }
-        !is_name_collision
-    }
-
-    /// Checks that `issuer` has signed `child`, and may do so at this position. The signature is
-    /// checked first, so that another certificate with the same name causes no misleading error.
-    fn check_issued(
-        &mut self,
-        child: &ParsedCertificate,
-        issuer: &ParsedCertificate,
-        ca_status: Result<(), NotCaReason>,
-    ) -> Result<(), VerifyError> {
-        if self.checks == SIGNATURE_CHECKS_MAX {
-            let subject = self.leaf.subject().to_string();
-            return Err(VerifyError::TooComplex {
-                subject,
-                checks_max: SIGNATURE_CHECKS_MAX,
-            });
-        }
-        self.checks += 1;
-        let subject = || child.subject().to_string();
-        let named = || issuer.subject().to_string();
-        let signed = child.signed();
-        let parts: [&[u8]; 4] = [
-            issuer.spki(),
-            &signed.message,
-            &signed.signature,
-            &signed.algorithm,
-        ];
-        let verified = self
-            .truststore
-            .verify_once(&parts, || signature::verify_issued(child, issuer));
-        verified.map_err(|fault| match fault {
-            SignatureError::Bad => VerifyError::BadSignature {
-                subject: subject(),
-                issuer: named(),
-            },
-            SignatureError::Weak(algorithm) => VerifyError::WeakSignature {
-                subject: subject(),
-                algorithm,
-            },
-        })?;
-        self.truststore.revocations().check(issuer)?;
-        ca_status.map_err(|cause| VerifyError::NotCa {
-            subject: subject(),
-            issuer: named(),
-            cause,
-        })?;
-        check_common(issuer, self.role, self.now)?;
-        let allowed = issuer
-            .extensions()
-            .basic_constraints
-            .and_then(|constraints| constraints.path_len_max);
-        match allowed.map(|allowed| usize::try_from(allowed).unwrap_or(usize::MAX)) {
-            Some(len_max) if self.path.len() > len_max => Err(VerifyError::PathLength {
-                subject: subject(),
-                len_max,
-                limited_by: named(),
-            }),
-            _ => Ok(()),
-        }
-    }
-
-    fn check_depth(&self) -> Result<(), VerifyError> {
-        if self.path.len() < INTERMEDIATES_MAX {
-            return Ok(());
-        }
-        Err(VerifyError::PathLength {
-            subject: self.leaf.subject().to_string(),
-            len_max: INTERMEDIATES_MAX,
-            limited_by: "this node".to_owned(),
+impl PathVerifier<'_> {
+    fn verify_issuer(&self, others: &[CertificateDer<'_>]) -> Result<VerifiedPeer, VerifyError> {
+        let sent: Vec<_> = (others.iter())
+            .map(|der| ParsedCertificate::from_der(der))
+            .collect();
+        let intermediates = self.select_intermediates(sent.iter().flatten());
+        let result = if exceptions::needs_listed_issuer(self.leaf) {
+            self.verify_directly()
+        } else {
+            self.verify_with_webpki(&intermediates, self.now)
+                .map_err(|error| self.look_past_dates(error, &intermediates))
+        };
+        result.map_err(|error| match error {
+            PathError::Invalid(cause) => diagnosis::explain(self, &sent, &intermediates, &cause),
+            PathError::Refused(error) => error,
         })
     }
 
-    fn check_whole_path(&self, anchor: &TrustedCertificate) -> Result<(), VerifyError> {
-        self.check_name_constraints(anchor)?;
-        self.check_public_ca(anchor)
-    }
-
-    /// Checks the names of the peer's certificate against the name constraints of each CA on the
-    /// path.
-    fn check_name_constraints(&self, anchor: &TrustedCertificate) -> Result<(), VerifyError> {
-        let signer = self
-            .path
-            .first()
-            .copied()
-            .unwrap_or_else(|| anchor.certificate());
-        match self
-            .constrained(anchor)
-            .find(|ca| !self.satisfies_constraints(ca, signer))
-        {
-            None => Ok(()),
-            Some(ca) => Err(VerifyError::NameConstraint {
-                subject: self.leaf.subject().to_string(),
-                issuer: ca.subject().to_string(),
-            }),
+    /// Picks the first few unlisted CAs whose names could link the leaf to a listed CA. Nodes send
+    /// their current chain first, so the next one can't crowd it out during a rotation.
+    fn select_intermediates<'s>(
+        &self,
+        sent: impl Iterator<Item = &'s ParsedCertificate>,
+    ) -> Vec<&'s ParsedCertificate> {
+        let mut cas: Vec<&ParsedCertificate> = Vec::new();
+        for ca in sent.filter(|ca| check_v3_ca(ca).is_ok()) {
+            let is_listed = self.truststore.find_by_der(ca.der()).next().is_some();
+            if !is_listed && cas.iter().all(|other| other.der() != ca.der()) {
+                cas.push(ca);
+            }
         }
+        let mut issuers = vec![self.leaf.issuer()];
+        while let Some(ca) = (cas.iter())
+            .find(|ca| issuers.contains(&ca.subject()) && !issuers.contains(&ca.issuer()))
+        {
+            issuers.push(ca.issuer());
+        }
+        cas.retain(|ca| issuers.contains(&ca.subject()));
+        cas.truncate(INTERMEDIATES_MAX);
+        cas
     }
 
-    /// Returns the CAs of the path with name constraints.
-    fn constrained<'b>(
-        &'b self,
-        anchor: &'b TrustedCertificate,
-    ) -> impl Iterator<Item = &'b ParsedCertificate> {
-        self.path
-            .iter()
-            .copied()
-            .chain([anchor.certificate()])
-            .filter(|ca| ca.extensions().has_name_constraints)
+    fn verify_directly(&self) -> Result<VerifiedPeer, PathError> {
+        let mut refusal = None;
+        for anchor in exceptions::find_listed_issuers(self.truststore, self.leaf) {
+            match self.check_path(&[], anchor) {
+                Ok(peer) => return Ok(peer),
+                Err(error) => record_refusal(&mut refusal, error),
+            }
+        }
+        let unknown = PathError::Invalid(webpki::Error::UnknownIssuer);
+        Err(refusal.map_or(unknown, PathError::Refused))
     }
 
-    /// Returns a CA that may not sign the common names of the peer, if there is one. This matters
-    /// only if an identity rule needs the common name.
-    fn find_ca_excluding_common_names<'b>(
-        &'b self,
-        anchor: &'b TrustedCertificate,
-        names: &CertNames,
-    ) -> Option<&'b ParsedCertificate> {
-        let permits = |ca: &&ParsedCertificate| {
-            constraints_of(ca).is_some_and(|constraints| constraints.permits_common_names(names))
+    fn verify_with_webpki(
+        &self,
+        intermediates: &[&ParsedCertificate],
+        time: Timestamp,
+    ) -> Result<VerifiedPeer, PathError> {
+        let is_issuer = |ca: &&TrustedCertificate| {
+            let mut children = intermediates.iter().chain([&self.leaf]);
+            children.any(|child| child.issuer() == ca.certificate().subject())
         };
-        let is_listed = anchor.certificate().der() == self.leaf.der();
-        self.constrained(anchor)
-            .filter(|_| !is_listed)
-            .find(|ca| !permits(ca))
-    }
+        let (cas, anchors): (Vec<_>, Vec<_>) = (self.truststore.anchors().iter())
+            .filter(|ca| ca.ca_status().is_ok())
+            .filter(is_issuer)
+            .filter_map(|ca| Some((ca, anchor_from_trusted_cert(ca.certificate().der()).ok()?)))
+            .unzip();
+        let ders: Vec<_> = intermediates.iter().map(|ca| ca.der().clone()).collect();
 
-    /// Calls webpki with only the peer's certificate and `signer`, which has signed it, as if
-    /// `signer` had the constraints of `ca`. Therefore webpki checks nothing else of the
-    /// path, which has already passed our own rules.
-    fn satisfies_constraints(&self, ca: &ParsedCertificate, signer: &ParsedCertificate) -> bool {
-        let (Ok(leaf), Ok(signer), Some(constraints)) = (
-            EndEntityCert::try_from(self.leaf.der()),
-            anchor_from_trusted_cert(signer.der()),
-            constraints_of(ca),
-        ) else {
-            return false;
-        };
-        let anchor = TrustAnchor {
-            subject: leaf.issuer().into(),
-            subject_public_key_info: signer.subject_public_key_info,
-            name_constraints: constraints.for_webpki().map(Into::into),
+        // Checking each path from within webpki lets it move on to the next, such as a renewed CA
+        // beside its expired predecessor. It discards our error, so that is kept here.
+        let (accepted, refusal) = (RefCell::new(None), RefCell::new(None));
+        let check = |found: &VerifiedPath<'_>| {
+            let anchor = (anchors.iter()).position(|it| std::ptr::eq(it, found.anchor()));
+            let path: Option<Vec<_>> = (found.intermediate_certificates())
+                .map(|ca| {
+                    intermediates
+                        .iter()
+                        .copied()
+                        .find(|it| *it.der() == ca.der())
+                })
+                .collect();
+            let (path, anchor) = path.zip(anchor).ok_or(webpki::Error::UnknownIssuer)?;
+            match self.check_path(&path, cas[anchor]) {
+                Ok(peer) => {
+                    accepted.replace(Some(peer));
+                    Ok(())
+                }
+                Err(error) => {
+                    record_refusal(&mut refusal.borrow_mut(), error);
+                    Err(webpki::Error::UnknownIssuer)
+                }
+            }
         };
         let usage = match self.role {
             PeerRole::Client => KeyUsage::client_auth(),
             PeerRole::Server => KeyUsage::server_auth(),
         };
-        let now = self.now.unwrap_or_else(|| self.leaf.validity().not_before);
-        let now = UnixTime::since_unix_epoch(Duration::from_secs(now.as_secs()));
-        let algorithms = signature::algorithms().all;
-        constraints.permits(self.leaf.subject(), &CertNames::of(self.leaf.der()))
-            && leaf
-                .verify_for_usage(algorithms, &[anchor], &[], now, usage, None, None)
-                .is_ok()
+        let time = UnixTime::since_unix_epoch(Duration::from_secs(time.as_secs()));
+        let leaf = EndEntityCert::try_from(self.leaf.der()).map_err(PathError::Invalid)?;
+        let result = self.truststore.with_algorithms(|algorithms| {
+            leaf.verify_for_usage(algorithms, &anchors, &ders, time, usage, None, Some(&check))
+                .map(drop)
+        });
+        result
+            .and_then(|()| accepted.take().ok_or(webpki::Error::UnknownIssuer))
+            .map_err(|cause| (refusal.take()).map_or(PathError::Invalid(cause), PathError::Refused))
     }
 
-    /// Refuses certificates that anybody can get from a public CA, unless an identity rule matches,
-    /// or they have the host of a contact point. Rules are checked after the path was found. The
-    /// certificate itself shows that its CA is public, so all nodes make the same decision.
+    /// webpki checks dates before signatures, so a date error says nothing about the rest of the
+    /// path. This finds the real error by asking again for a time when the certificates were valid.
+    fn look_past_dates(&self, error: PathError, intermediates: &[&ParsedCertificate]) -> PathError {
+        use webpki::Error::{CertExpired, CertNotValidYet};
+        let PathError::Invalid(CertExpired { .. } | CertNotValidYet { .. }) = error else {
+            return error;
+        };
+        let periods = intermediates.iter().map(|ca| ca.validity());
+        let common = periods.fold(self.leaf.validity(), |common, period| {
+            common.overlap(period).unwrap_or(common)
+        });
+        let result = self.verify_with_webpki(intermediates, common.not_before);
+        result.err().unwrap_or(error)
+    }
+
+    /// Applies our own rules to a path with valid signatures. `intermediates` starts with the
+    /// leaf's issuer.
+    fn check_path(
+        &self,
+        intermediates: &[&ParsedCertificate],
+        anchor: &TrustedCertificate,
+    ) -> Result<VerifiedPeer, VerifyError> {
+        let cas = [intermediates, &[anchor.certificate()]].concat();
+        self.check_cas(&cas)?;
+        self.check_public_ca(anchor)?;
+
+        // webpki applies name constraints only to the subjectAltName, so below a constrained CA the
+        // common name counts only if it's repeated there.
+        let mut names = CertNames::of(self.leaf.der());
+        let is_constrained = cas.iter().any(|ca| ca.extensions().has_name_constraints);
+        if is_constrained && !names.common_name().is_some_and(|it| names.lists_host(it)) {
+            self.check_identity(&names)?;
+            names = names.without_common_names();
+            self.check_identity(&names)
+                .map_err(|_| unsupported(self.leaf, unsupported::CONSTRAINED_COMMON_NAME))?;
+        }
+        self.authorize(names, intermediates, anchor)
+    }
+
+    /// Checks a path's CAs, from the leaf's issuer up to and including the anchor.
+    pub(super) fn check_cas(&self, cas: &[&ParsedCertificate]) -> Result<(), VerifyError> {
+        for ca in cas {
+            self.truststore.revocations().check(ca)?;
+        }
+        for (below, ca) in cas.iter().enumerate() {
+            check_extensions(ca, self.role)?;
+            let constraints = ca.extensions().basic_constraints;
+            if let Some(len_max) = constraints.and_then(|it| it.path_len_max)
+                && below > len_max as usize
+            {
+                return Err(VerifyError::PathLength {
+                    subject: self.leaf.subject().to_string(),
+                    len_max: len_max as usize,
+                    limited_by: ca.subject().to_string(),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Anyone can get a certificate from a public CA, so it must either be subject to identity
+    /// rules or name a contact point. The certificate itself shows that its CA is public, so all
+    /// nodes reach the same decision.
     fn check_public_ca(&self, anchor: &TrustedCertificate) -> Result<(), VerifyError> {
         let is_publicly_trusted = anchor.origin() == AnchorOrigin::SystemRoots
             || self.leaf.extensions().is_publicly_trusted;
@@ -469,75 +305,84 @@ impl<'a> CertPathBuilder<'a> {
         })
     }
 
-    /// Returns the error for an unknown issuer. It names the last certificate of the path that has
-    /// another issuer than itself.
-    fn unknown_issuer(&self) -> VerifyError {
-        let leaf = self.leaf;
-        let above = self.path.iter().rev().find(|ca| !ca.is_self_issued());
-        VerifyError::UnknownIssuer {
-            subject: match above {
-                None => leaf.subject().to_string(),
-                Some(ca) => format!("{} (above {})", ca.subject(), leaf.subject()),
-            },
-            issuer: above.map_or(leaf, |above| *above).issuer().to_string(),
-            anchors: self.truststore.anchors().len(),
+    fn check_identity(&self, names: &CertNames) -> Result<(), VerifyError> {
+        let subject = self.leaf.subject().to_string();
+        (self.truststore.identity()).authorize(&subject, names, self.claims)
+    }
+
+    /// The final step for every accepted peer. Dates come last, for the reason given in [`verify`].
+    fn authorize(
+        &self,
+        names: CertNames,
+        intermediates: &[&ParsedCertificate],
+        anchor: &TrustedCertificate,
+    ) -> Result<VerifiedPeer, VerifyError> {
+        self.check_identity(&names)?;
+        for certificate in [&[self.leaf], intermediates, &[anchor.certificate()]].concat() {
+            check_dates(certificate, self.now)?;
         }
-    }
-
-    fn record_failure(&mut self, failure: VerifyError) {
-        if self
-            .failure
-            .as_ref()
-            .is_none_or(|current| error_rank(&failure) > error_rank(current))
-        {
-            self.failure = Some(failure);
-        }
-    }
-
-    fn into_failure(self) -> VerifyError {
-        let unknown = self.unknown_issuer();
-        self.failure.unwrap_or(unknown)
+        Ok(VerifiedPeer::new(self.leaf, names, intermediates, anchor))
     }
 }
 
-/// Returns the name constraints of a CA, or `None` if they cannot be read.
-fn constraints_of(ca: &ParsedCertificate) -> Option<NameConstraints> {
-    let anchor = anchor_from_trusted_cert(ca.der()).ok()?;
-    NameConstraints::read(anchor.name_constraints.as_deref().unwrap_or_default())
-}
-
-/// Checks that a certificate from the peer may sign others. A certificate of version 1 may not,
-/// because it has no field for that and is not trusted itself.
-fn check_intermediate_ca(certificate: &ParsedCertificate) -> Result<(), NotCaReason> {
-    match certificate.version() {
-        CertVersion::V1 => Err(NotCaReason::Version1Intermediate),
-        CertVersion::V3 => check_v3_ca(certificate),
+/// Keeps the first refusal, unless a later path is only outside its validity period.
+fn record_refusal(refusal: &mut Option<VerifyError>, error: VerifyError) {
+    use VerifyError::{Expired, NotYetValid};
+    if refusal.is_none() || matches!(error, Expired { .. } | NotYetValid { .. }) {
+        *refusal = Some(error);
     }
 }
 
-/// Returns how helpful a failure is. A failure after a valid signature concerns the right path.
-const fn error_rank(failure: &VerifyError) -> u8 {
-    match failure {
-        VerifyError::Revoked { .. } => 8,
-        VerifyError::Expired { .. }
-        | VerifyError::NotYetValid { .. }
-        | VerifyError::NameMismatch { .. } => 7,
-        VerifyError::NotCa { .. } => 6,
-        VerifyError::NameConstraint { .. }
-        | VerifyError::PathLength { .. }
-        | VerifyError::UnknownCriticalExtension { .. } => 5,
-        VerifyError::WrongUsage { .. } => 4,
-        VerifyError::WeakSignature { .. } => 3,
-        VerifyError::BadSignature { .. } | VerifyError::TooComplex { .. } => 2,
-        VerifyError::BadCertificate { .. } => 1,
-        _ => 0,
+fn check_leaf(leaf: &ParsedCertificate, role: PeerRole) -> Result<(), VerifyError> {
+    check_extensions(leaf, role)?;
+    let subject = || leaf.subject().to_string();
+    if (leaf.extensions().key_usage).is_some_and(|usage| !usage.digital_signature) {
+        return Err(VerifyError::NotForHandshake { subject: subject() });
+    }
+    match signature::unusable_key(leaf.spki()) {
+        Some(key) => Err(VerifyError::WeakKey {
+            subject: subject(),
+            key,
+        }),
+        None => Ok(()),
     }
 }
 
-/// The most certificates from a peer, including its own.
-const SENT_MAX: usize = 48;
-/// The most certificates between the peer's own and the trusted one.
-const INTERMEDIATES_MAX: usize = 8;
-/// The most signature checks for one peer. In the worst case, they take about 5 ms with RSA-2048
-/// and 25 ms with P-521, including the parsing.
-const SIGNATURE_CHECKS_MAX: usize = 64;
+fn check_extensions(certificate: &ParsedCertificate, role: PeerRole) -> Result<(), VerifyError> {
+    let subject = || certificate.subject().to_string();
+    let extensions = certificate.extensions();
+    if let Some(oid) = &extensions.unknown_critical {
+        return Err(VerifyError::UnknownCriticalExtension {
+            subject: subject(),
+            oid: oid.clone(),
+        });
+    }
+    if (extensions.extended_key_usage).is_some_and(|usage| !usage.allows(role)) {
+        return Err(VerifyError::WrongUsage {
+            subject: subject(),
+            role,
+        });
+    }
+    Ok(())
+}
+
+pub(crate) fn check_dates(
+    certificate: &ParsedCertificate,
+    now: Timestamp,
+) -> Result<(), VerifyError> {
+    let subject = || certificate.subject().to_string();
+    let validity = certificate.validity();
+    if now < validity.not_before {
+        return Err(VerifyError::NotYetValid {
+            subject: subject(),
+            not_before: validity.not_before,
+        });
+    }
+    if now > validity.not_after {
+        return Err(VerifyError::Expired {
+            subject: subject(),
+            not_after: validity.not_after,
+        });
+    }
+    Ok(())
+}

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use rustls::pki_types::{AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm};
 
 use crate::x509::certificate::sha256;
 
@@ -48,6 +49,36 @@ impl SignatureCache {
 
     fn with<T>(&self, f: impl FnOnce(&mut BTreeSet<[u8; 32]>) -> T) -> T {
         f(&mut self.0.lock())
+    }
+}
+
+/// A signature algorithm that consults a [`SignatureCache`] first.
+#[derive(Debug)]
+pub(super) struct CachedAlgorithm<'a> {
+    pub(super) inner: &'static dyn SignatureVerificationAlgorithm,
+    pub(super) cache: &'a SignatureCache,
+}
+
+impl SignatureVerificationAlgorithm for CachedAlgorithm<'_> {
+    fn verify_signature(
+        &self,
+        key: &[u8],
+        message: &[u8],
+        signature: &[u8],
+    ) -> Result<(), InvalidSignature> {
+        let (key_id, signature_id) = (self.public_key_alg_id(), self.signature_alg_id());
+        let parts = [key, message, signature, &key_id, &signature_id];
+        self.cache.verify_once(&parts, || {
+            self.inner.verify_signature(key, message, signature)
+        })
+    }
+
+    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
+        self.inner.public_key_alg_id()
+    }
+
+    fn signature_alg_id(&self) -> AlgorithmIdentifier {
+        self.inner.signature_alg_id()
     }
 }
 

@@ -6,13 +6,13 @@
 
 use std::sync::OnceLock;
 
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorithm};
 
 use super::anchor_origin::AnchorOrigin;
 use super::error::{NotCaReason, VerifyError};
 use super::identity::IdentityRules;
 use super::revocation::RevokedKeys;
-use super::signature_cache::SignatureCache;
+use super::signature_cache::{CachedAlgorithm, SignatureCache};
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::distinguished_name::DistinguishedName;
 use crate::x509::names::CertNames;
@@ -80,6 +80,34 @@ impl Truststore {
             Some(cache) => cache.verify_once(parts, verify),
             None => verify(),
         }
+    }
+
+    /// Returns whether `issuer`'s key signed `child`.
+    pub(crate) fn has_signed(&self, issuer: &ParsedCertificate, child: &ParsedCertificate) -> bool {
+        let signed = child.signed();
+        let parts: [&[u8]; 4] = [
+            issuer.spki(),
+            &signed.message,
+            &signed.signature,
+            &signed.algorithm,
+        ];
+        self.verify_once(&parts, || signature::verify_issued(child, issuer))
+            .is_ok()
+    }
+
+    /// Calls `f` with the signature algorithms for webpki, which use the cache if there is one.
+    pub(crate) fn with_algorithms<T>(
+        &self,
+        f: impl FnOnce(&[&dyn SignatureVerificationAlgorithm]) -> T,
+    ) -> T {
+        let all = signature::algorithms().all;
+        let Some(cache) = self.signature_cache.get() else {
+            return f(all);
+        };
+        let cached: Vec<_> = (all.iter())
+            .map(|&inner| CachedAlgorithm { inner, cache })
+            .collect();
+        f(&cached.iter().map(|it| it as _).collect::<Vec<_>>())
     }
 
     /// Returns an error if a certificate of the path is revoked, or the trusted certificate above

@@ -4,7 +4,7 @@
 //! The source is RFC 5280 §4. Parsing is as strict as webpki's. It refuses repeated extensions,
 //! trailing bytes, extensions in a version 1 certificate, and an inner signature algorithm that
 //! differs from the outer one. Unlike webpki, it reads version 1, because common tutorials create
-//! such certificates. [`crate::verify::path`] decides how they may be used.
+//! such certificates. [`crate::verify`] decides how they may be used.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -15,7 +15,7 @@ use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer};
 use thiserror::Error;
 use x509_parser::asn1_rs::{Any, FromDer, Oid, oid};
 use x509_parser::certificate::X509CertificateParser;
-use x509_parser::extensions::{self, X509Extension};
+use x509_parser::extensions::{self, GeneralName, X509Extension};
 use x509_parser::nom::Parser;
 use x509_parser::prelude::{ASN1Time, X509Certificate, X509Name, X509Version};
 
@@ -72,8 +72,12 @@ pub(crate) struct CertExtensions {
     pub(crate) extended_key_usage: Option<ExtendedKeyUsage>,
     /// True if there is a subjectAltName extension, whose contents [`super::names`] reads.
     has_alt_names: bool,
-    /// True if there are name constraints. Other code checks them.
+    /// True if there are name constraints. webpki enforces them.
     pub(crate) has_name_constraints: bool,
+    /// True if they constrain directory names or URIs, which webpki can only refuse.
+    pub(crate) has_unsupported_name_constraints: bool,
+    /// True if a policy extension is critical, which webpki only tolerates in a trust anchor.
+    pub(crate) has_critical_policies: bool,
     /// True if one of its policies belongs to the CA/Browser Forum. Every certificate that browsers
     /// accept has such a policy (Baseline Requirements §7.1.6.4). Therefore anybody can get a
     /// certificate from the same issuer.
@@ -154,6 +158,15 @@ impl ValidityPeriod {
     pub(crate) fn renew_by(self) -> Timestamp {
         let lifetime = self.not_after.saturating_since(self.not_before);
         self.not_after - RENEWAL_MARGIN_MAX.min(lifetime / 4)
+    }
+
+    /// Returns the time during which both periods are valid, if there is any.
+    pub(crate) fn overlap(self, other: Self) -> Option<Self> {
+        let overlap = Self {
+            not_before: self.not_before.max(other.not_before),
+            not_after: self.not_after.min(other.not_after),
+        };
+        (overlap.not_before <= overlap.not_after).then_some(overlap)
     }
 
     /// Returns whether `now` is in this time.
@@ -286,11 +299,15 @@ impl fmt::Debug for ParsedCertificate {
 impl ExtendedKeyUsage {
     /// Returns whether the list has the usage of this role, or any usage.
     pub(crate) const fn allows(self, role: PeerRole) -> bool {
-        self.any
-            || match role {
-                PeerRole::Client => self.client_auth,
-                PeerRole::Server => self.server_auth,
-            }
+        self.any || self.names(role)
+    }
+
+    /// Returns whether the role's usage is listed explicitly, as webpki requires.
+    pub(crate) const fn names(self, role: PeerRole) -> bool {
+        match role {
+            PeerRole::Client => self.client_auth,
+            PeerRole::Server => self.server_auth,
+        }
     }
 }
 
@@ -342,9 +359,13 @@ impl CertExtensions {
             self.has_alt_names = true;
         } else if extension.oid == NAME_CONSTRAINTS {
             self.has_name_constraints = true;
+            self.has_unsupported_name_constraints = constrains_directory_or_uri(extension.value);
         } else if extension.oid == CERTIFICATE_POLICIES {
             self.is_publicly_trusted = has_public_policy(extension.value);
-        } else if !IGNORED_EXTENSIONS.contains(&extension.oid) && extension.critical {
+            self.has_critical_policies |= extension.critical;
+        } else if IGNORED_EXTENSIONS.contains(&extension.oid) {
+            self.has_critical_policies |= extension.critical;
+        } else if extension.critical {
             self.unknown_critical = Some(extension.oid.to_id_string());
         }
         Ok(())
@@ -356,6 +377,17 @@ impl CertExtensions {
 fn has_public_policy(value: &[u8]) -> bool {
     DerFields::of(value).into_iter().flatten().any(|policy| {
         Oid::from_der(policy.data).is_ok_and(|(_, oid)| oid.as_bytes().starts_with(PUBLIC_POLICIES))
+    })
+}
+
+fn constrains_directory_or_uri(value: &[u8]) -> bool {
+    extensions::NameConstraints::from_der(value).is_ok_and(|(_, constraints)| {
+        let lists = [
+            constraints.permitted_subtrees,
+            constraints.excluded_subtrees,
+        ];
+        let mut subtrees = lists.iter().flatten().flatten();
+        subtrees.any(|it| matches!(it.base, GeneralName::DirectoryName(_) | GeneralName::URI(_)))
     })
 }
 

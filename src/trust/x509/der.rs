@@ -7,10 +7,6 @@ use x509_parser::asn1_rs::{Any, FromDer};
 pub(crate) const SEQUENCE: u8 = 0x30;
 /// BIT STRING, primitive.
 pub(crate) const BIT_STRING: u8 = 0x03;
-/// SET, constructed.
-pub(crate) const SET: u8 = 0x31;
-/// UTF8String, primitive.
-pub(crate) const UTF8_STRING: u8 = 0x0c;
 
 /// Returns a value with its tag, its length in the shortest form, and its contents.
 pub(crate) fn tlv(tag: u8, contents: &[u8]) -> Vec<u8> {

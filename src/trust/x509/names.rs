@@ -12,8 +12,6 @@ use x509_parser::extensions::ParsedExtension;
 use x509_parser::nom::Parser;
 use x509_parser::x509::X509Name;
 
-use super::distinguished_name::DistinguishedName;
-
 /// The names in a verified certificate, which are the common names of its subject, and its
 /// subjectAltName.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,8 +24,6 @@ pub(crate) struct CertNames {
     hosts: Vec<String>,
     /// The addresses of the subjectAltName.
     addresses: Vec<IpAddr>,
-    /// The directory names of the subjectAltName.
-    directories: Vec<DistinguishedName>,
 }
 
 impl CertNames {
@@ -71,9 +67,6 @@ impl CertNames {
                 self.hosts.push(shown);
                 self.addresses.extend(address);
             }
-            GeneralName::DirectoryName(name) => {
-                self.directories.push(DistinguishedName::from(name))
-            }
             GeneralName::URI(uri) => self.uris.push((*uri).to_owned()),
             _ => {}
         }
@@ -104,15 +97,6 @@ impl CertNames {
         }
     }
 
-    pub(crate) fn common_names(&self) -> &[String] {
-        &self.common_names
-    }
-
-    /// Returns the directory names of the subjectAltName.
-    pub(crate) fn directories(&self) -> &[DistinguishedName] {
-        &self.directories
-    }
-
     /// Returns the DNS names and addresses, as text.
     #[cfg(feature = "issue")]
     pub(crate) fn hosts(&self) -> &[String] {
@@ -120,6 +104,7 @@ impl CertNames {
     }
 
     /// Returns the URIs.
+    #[cfg(feature = "issue")]
     pub(crate) fn uris(&self) -> &[String] {
         &self.uris
     }

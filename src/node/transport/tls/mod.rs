@@ -137,7 +137,7 @@ pub const fn certificate_code(error: &VerifyError) -> RefusalCode {
         VerifyError::NotYetValid { .. } => RefusalCode::CertificateNotYetValid,
         VerifyError::PathLength { .. } => RefusalCode::PathTooLong,
         VerifyError::Revoked { .. } => RefusalCode::CertificateRevoked,
-        VerifyError::TooComplex { .. } | VerifyError::TooManyCertificates { .. } => {
+        VerifyError::TooManyCertificates { .. } | VerifyError::TooManyIntermediates { .. } => {
             RefusalCode::ChainTooComplex
         }
         VerifyError::UnknownCriticalExtension { .. } => RefusalCode::UnknownExtension,

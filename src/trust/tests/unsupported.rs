@@ -1,0 +1,86 @@
+//! Certificate forms that X.509 allows but webpki doesn't. Each error names a workaround.
+
+use super::*;
+use crate::x509::der::{SEQUENCE, tlv};
+
+/// Checks that `leaf` is refused both as a peer's certificate and as the node's own.
+#[track_caller]
+fn assert_unsupported(root: &CertBuilder, leaf: &CertBuilder, cause: &str) {
+    let (root_key, key) = (TestKey::new(), TestKey::new());
+    let (root, leaf) = (root.self_signed(&root_key), leaf.sign(&key, &root_key));
+    let own = CertBuilder::v3("own", "own").self_signed(&key);
+    let verifier = node(&[&own, &root], &key);
+    let refusal = assert_refused(&verifier, &[&leaf], "unsupported").to_string();
+    assert!(refusal.contains(cause), "{refusal}");
+
+    let file = chain_file(&[&leaf, &root]);
+    let at_startup = load(&file, &key.pem()).unwrap_err();
+    assert!(at_startup.to_string().ends_with(&refusal), "{at_startup}");
+    let as_candidate = verifier.candidate(file.as_bytes(), NOW).unwrap_err();
+    assert_eq!(as_candidate.reason(), "unsupported");
+}
+
+fn policy_extensions() -> [Vec<u8>; 3] {
+    let mapping = [0x30, 12, 0x30, 10, 6, 3, 0x2a, 3, 4, 6, 3, 0x2a, 3, 5];
+    [
+        policies(&[ANY_POLICY], true),
+        extension(&[0x55, 0x1d, 33], true, &mapping),
+        extension(&[0x55, 0x1d, 54], true, &[2, 1, 0]),
+    ]
+}
+
+#[test]
+fn reencoded_issuer_name_is_unsupported() {
+    let root = CertBuilder::ca("Acme Root", "Acme Root");
+    let leaf = CertBuilder::v3("peer", "ACME  Root");
+    assert_unsupported(&root, &leaf, "encodes the CA's name differently");
+}
+
+#[test]
+fn directory_name_and_uri_constraints_are_unsupported() {
+    let attribute = [&[0x06, 3, 0x55, 4, 3], &tlv(0x0c, b"peer")[..]].concat();
+    let directory = tlv(0xa4, &tlv(SEQUENCE, &tlv(0x31, &tlv(SEQUENCE, &attribute))));
+    let uri = tlv(SEQUENCE, &tlv(0x86, b"spiffe://a.test/x"));
+    let leaf = CertBuilder::v3("peer", "root").with(extension(&[0x55, 0x1d, 17], false, &uri));
+    for base in [directory, tlv(0x86, b"a.test")] {
+        for subtrees in [0xa0, 0xa1] {
+            let value = tlv(SEQUENCE, &tlv(subtrees, &tlv(SEQUENCE, &base)));
+            let constraints = extension(&[0x55, 0x1d, 30], true, &value);
+            let root = CertBuilder::ca("root", "root").with(constraints);
+            assert_unsupported(&root, &leaf, "directory names or URIs");
+        }
+    }
+}
+
+#[test]
+fn leaf_with_any_usage_or_critical_policies_is_unsupported() {
+    let root = CertBuilder::ca("root", "root");
+    let leaf = |extension| CertBuilder::v3("peer", "root").with(extension);
+    let any_usage = leaf(extended_key_usage(&[0]));
+    assert_unsupported(&root, &any_usage, "anyExtendedKeyUsage");
+    for extension in policy_extensions() {
+        assert_unsupported(&root, &leaf(extension), "critical policy extension");
+    }
+}
+
+#[test]
+fn v1_leaf_below_constrained_ca_is_unsupported() {
+    let root = CertBuilder::ca("root", "root").with(permitted_dns("a.test"));
+    assert_unsupported(&root, &CertBuilder::v1("peer", "root"), "version 1");
+}
+
+#[test]
+fn intermediate_with_any_usage_or_critical_policies_must_be_listed() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let (int_key, key) = (TestKey::new(), TestKey::new());
+    let leaf = CertBuilder::v3("peer", "int").sign(&key, &int_key);
+    let any_usage = extended_key_usage(&[0]);
+    for extension in policy_extensions().into_iter().chain([any_usage]) {
+        let int = CertBuilder::ca("int", "root").with(extension);
+        let int = int.sign(&int_key, &pki.root_key);
+        let error = assert_refused(&pki.verifier(), &[&leaf, &int], "unsupported");
+        assert!(error.to_string().starts_with("CN=int "), "{error}");
+        assert_accepted(&node(&[&pki.own, &int], &pki.own_key), &[&leaf, &int]);
+        load(&chain_file(&[&leaf, &int, &pki.root]), &key.pem()).unwrap();
+    }
+}
