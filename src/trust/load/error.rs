@@ -87,17 +87,9 @@ pub enum CertLoadErrorKind {
     BadPem(#[from] PemError),
     /// A line of a revocation file is not a valid entry.
     #[error(
-        "line {line} is neither a certificate in PEM nor the SHA-256 of a public key in 64 hexadecimal digits. `phalanx certs revoke node.pem` prints the right line"
+        "line {line} is not the SHA-256 of a public key (64 hexadecimal digits). Certificates and CRLs cannot be listed directly; `phalanx certs revoke node.pem` prints the line for a certificate"
     )]
     BadRevocation {
-        /// The line, counted from 1.
-        line: usize,
-    },
-    /// A revocation file has a certificate revocation list.
-    #[error(
-        "line {line} begins a CRL, and nodes read no CRLs. List the keys instead: `phalanx certs revoke node.pem` prints the line for a certificate"
-    )]
-    Crl {
         /// The line, counted from 1.
         line: usize,
     },
@@ -320,7 +312,7 @@ impl CertLoadErrorKind {
             Self::BadCertificate { .. } => "bad-certificate",
             Self::BadKeyStore { .. } => "bad-key-store",
             Self::BadPem(_) => "bad-pem",
-            Self::BadRevocation { .. } | Self::Crl { .. } => "bad-revocation",
+            Self::BadRevocation { .. } => "bad-revocation",
             Self::BadRule { .. } => "bad-rule",
             Self::BadText => "bad-text",
             Self::EncryptedKey => "encrypted-key",

@@ -51,7 +51,7 @@ pub struct TlsConfig {
     pub trusted_certificates: Option<PathBuf>,
     /// A file with certificates that are refused, or `None`. All certificates that they have issued
     /// are refused too. Its entries are hashes of public keys, as `phalanx certs revoke` prints
-    /// them, or certificates in PEM.
+    /// them.
     #[serde(deserialize_with = "not_null")]
     pub revoked_certificates: Option<PathBuf>,
     /// The setting for the CAs of the system.

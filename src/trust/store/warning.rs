@@ -7,7 +7,6 @@ use thiserror::Error;
 use crate::load::error::PERMISSIONS_HINT;
 use crate::verify::anchor_origin::AnchorOrigin;
 use crate::verify::error::VerifyError;
-use crate::x509::fingerprint::Fingerprint;
 use phalanx_time::{Timestamp, UtcDateTime};
 
 /// A problem with loaded certificates that an operator should know.
@@ -23,17 +22,6 @@ pub enum TlsWarning {
         origin: AnchorOrigin,
         /// The last second at which it is valid.
         not_after: Timestamp,
-    },
-    /// A revocation file has a CA together with a certificate that it has issued.
-    #[error(
-        "the revocation file has {subject} together with a certificate that it has signed, as in a chain file, so {subject} \
-         stays trusted. To refuse it and all its certificates, add the line {key}"
-    )]
-    CaNotRevoked {
-        /// The subject of the CA's certificate.
-        subject: String,
-        /// The SHA-256 of its public key.
-        key: Fingerprint,
     },
     /// Others can read or change the file of a private key.
     #[error(

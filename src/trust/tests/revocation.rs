@@ -4,7 +4,6 @@
 use std::fs;
 
 use super::*;
-use crate::x509::pem::certificates_to_pem;
 
 /// A node with a CA and a revocation file.
 struct RevocationFixture {
@@ -66,14 +65,6 @@ fn every_revocation_entry_format_revokes_only_its_key() {
     let leaked = node.issue();
     let other = node.issue();
     let key = key_of(&leaked);
-    let pem = chain_file(&[&leaked]);
-    let public = certificates_to_pem(std::slice::from_ref(&CertificateDer::from(
-        ParsedCertificate::from_der(&leaked)
-            .unwrap()
-            .spki()
-            .to_vec(),
-    )))
-    .replace("CERTIFICATE", "PUBLIC KEY");
     for entry in [
         key.to_string(),
         key.to_string().to_uppercase(),
@@ -81,14 +72,9 @@ fn every_revocation_entry_format_revokes_only_its_key() {
         format!("{}  CN=peer", colons(&key.to_string().to_uppercase())),
         format!("\u{feff}# the laptop\r\n\r\n{key}  CN=peer, valid to 2027\r\n"),
         format!("SHA2-256(stdin)= {key}\n"),
-        pem.clone(),
-        format!("subject=CN = peer\n{pem}"),
-        public,
-        format!("{pem}{}", key_of(&node.issue())),
+        format!("{}\n{key}", key_of(&node.issue())),
         // People may take the hash of the certificate for the hash of its key.
         Fingerprint::of(&leaked).to_string(),
-        // This is an unchanged chain file.
-        chain_file(&[&leaked, &node.cluster.root]),
     ] {
         let (context, _) = node
             .load(&entry)
@@ -99,28 +85,30 @@ fn every_revocation_entry_format_revokes_only_its_key() {
 }
 
 #[test]
-fn damaged_revocation_file_is_error() {
+fn revocation_file_accepts_only_hashes() {
     let node = RevocationFixture::new();
     assert_eq!(node.load_as_is().unwrap_err().reason(), "missing-file");
     let leaked = node.issue();
     let key = key_of(&leaked).to_string();
     let pem = chain_file(&[&leaked]);
-    for (file, reason) in [
-        (key[1..].to_owned(), "bad-revocation"),
-        (format!("{key}\n{key}0"), "bad-revocation"),
-        (colons(&key[2..]), "bad-revocation"),
-        (
-            format!("sha256 Fingerprint={}", colons(&key)),
-            "bad-revocation",
-        ),
-        (format!("{pem}{}", &key[1..]), "bad-revocation"),
-        ("node2.pem".to_owned(), "bad-revocation"),
-        (pem.replace("CERTIFICATE", "X509 CRL"), "bad-revocation"),
-        (node.cluster.own_key.pem(), "bad-revocation"),
-        (pem[..pem.len() / 2].to_owned(), "bad-pem"),
+    for file in [
+        key[1..].to_owned(),
+        format!("{key}\n{key}0"),
+        colons(&key[2..]),
+        format!("sha256 Fingerprint={}", colons(&key)),
+        // Appending to a file without a final newline must not drop its last entry.
+        format!("SHA2-256(stdin)= {key}SHA2-256(stdin)= {key}"),
+        "node2.pem".to_owned(),
+        pem.clone(),
+        format!("{key}\n{pem}"),
+        format!("Certificate:\n    Data:\n{pem}"),
+        pem.replace("CERTIFICATE", "PUBLIC KEY"),
+        pem.replace("CERTIFICATE", "X509 CRL"),
+        node.cluster.own_key.pem(),
     ] {
         let error = node.load(&file).unwrap_err();
-        assert_eq!(error.reason(), reason, "{file}: {error}");
+        assert_eq!(error.reason(), "bad-revocation", "{file}: {error}");
+        assert!(error.to_string().contains("certs revoke"), "{error}");
         assert_eq!(error.cert_source.setting(), "revokedCertificatesPath");
     }
 }
@@ -143,13 +131,15 @@ fn revoked_ca_invalidates_every_path_through_it() {
     let middle = CertBuilder::ca("middle", "root").sign(&key, root_key);
     let below = CertBuilder::v3("peer", "middle").sign(&TestKey::new(), &key);
     let direct = node.issue();
-    let (context, _) = node.load(chain_file(&[&middle])).unwrap();
+    // Also listing one of the CA's certificates changes nothing.
+    let laptop = CertBuilder::v3("laptop", "middle").sign(&TestKey::new(), &key);
+    let file = format!("{}\n{}", key_of(&middle), key_of(&laptop));
+    let (context, _) = node.load(file).unwrap();
     assert_refused(&context, &[&below, &middle], "revoked");
     assert_accepted(&context, &[&direct]);
     assert_eq!(context.check_not_revoked(), Ok(()));
 
-    // This revokes the CA of all nodes. It needs a line with its hash, which nobody adds by
-    // accident.
+    // This revokes the CA of all nodes.
     let (context, warnings) = node.load(key_of(&node.cluster.root).to_string()).unwrap();
     assert_refused(&context, &[&below, &middle], "revoked");
     assert_refused(&context, &[&direct], "revoked");
@@ -162,7 +152,7 @@ fn revoked_ca_invalidates_every_path_through_it() {
 #[test]
 fn pinned_certificate_can_be_revoked() {
     let node = RevocationFixture::new();
-    let (context, _) = node.load(chain_file(&[&node.cluster.own])).unwrap();
+    let (context, _) = node.load(key_of(&node.cluster.own).to_string()).unwrap();
     assert_refused(&context, &[&node.cluster.own], "revoked");
     assert_eq!(context.check_not_revoked().unwrap_err().reason(), "revoked");
     let chain = chain_file(&[&node.issue(), &node.cluster.root]);

@@ -230,7 +230,8 @@ mod tests {
         let good = issue(leaf());
         let revoked = issue(leaf());
         let mut truststore = Truststore::new(IdentityRules::default(), Vec::new());
-        let entries = chain_file(&[&revoked]);
+        let revoked_key = ParsedCertificate::from_der(&revoked).unwrap();
+        let entries = crate::Fingerprint::of(revoked_key.spki()).to_string();
         let entries = LoadedPem::from_bytes(CertSource::RevokedCertificates, entries.as_bytes());
         truststore.set_revocations(RevokedKeys::read(&entries).unwrap().0);
         let verifier = RevocationVerifier {

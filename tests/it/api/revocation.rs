@@ -12,6 +12,7 @@ use phalanx::{Event, Node, StreamItem, TlsConfig};
 use phalanx_node::AdminHandle;
 use phalanx_test_support::{TestCa, TestCertificate, seeds};
 use phalanx_time::Timestamp;
+use phalanx_trust::{CertificateInfo, certificates_from_pem};
 use rcgen::{CertificateParams, date_time_ymd};
 use tempfile::TempDir;
 use tokio::time::sleep;
@@ -30,7 +31,7 @@ fn revoked_members_datagrams_stay_rejected_across_reloads() {
         let pair = TwoCaPair::start(&network, [LONG, LONG]).await?;
         // Hearing nothing back, the member keeps probing and never presents its certificate again.
         network.cut_one_way("1", "2");
-        fs::write(pair.path("revoked"), &pair.certificate.leaf)?;
+        fs::write(pair.path("revoked"), key_hash(&pair.certificate.leaf))?;
         for _ in 0..3 {
             pair.node.reload_tls().await?;
             pair.assert_locked_out().await;
@@ -42,14 +43,14 @@ fn revoked_members_datagrams_stay_rejected_across_reloads() {
 #[test]
 fn expired_member_is_expelled_when_revoked() {
     assert_expired_member_is_expelled(LONG, |pair| {
-        fs::write(pair.path("revoked"), &pair.certificate.leaf).unwrap();
+        fs::write(pair.path("revoked"), key_hash(&pair.certificate.leaf)).unwrap();
     });
 }
 
 #[test]
 fn expired_member_is_expelled_when_its_ca_is_revoked() {
     assert_expired_member_is_expelled(LONG, |pair| {
-        fs::write(pair.path("revoked"), TestCa::new("2").pem()).unwrap();
+        fs::write(pair.path("revoked"), key_hash(&TestCa::new("2").pem())).unwrap();
     });
 }
 
@@ -63,7 +64,7 @@ fn expired_member_is_expelled_when_its_ca_is_removed() {
 #[test]
 fn expired_node_can_still_revoke() {
     assert_expired_member_is_expelled(SHORT, |pair| {
-        fs::write(pair.path("revoked"), &pair.certificate.leaf).unwrap();
+        fs::write(pair.path("revoked"), key_hash(&pair.certificate.leaf)).unwrap();
     });
 }
 
@@ -192,4 +193,11 @@ impl TwoCaPair {
         assert_eq!(self.accepted(), accepted);
         assert_eq!(self.node.live().len(), 1);
     }
+}
+
+/// Returns the line that revokes a certificate.
+fn key_hash(pem: &str) -> String {
+    let certificates = certificates_from_pem(pem.as_bytes()).unwrap();
+    let info = CertificateInfo::of(&certificates[0]).unwrap();
+    info.key_sha256.to_string()
 }
