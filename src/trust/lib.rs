@@ -76,13 +76,14 @@ pub use store::warning::TlsWarning;
 pub use tls::client_auth::{ClientHandshakeFailure, client_verifier};
 pub use tls::config::{ALPN, ALPN_QUIC};
 pub use tls::signed_identity::{IdentitySignature, SignError, VerifiedIdentitySignature};
+pub use tls::verdict::{CertRefusal, PeerVerdict};
 pub use verify::anchor_origin::AnchorOrigin;
 pub use verify::error::{NotCaReason, VerifyError};
 pub use verify::identity::{
     HostnameVerification, IdentityRuleError, IdentityRuleKind, PeerClaims, PeerIdentityConfig,
 };
 pub use verify::signature_cache::SignatureCache;
-pub use verify::verified_peer::{MatchedAnchor, PeerVerdict, VerifiedPeer};
+pub use verify::verified_peer::{MatchedAnchor, VerifiedPeer};
 pub use x509::certificate::{CertificateError, DEV_ORGANIZATION};
 pub use x509::fingerprint::Fingerprint;
 pub use x509::peer_role::PeerRole;

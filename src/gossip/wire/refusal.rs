@@ -134,7 +134,7 @@ codes! {
     UnknownExtension = 34 permanent,
     /// The key of the certificate is too weak, or cannot sign a handshake.
     WeakKey = 35 permanent,
-    /// There are too many certificates, or too many paths through them.
+    /// There are too many certificates, or too many unlisted intermediates.
     ChainTooComplex = 36 permanent,
     /// The certificate fits no identity rule.
     IdentityMismatch = 37 permanent,

@@ -97,7 +97,8 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         ),
         RefusalCode::CertificateExpired => (
             "a certificate has expired by the clock of the node that refuses it",
-            "renew the certificate that the log names. If it is still valid, correct the clock of that node",
+            "renew the certificate that the log names. If it is still valid, compare the clocks of both nodes, since a TLS \
+             handshake also reports a certificate that is not valid yet as expired",
             DATES,
         ),
         RefusalCode::CertificateNotYetValid => (
@@ -139,9 +140,9 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
             CHAIN,
         ),
         RefusalCode::CertificateRejected => (
-            "one of the two nodes does not accept the certificate of the other, for a reason without its own code",
-            "read the log of the node that refused",
-            None,
+            "one of the two nodes does not accept the other's certificate",
+            "read the log of the node that refused, which gives the exact reason. A common one is a name that matches no peerIdentity rule",
+            CHAIN,
         ),
         RefusalCode::HandshakeFailed => (
             "the TLS handshake failed, or one end is not a node",
@@ -236,8 +237,8 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
             CHAIN,
         ),
         RefusalCode::ChainTooComplex => (
-            "a node sends too many certificates, or there are too many paths through them",
-            "leave only the certificates of its own path in its chain file",
+            "a node sends too many certificates, or more than five intermediates that the other does not list",
+            "list its issuing CA in the chain file of every node",
             None,
         ),
         RefusalCode::IdentityMismatch => (

@@ -14,7 +14,7 @@ use crate::transport::handshake::SecuredStream;
 use crate::transport::link::{self, LinkEvent, LinkHandle, LinkSendError};
 use crate::transport::pending_handshakes::HandshakePermit;
 use crate::transport::quic_fallback::is_allowed_over_quic;
-use crate::transport::{Transport, quic};
+use crate::transport::{LinkError, Transport, quic};
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::hello::{ConnectionSide, LinkSecurity};
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -32,6 +32,7 @@ pub(super) struct PendingDial {
 /// One open link.
 pub(super) struct OpenLink {
     pub(super) handle: LinkHandle,
+    peer: SocketAddr,
     /// The handshake permit of an accepted connection, until the peer is authenticated.
     permit: Option<Arc<HandshakePermit>>,
     /// The QUIC connection to which this link belongs as a stream.
@@ -58,6 +59,9 @@ impl Driver {
             LinkEvent::PartialFrame => self.feed(|core, now| core.handle_partial_frame(now, id)),
             LinkEvent::Closed(error) => {
                 tracing::debug!(link = %id, error = %ErrorChain(&error), "a link has ended");
+                if error.is_peer_alert() && error.code.is_permanent() {
+                    self.handle_late_alert(id, &error);
+                }
                 let change = match error.source.as_ref().map(io::Error::kind) {
                     Some(io::ErrorKind::UnexpectedEof) => LinkChange::Ended,
                     _ => LinkChange::Closed(error.code),
@@ -65,6 +69,16 @@ impl Driver {
                 self.close_link(id, change);
             }
         }
+    }
+
+    /// Reports an alert on an established connection as the refusal that it is. In TLS 1.3, that is
+    /// the only way for a client to learn that its certificate was refused.
+    fn handle_late_alert(&mut self, id: LinkId, error: &LinkError) {
+        if let (Some(dry_run), Some(link)) = (&mut self.dry_run, self.links.get(&id)) {
+            dry_run.record_late_alert(link.peer);
+        }
+        let code = error.code;
+        self.handle_frame(id, Frame::Refused { code, after_ms: 0 });
     }
 
     pub(super) fn handle_frame(&mut self, id: LinkId, frame: Frame) {
@@ -149,6 +163,7 @@ impl Driver {
         };
         let link = OpenLink {
             handle,
+            peer,
             permit,
             quic,
             certificate,

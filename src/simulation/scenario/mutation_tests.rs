@@ -221,6 +221,7 @@ const MUTATIONS: &[(InjectedBug, &[&str])] = {
                 "admission/certificate-expires-mid-run",
                 "admission/certificate-not-yet-valid",
                 "admission/expired-certificate",
+                "admission/refused-by-tls-alert",
                 "clocks/contact-two-minutes-behind",
             ],
         ),

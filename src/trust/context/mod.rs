@@ -21,6 +21,7 @@ use crate::store::system_roots::{SystemRoots, SystemRootsSelector};
 use crate::store::warning::TlsWarning;
 use crate::tls::config::{self, PeerVerifier, TlsTransport};
 use crate::tls::signed_identity::{self, IdentitySignature, SignError, VerifiedIdentitySignature};
+use crate::tls::verdict::{self, CertRefusal, PeerVerdict};
 use crate::verify::anchor_origin::AnchorOrigin;
 use crate::verify::error::VerifyError;
 use crate::verify::identity::{IdentityRules, PeerClaims};
@@ -28,7 +29,7 @@ use crate::verify::path;
 use crate::verify::revocation::RevokedKeys;
 use crate::verify::signature_cache::SignatureCache;
 use crate::verify::truststore::Truststore;
-use crate::verify::verified_peer::{PeerVerdict, VerifiedPeer};
+use crate::verify::verified_peer::VerifiedPeer;
 use crate::x509::certificate::{ParsedCertificate, ValidityPeriod};
 use crate::x509::fingerprint::Fingerprint;
 use crate::x509::names::{CertNames, server_name};
@@ -354,8 +355,8 @@ impl TlsContext {
 
     /// Returns the TLS 1.3 configuration for one accepted connection. It presents
     /// [`TlsContext::chain`], and asks for a client certificate according to
-    /// [`TlsConfig::client_auth`]. Check the verdict as soon as the handshake is complete, because
-    /// a refused certificate does not stop the handshake.
+    /// [`TlsConfig::client_auth`]. A refused certificate fails the handshake, and the verdict
+    /// then gives the reason.
     #[must_use]
     pub fn server_config(&self) -> (Arc<ServerConfig>, PeerVerdict) {
         self.server_config_for(TlsTransport::Tcp)
@@ -417,8 +418,8 @@ impl TlsContext {
     /// presents [`TlsContext::chain`] if the server asks for it. You can pass any server name to
     /// rustls, because it is neither sent nor checked. `hosts` are the names that resolve to the
     /// address. If host names are verified, the certificate must have one of them. If the list is
-    /// empty, the server's signed identity has its host. Check the verdict as soon as the handshake
-    /// is complete, because a refused certificate does not stop the handshake.
+    /// empty, the server's signed identity has its host. A refused certificate fails the
+    /// handshake, and the verdict then gives the reason.
     #[must_use]
     pub fn client_config(&self, hosts: &[String]) -> (Arc<ClientConfig>, PeerVerdict) {
         self.client_config_for(hosts, TlsTransport::Tcp)
@@ -468,6 +469,20 @@ impl TlsContext {
         now: Timestamp,
     ) -> Result<VerifiedPeer, VerifyError> {
         self.verify_claims(chain, role, &PeerClaims::default(), now)
+    }
+
+    /// Verifies a peer's [`TlsContext::tls_chain`] exactly as a handshake would, for simulations.
+    ///
+    /// # Errors
+    ///
+    /// [`CertRefusal`] if the handshake would fail.
+    pub fn verify_tls_chain(
+        &self,
+        chain: &[CertificateDer<'_>],
+        role: PeerRole,
+        now: Timestamp,
+    ) -> Result<VerifiedPeer, CertRefusal> {
+        verdict::verify_tls_chain(&self.inner.truststore, chain, role, &[], now)
     }
 
     /// Like [`TlsContext::verify_peer`], but also checks the peer's claims, which are known after

@@ -8,13 +8,8 @@ use rustls::pki_types::CertificateDer;
 use super::{TlsContext, TlsContextInner};
 use crate::store::lint;
 use crate::verify::truststore::{check_v3_ca, is_self_signed};
-use crate::x509::certificate::ParsedCertificate;
 use crate::x509::fingerprint::Fingerprint;
-use crate::x509::peer_role::PeerRole;
 use phalanx_time::Timestamp;
-
-/// The number of presented certificates that are searched for the next one.
-const NEXT_SEARCH_MAX: usize = 8;
 
 /// A trusted certificate that is no longer in the files.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,24 +62,6 @@ impl TlsContext {
         self.inner.credentials.tls_chain()
     }
 
-    /// Returns whether a peer that is not trusted announces a next certificate that would be
-    /// trusted. This proves nothing, but a node may wait for it.
-    #[must_use]
-    pub fn would_trust_next(
-        &self,
-        tls_chain: &[CertificateDer<'_>],
-        role: PeerRole,
-        now: Timestamp,
-    ) -> bool {
-        let is_leaf = |der: &CertificateDer<'_>| {
-            ParsedCertificate::from_der(der).is_ok_and(|one| check_v3_ca(&one).is_err())
-        };
-        let mut others = 1..tls_chain.len().min(NEXT_SEARCH_MAX);
-        // Only one certificate is verified, because a malicious peer may send many.
-        let next = others.find(|at| is_leaf(&tls_chain[*at]));
-        next.is_some_and(|at| self.verify_peer(&tls_chain[at..], role, now).is_ok())
-    }
-
     /// Returns whether `other` has the same own certificate and the same trusted certificates.
     #[must_use]
     pub fn has_same_certificates(&self, other: &Self) -> bool {
@@ -126,6 +103,7 @@ impl TlsContext {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::PeerRole;
     use crate::tests::cert_builder::{CertBuilder, NOW, TestKey, node};
 
     /// Returns a node with a CA and a certificate of this CA.
@@ -167,7 +145,10 @@ mod tests {
         let waiting = both.with_credentials_of(&old);
         assert_eq!(waiting.chain(), old.chain());
         assert!(!trusts(&new, &waiting));
-        let sees_next = |tls_chain| new.would_trust_next(tls_chain, PeerRole::Server, NOW);
+        let sees_next = |tls_chain| {
+            let refusal = new.verify_tls_chain(tls_chain, PeerRole::Server, NOW);
+            refusal.unwrap_err().is_outdated
+        };
         assert!(sees_next(waiting.tls_chain()));
         assert!(!sees_next(old.tls_chain()), "it shows no other");
         let renewed = both.with_credentials_of(&new);

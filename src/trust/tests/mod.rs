@@ -12,6 +12,7 @@ use cert_builder::*;
 pub(crate) mod cert_builder;
 mod cert_sources;
 mod exceptions;
+mod handshake;
 mod identity;
 mod loading;
 mod path_building;

@@ -213,10 +213,10 @@ fn both_chains_of_a_rotation_may_have_five_intermediates() {
     let [old, new] = [(); 2].map(|()| TestPki::new(&CertBuilder::ca("root", "root")));
     let sent = [deep_chain(&old, 5), deep_chain(&new, 5)].concat();
     assert_accepted(&old.verifier(), &sent.iter().collect::<Vec<_>>());
-    assert!(
-        new.verifier()
-            .would_trust_next(&sent, PeerRole::Server, NOW)
-    );
+    let refusal = new
+        .verifier()
+        .verify_tls_chain(&sent, PeerRole::Server, NOW);
+    assert!(refusal.unwrap_err().is_outdated);
 }
 
 /// The valid intermediate is ignored if it comes sixth, which shows that webpki never sees it.

@@ -21,11 +21,9 @@ use rustls::{
     ServerConfig, SignatureScheme,
 };
 
+use super::verdict::{PeerVerdict, verify_tls_chain};
 use crate::store::credentials::NodeCredentials;
-use crate::verify::identity::PeerClaims;
-use crate::verify::path::verify;
 use crate::verify::truststore::Truststore;
-use crate::verify::verified_peer::PeerVerdict;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::peer_role::PeerRole;
 use crate::x509::signature::{algorithms, post_quantum_provider, provider};
@@ -84,24 +82,20 @@ pub(crate) struct PeerVerifier {
 }
 
 impl PeerVerifier {
-    /// Verifies the certificates and stores the verdict. The handshake goes on with any verdict.
-    /// See [`PeerVerdict`].
-    fn record_verdict(
+    /// Verifies the certificates and records the verdict. An error fails the handshake.
+    fn verify(
         &self,
         end_entity: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],
         role: PeerRole,
         now: UnixTime,
-    ) {
+    ) -> Result<(), CertificateError> {
         let chain: Vec<CertificateDer<'_>> =
             [end_entity].into_iter().chain(others).cloned().collect();
         let now = Timestamp::from_secs(now.as_secs());
-        let claims = PeerClaims {
-            member_id: None,
-            hosts: &self.hosts,
-        };
-        let verified = verify(&self.truststore, &chain, role, &claims, now);
-        self.verdict.set(verified.map(|verified| verified.peer));
+        let verdict = verify_tls_chain(&self.truststore, &chain, role, &self.hosts, now);
+        self.verdict.set(verdict.clone());
+        verdict.map(drop).map_err(|refusal| refusal.to_rustls())
     }
 }
 
@@ -130,7 +124,7 @@ impl ServerCertVerifier for PeerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        self.record_verdict(end_entity, intermediates, PeerRole::Server, now);
+        self.verify(end_entity, intermediates, PeerRole::Server, now)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -175,7 +169,7 @@ impl ClientCertVerifier for PeerVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
-        self.record_verdict(end_entity, intermediates, PeerRole::Client, now);
+        self.verify(end_entity, intermediates, PeerRole::Client, now)?;
         Ok(ClientCertVerified::assertion())
     }
 

@@ -4,3 +4,4 @@
 pub(crate) mod client_auth;
 pub(crate) mod config;
 pub(crate) mod signed_identity;
+pub(crate) mod verdict;

@@ -1,10 +1,8 @@
 //! [`VerifiedPeer`]: the proof that a peer's certificates were verified, and their details.
-//! [`PeerVerdict`]: the result of that check in one handshake.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use super::anchor_origin::AnchorOrigin;
-use super::error::VerifyError;
 use super::truststore::TrustedCertificate;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::fingerprint::Fingerprint;
@@ -126,33 +124,5 @@ impl VerifiedPeer {
     #[must_use]
     pub fn anchor(&self) -> &MatchedAnchor {
         &self.0.anchor
-    }
-}
-
-/// The verdict on the certificates that the other end of one connection presents. Clones share it.
-///
-/// **A complete handshake proves nothing.** Only the [`VerifiedPeer`] from [`PeerVerdict::get`] is
-/// a proof, because a refused certificate does not stop the handshake. A failed handshake can only
-/// send an alert, and TLS has far fewer alerts (RFC 8446 §6.2) than there are reasons. Therefore
-/// the caller must check the verdict first, and refuse the peer with the exact code. Only two
-/// errors stop the handshake itself. These are a signature with another key than the certificate's
-/// (`decrypt_error`), and bytes that are not a certificate (`bad_certificate`).
-#[derive(Clone, Debug, Default)]
-pub struct PeerVerdict(Arc<OnceLock<Result<VerifiedPeer, VerifyError>>>);
-
-impl PeerVerdict {
-    /// Returns the verdict, or `None` as long as the peer has presented no certificate.
-    ///
-    /// # Errors
-    ///
-    /// [`VerifyError`]. Refuse the peer and close the connection, whatever else it sends.
-    #[must_use]
-    pub fn get(&self) -> Option<Result<VerifiedPeer, VerifyError>> {
-        self.0.get().cloned()
-    }
-
-    /// Stores the first verdict. A TLS 1.3 handshake needs at most one.
-    pub(crate) fn set(&self, verdict: Result<VerifiedPeer, VerifyError>) {
-        let _ = self.0.set(verdict);
     }
 }

@@ -14,6 +14,8 @@ use phalanx_trust::TlsContext;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, ServerConnection};
 
+use super::certificates::manifest::with_clock_at;
+
 /// The largest difference between the model and a real handshake.
 const TOLERANCE_PERCENT: usize = 2;
 
@@ -98,7 +100,7 @@ fn simulated_handshake_sizes_match_real_tls() {
         key: read("nodeA.key"),
     };
     for (name, certificate) in [("Ed25519", ed25519), ("RSA", rsa)] {
-        let trust = certificate.load(None, now).unwrap();
+        let trust = with_clock_at(&certificate.load(None, now).unwrap(), now);
         let model = TlsFlights::of(&trust);
         let expected = [
             (FlightDirection::Out, model.client_hello),

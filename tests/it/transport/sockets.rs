@@ -409,10 +409,19 @@ async fn assert_is_not_a_node(addr: SocketAddr) {
 
 #[tokio::test]
 async fn server_without_our_alpn_is_not_a_node() {
-    let TransportSecurity::Tls(trust) = TransportSecurity::tls() else {
+    let TransportSecurity::Tls(trusted) = TransportSecurity::tls() else {
         unreachable!("it is TLS");
     };
-    for protocols in other_protocols() {
+    // A web server's certificate is usually untrusted too, but that must not be a permanent error.
+    let TestCertificate { chain, key, .. } = TestCertificate::self_signed(b"web server");
+    let pem = TlsPem {
+        certificate_chain: chain.as_bytes(),
+        private_key: key.as_bytes(),
+        ..TlsPem::default()
+    };
+    let (untrusted, _) = TlsContext::from_pem(&pem, trusted.now()).unwrap();
+    let servers = [trusted, untrusted].map(|trust| other_protocols().map(|it| (trust.clone(), it)));
+    for (trust, protocols) in servers.into_iter().flatten() {
         let mut server = ServerConfig::clone(&trust.server_config().0);
         server.alpn_protocols = protocols;
         let (listener, _udp) = bind("127.0.0.1:0").unwrap();

@@ -86,6 +86,14 @@ impl DryRunTracker {
         self.dialed.insert(addr, (attempt, failure));
     }
 
+    /// Records that the contact point failed the TLS handshake after this node had finished its part.
+    pub(super) fn record_late_alert(&mut self, addr: SocketAddr) {
+        if let Some((_, failure)) = self.dialed.get_mut(&addr) {
+            failure.step = "secure";
+            failure.by_us = false;
+        }
+    }
+
     /// Reports the result of a dry run. `refusal` has the facts that the log knows about the
     /// connection.
     pub(super) fn finish(&mut self, now: Timestamp, join: DryRunOutcome, refusal: LoggedRefusal) {
@@ -96,6 +104,9 @@ impl DryRunTracker {
         if failure.step == "authenticate" && !is_lost {
             failure.by_us = refusal.by_us;
             failure.detail = refusal.detail;
+        } else if failure.step == "secure" && !failure.by_us {
+            // An alert explains little, but the log may know more, such as the CA that the peer lacks.
+            failure.detail = failure.detail.or(refusal.detail);
         }
         if let Some(peer) = join.peer {
             failure.step = "validate";
@@ -133,7 +144,9 @@ impl DryRunTracker {
             if code == RefusalCode::DialBackFailed {
                 failure.step = "dial back";
             }
-            if !failure.by_us {
+            // TLS has a single alert for expired and not yet valid, so it can't tell whose clock is
+            // ahead.
+            if !failure.by_us && failure.step != "secure" {
                 evidence = evidence.or(Some(ClockSkewEvidence::Refusal(code)));
             }
             attempt.failure = Some(DryRunFailure {

@@ -149,13 +149,9 @@ async fn untrusted_quic_client_gets_same_refusal_as_tcp() {
     let options = SocketOptions::default();
     let security = TransportSecurity::Tls(untrusted);
     let dialed = handshake::dial(addr.into(), &options, &security, TEST_TIMEOUT).await;
-    let mut received = Vec::new();
-    let _ = dialed.unwrap().stream.read_to_end(&mut received).await;
-    let refusal = Frame::Refused {
-        code: RefusalCode::UnknownIssuer,
-        after_ms: 0,
-    };
-    assert_eq!(received, refusal.encode().unwrap());
+    let read = dialed.unwrap().stream.read_to_end(&mut Vec::new()).await;
+    let alert = crate::transport::tls::established_code(&read.unwrap_err());
+    assert_eq!(alert, Some(RefusalCode::UnknownIssuer));
     let over_tcp = accepted.await.unwrap().err().unwrap().unwrap();
     assert_eq!(over_tcp.code, RefusalCode::UnknownIssuer);
     assert_eq!((code, refused.code), (over_tcp.code, over_tcp.code));
@@ -182,6 +178,60 @@ async fn untrusted_listener_receives_refusal_code() {
         accepted.await.unwrap().err().unwrap().code,
         RefusalCode::UnknownIssuer
     );
+}
+
+/// Returns the dialer's and the listener's errors for a handshake that the dialer fails.
+async fn refuse_listener(trust: &TlsContext, listener_trust: &TlsContext) -> [LinkError; 2] {
+    let (listener, addr) = endpoint(listener_trust);
+    let accepted = spawn_accept(&listener, listener_trust);
+    let (dialer, _) = endpoint(trust);
+    let dialed = dialer.dial(addr, &[], trust, TEST_TIMEOUT).await;
+    [dialed, accepted.await.unwrap()].map(|result| result.err().unwrap())
+}
+
+/// quinn puts the text of the verifier's error into the frame that closes the connection.
+#[tokio::test]
+async fn quic_refusal_reveals_no_details_to_the_peer() {
+    let trust = context(&TestCa::new("ours"), ClientAuth::None);
+    let untrusted = context(&TestCa::new("theirs"), ClientAuth::None);
+    let [refusing, refused] = refuse_listener(&trust, &untrusted).await;
+    let exact = refusing.certificate_error().unwrap().to_string();
+    assert!(exact.contains("CN=theirs"), "{exact}");
+    let source = refused.source.unwrap();
+    let Some(ConnectionError::ConnectionClosed(close)) = source.get_ref().unwrap().downcast_ref()
+    else {
+        panic!("the handshake did not fail: {source}");
+    };
+    assert_eq!(close.reason, "invalid peer certificate: UnknownIssuer");
+}
+
+/// A node that restarts with only the new CA must keep retrying while its peers finish a rotation.
+#[tokio::test]
+async fn outdated_certificate_is_a_transient_refusal_over_quic_and_tcp() {
+    let [old, new] = ["old", "new"].map(|name| context(&TestCa::new(name), ClientAuth::None));
+    let rotating = new.with_previous(&old).with_credentials_of(&old);
+    let over_quic = refuse_listener(&new, &rotating).await;
+
+    let options = SocketOptions::default();
+    let (listener, _) = tcp::bind("127.0.0.1:0".parse().unwrap(), false, &options).unwrap();
+    let addr = listener.local_addr().unwrap();
+    let [new, rotating] = [new, rotating].map(TransportSecurity::Tls);
+    let (dialed, accepted) = tokio::join!(
+        handshake::dial(addr.into(), &options, &new, TEST_TIMEOUT),
+        async {
+            let stream = listener.accept().await.unwrap().stream;
+            handshake::accept(stream, &rotating, TEST_TIMEOUT).await
+        }
+    );
+    let over_tcp = [dialed.err().unwrap(), accepted.err().flatten().unwrap()];
+
+    for [refusing, refused] in [over_quic, over_tcp] {
+        assert_eq!(refusing.code, RefusalCode::CertificateOutdated);
+        assert_eq!(refused.code, RefusalCode::UnknownIssuer);
+        assert!(refused.is_peer_alert() && !refusing.is_peer_alert());
+        assert!(refused.correlation.is_some());
+        assert_eq!(refused.correlation, refusing.correlation);
+    }
 }
 
 /// Returns the first datagram of a dialer.

@@ -3,16 +3,10 @@
 //! `trust` has the rules for certificates. A handshake returns a [`LinkSecurity`] with the exporter
 //! value, to which proofs are bound, and the certificate of the peer.
 //!
-//! **The reason of a refusal.** TLS alerts are less exact than our codes. Therefore a refused
-//! certificate does not stop the handshake. After the handshake, a `Refused` frame has the code.
-//! Nothing else is written to that connection, and nothing is read from it. Alerts remain only for
-//! errors that TLS itself must report:
-//!
-//! | alert | code |
-//! |---|---|
-//! | `decrypt_error`: the signature does not belong to the certificate's key | `BadSignature` |
-//! | `bad_certificate`: the bytes are not a certificate | `BadCertificate` |
-//! | `certificate_required`: a client presented none | `CertificateRequired` |
+//! **Refusals.** A refused certificate fails the handshake. The refusing node learns the exact
+//! reason from its [`PeerVerdict`], while the refused node only gets a TLS alert, which
+//! `alert_code` turns into a coarser code. TLS 1.3 clients finish their handshake before the
+//! server has seen their certificate, so their alert arrives on the established connection.
 //!
 //! **Other programs.** Every node offers the application protocol [`ALPN`], and only the hellos
 //! negotiate a version. So a peer without it is not a node. As a server, it causes the transient
@@ -26,11 +20,12 @@ pub mod sniff;
 use std::error::Error;
 use std::io;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::Acceptor;
-use rustls::{AlertDescription, CertificateError, CommonState, ConnectionCommon};
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use rustls::{AlertDescription, CertificateError, ClientConnection, CommonState, ConnectionCommon};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector, TlsStream};
 
 use super::handshake::SecuredStream;
@@ -41,12 +36,13 @@ use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::hash::sha256;
 pub use phalanx_gossip::wire::hello::LinkSecurity;
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_time::Timestamp;
-use phalanx_trust::{ALPN, PeerRole, PeerVerdict, TlsContext, VerifyError};
+use phalanx_trust::{ALPN, CertRefusal, PeerVerdict, TlsContext, VerifyError};
 
 /// The label with which both ends derive the value that proofs are bound to (RFC 8446 §7.5). There
 /// is no context.
 pub const EXPORTER_LABEL: &[u8] = b"EXPORTER-phalanx-hello-v1";
+
+const HANDSHAKE_READ_LEN: usize = 4096;
 
 /// Performs the listener's side of the handshake. If the future is cancelled, the connection is
 /// dropped.
@@ -78,7 +74,9 @@ pub async fn accept(
             Err(None)
         }
         Err((error, stream)) => {
-            let error = close_with_error(stream, listener_code(&error), error).await;
+            close(stream).await;
+            let error = certificate_failure(&verdict)
+                .unwrap_or_else(|| LinkError::new(listener_code(&error), error));
             Err(is_node.then_some(error))
         }
     }
@@ -92,26 +90,73 @@ pub async fn accept(
 ///
 /// [`LinkError`], after the peer has had time to read the reason.
 pub async fn connect<S: AsyncStream + 'static>(
-    stream: S,
+    mut stream: S,
     peer: IpAddr,
     hosts: &[String],
     trust: &TlsContext,
 ) -> Result<SecuredStream, LinkError> {
     let (config, verdict) = trust.client_config(hosts);
     let name = ServerName::IpAddress(peer.into());
-    let connected = TlsConnector::from(config)
-        .connect(name, stream)
-        .into_fallible();
-    match connected.await {
-        Ok(stream) => finish(stream.into(), trust, &verdict).await,
-        Err((error, stream)) => Err(match dialer_code(&error) {
-            RefusalCode::ProtocolViolation => {
-                close(stream).await;
-                not_a_node(Some(error))
-            }
-            code => close_with_error(stream, code, error).await,
-        }),
+    let failed = |error| LinkError::new(RefusalCode::HandshakeFailed, error);
+    let mut connection = ClientConnection::new(Arc::clone(&config), name.clone())
+        .map_err(|error| failed(io::Error::other(error)))?;
+    if let Err(error) = run_handshake(&mut connection, &mut stream).await {
+        close(stream).await;
+        let is_node = connection.alpn_protocol() == Some(ALPN);
+        return Err(match (certificate_failure(&verdict), dialer_code(&error)) {
+            (Some(failure), _) if is_node => failure,
+            (Some(_), _) | (None, RefusalCode::ProtocolViolation) => not_a_node(Some(error)),
+            (None, code) => LinkError::new(code, error),
+        });
     }
+    // This is the only way to wrap an existing connection in a `TlsStream`.
+    let wrapped = TlsConnector::from(config).connect_with(name, stream, |new| *new = connection);
+    finish(wrapped.await.map_err(failed)?.into(), trust, &verdict).await
+}
+
+/// Drives a client's handshake to its end, including any alert.
+///
+/// tokio-rustls drops the connection when a handshake fails, and with it the negotiated protocol.
+/// We need that to tell an untrusted node, which is a permanent error, from a web server that
+/// happens to hold a node's future address.
+async fn run_handshake(
+    connection: &mut ClientConnection,
+    stream: &mut impl AsyncStream,
+) -> io::Result<()> {
+    let mut buffer = vec![0; HANDSHAKE_READ_LEN];
+    loop {
+        flush_records(connection, stream).await?;
+        if !connection.is_handshaking() {
+            return Ok(());
+        }
+        let len = stream.read(&mut buffer).await?;
+        if len == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        let mut received = &buffer[..len];
+        while !received.is_empty() {
+            // rustls stops reading once the peer has closed the connection.
+            if connection.read_tls(&mut received)? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+            if let Err(error) = connection.process_new_packets() {
+                let _ = flush_records(connection, stream).await;
+                return Err(io::Error::new(io::ErrorKind::InvalidData, error));
+            }
+        }
+    }
+}
+
+async fn flush_records(
+    connection: &mut ClientConnection,
+    stream: &mut impl AsyncStream,
+) -> io::Result<()> {
+    let mut records = Vec::new();
+    while connection.wants_write() {
+        connection.write_tls(&mut records)?;
+    }
+    stream.write_all(&records).await?;
+    stream.flush().await
 }
 
 /// Returns the code with which a certificate is refused. If a reason has no code of its own, the
@@ -157,21 +202,33 @@ pub fn established_code(error: &io::Error) -> Option<RefusalCode> {
         .or_else(|| quic::closed_code(error))
 }
 
-/// Returns the code with which a peer with these certificates is refused. If the peer's next
-/// certificate is trusted here, the code tells the dialer to try again.
+/// Returns the code that the refusing node reports.
 #[must_use]
-pub fn refusal_code(
-    trust: &TlsContext,
-    error: &VerifyError,
-    presented: &[CertificateDer<'_>],
-    role: PeerRole,
-    now: Timestamp,
-) -> RefusalCode {
-    if trust.would_trust_next(presented, role, now) {
+pub const fn refusal_code(refusal: &CertRefusal) -> RefusalCode {
+    if refusal.is_outdated {
         RefusalCode::CertificateOutdated
     } else {
-        certificate_code(error)
+        certificate_code(&refusal.error)
     }
+}
+
+/// Returns the code that the refused node derives from the alert it receives.
+#[must_use]
+pub fn code_seen_by_peer(refusal: &CertRefusal) -> RefusalCode {
+    alert_code(refusal.alert())
+}
+
+/// Returns the exact error if a handshake failed because this node refused the certificate.
+pub(crate) fn certificate_failure(verdict: &PeerVerdict) -> Option<LinkError> {
+    let refusal = verdict.get()?.err()?;
+    let code = refusal_code(&refusal);
+    let kind = io::ErrorKind::InvalidData;
+    let source = if refusal.is_outdated {
+        io::Error::new(kind, OutdatedCertError(refusal.error))
+    } else {
+        io::Error::new(kind, refusal.error)
+    };
+    Some(LinkError::new(code, source))
 }
 
 /// The peer has new certificate files, but presents its previous certificate until all members
@@ -195,8 +252,7 @@ fn not_a_node(source: Option<io::Error>) -> LinkError {
     LinkError::new(RefusalCode::ProtocolViolation, error)
 }
 
-/// Verifies the peer after the handshake. Without a valid certificate, there is no
-/// [`SecuredStream`].
+/// Checks what a successful handshake negotiated.
 async fn finish<S: AsyncStream + 'static>(
     stream: TlsStream<S>,
     trust: &TlsContext,
@@ -210,37 +266,7 @@ async fn finish<S: AsyncStream + 'static>(
         let error = NotPostQuantumError(session.key_exchange());
         return Err(refuse(stream, RefusalCode::PostQuantumRequired, error).await);
     }
-    let peer = match (verdict.get(), &stream) {
-        (Some(Ok(peer)), _) => Some(peer),
-        (None, TlsStream::Server(_)) => None,
-        (Some(Err(error)), _) => {
-            let (presented, role) = match &stream {
-                TlsStream::Client(stream) => {
-                    (stream.get_ref().1.peer_certificates(), PeerRole::Server)
-                }
-                TlsStream::Server(stream) => {
-                    (stream.get_ref().1.peer_certificates(), PeerRole::Client)
-                }
-            };
-            let code = refusal_code(
-                trust,
-                &error,
-                presented.unwrap_or_default(),
-                role,
-                trust.now(),
-            );
-            return Err(match code {
-                RefusalCode::CertificateOutdated => {
-                    refuse(stream, code, OutdatedCertError(error)).await
-                }
-                code => refuse(stream, code, error).await,
-            });
-        }
-        (None, TlsStream::Client(_)) => {
-            let error = VerifyError::NoCertificate;
-            return Err(refuse(stream, certificate_code(&error), error).await);
-        }
-    };
+    let peer = verdict.get().and_then(Result::ok);
     Ok(SecuredStream {
         stream: Box::new(stream),
         security,
@@ -262,7 +288,8 @@ async fn refuse(
     if let Err(lost) = stream.write_all(&refused).await {
         tracing::debug!(%code, error = %lost, "the peer was gone before it got the refusal");
     }
-    close_with_error(stream, code, error).await
+    close(stream).await;
+    LinkError::new(code, error)
 }
 
 /// Returns the properties of a connection. rustls accepts a peer that offers no application
@@ -289,15 +316,6 @@ fn negotiated<Data>(
 fn leaf_hash(state: &CommonState) -> Option<[u8; 32]> {
     let leaf: &CertificateDer<'_> = state.peer_certificates()?.first()?;
     Some(sha256(leaf))
-}
-
-async fn close_with_error(
-    stream: impl AsyncRead + AsyncWrite + Unpin,
-    code: RefusalCode,
-    error: io::Error,
-) -> LinkError {
-    close(stream).await;
-    LinkError::new(code, error)
 }
 
 /// Waits until the peer has had time to read the last data, which is a TLS alert or a refusal. The
@@ -342,7 +360,7 @@ fn listener_code(error: &io::Error) -> RefusalCode {
     }
 }
 
-/// Returns the code for an alert of the peer. Nodes send only those in the table of this module.
+/// Returns the code for an alert from the peer.
 pub(crate) fn alert_code(alert: AlertDescription) -> RefusalCode {
     match alert {
         AlertDescription::BadCertificate => RefusalCode::BadCertificate,

@@ -9,10 +9,10 @@ use crate::engine::tls::HostCredentials;
 use crate::model::tcp::TcpEndpointId;
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_node::transport::tls::refusal_code;
+use phalanx_node::transport::tls::{code_seen_by_peer, refusal_code};
 use phalanx_protocol::admission::{LinkChange, OpenedLink};
 use phalanx_protocol::membership::FailedHandshake;
-use phalanx_trust::PeerRole;
+use phalanx_trust::{CertRefusal, PeerRole};
 
 impl TcpStack {
     /// Takes the next step of a handshake, after the SYN. Returns the event for the process at this
@@ -82,22 +82,37 @@ impl TcpStack {
         self.close_end(net, listener);
     }
 
-    /// Verifies the listener's certificate. If the dialer refuses it, it reports that after the
-    /// completed handshake.
+    /// Verifies the listener's certificate. If the dialer refuses it, an alert takes the place of
+    /// its last flight.
     fn handle_server_hello(
         &mut self,
         net: &mut NetContext<'_>,
         end: TcpEndpointId,
     ) -> Option<TcpEvent> {
-        let result = self.verify_peer(net, end, PeerRole::Server);
-        self.send_step(net, end.other(), FINISHED);
-        match result {
-            Ok(()) => self.open_end(net, end),
-            Err(code) => {
-                self.send_refusal(net, end, code);
-                self.terminate(net, end, LinkChange::Failed(code))
-            }
+        if let Err(refusal) = self.verify_peer(net, end, PeerRole::Server) {
+            let alert = TcpSegment::Refusal(code_seen_by_peer(&refusal));
+            self.send(net, end.other(), alert);
+            return self.terminate(net, end, LinkChange::Failed(refusal_code(&refusal)));
         }
+        self.send_step(net, end.other(), FINISHED);
+        self.open_end(net, end)
+    }
+
+    /// Fails the listener's handshake because the dialer has refused its certificate.
+    pub(super) fn handle_alert(
+        &mut self,
+        net: &mut NetContext<'_>,
+        end: TcpEndpointId,
+        code: RefusalCode,
+    ) -> Option<TcpEvent> {
+        let (dialer, _) = self.nodes_if_open(end)?;
+        self.close_end(net, end);
+        Some(TcpEvent::Refused(FailedHandshake {
+            peer: net.hosts[dialer].addr(),
+            code,
+            by_us: false,
+            correlation: None,
+        }))
     }
 
     /// Verifies the dialer's certificate, if the listener has requested one.
@@ -112,14 +127,15 @@ impl TcpStack {
         } else {
             Ok(())
         };
-        let Err(code) = result else {
+        let Err(refusal) = result else {
             return self.open_end(net, end);
         };
-        self.send_refusal(net, end, code);
+        // The dialer's end is open by now, and its driver would turn the alert into this frame.
+        self.send_refusal(net, end, code_seen_by_peer(&refusal));
         self.close_end(net, end);
         Some(TcpEvent::Refused(FailedHandshake {
             peer: net.hosts[dialer].addr(),
-            code,
+            code: refusal_code(&refusal),
             by_us: true,
             correlation: None,
         }))
@@ -130,16 +146,13 @@ impl TcpStack {
         net: &NetContext<'_>,
         end: TcpEndpointId,
         role: PeerRole,
-    ) -> Result<(), RefusalCode> {
+    ) -> Result<(), CertRefusal> {
         let (presenter, verifier) = self.connections.nodes(end).expect("both ends are there");
         let presented = net.hosts[presenter].trust().tls_chain();
         let verifier = &net.hosts[verifier];
         let now = verifier.wall_clock(net.queue.now());
-        verifier
-            .trust()
-            .verify_peer(presented, role, now)
-            .map(|_| ())
-            .map_err(|error| refusal_code(verifier.trust(), &error, presented, role, now))
+        let verified = verifier.trust().verify_tls_chain(presented, role, now);
+        verified.map(drop)
     }
 
     pub(super) fn send_refusal(

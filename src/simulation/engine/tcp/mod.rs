@@ -220,6 +220,9 @@ impl TcpStack {
             TcpSegment::Fin => self.terminate(net, to, LinkChange::Ended),
             TcpSegment::Frame(_, bytes) => self.receive_frame(net, to, &bytes),
             TcpSegment::Handshake(step, _) => self.advance_handshake(net, to, step),
+            TcpSegment::Refusal(code) if to.side == ConnectionSide::Listener => {
+                self.handle_alert(net, to, code)
+            }
             TcpSegment::Refusal(code) => self.terminate(net, to, LinkChange::Failed(code)),
             TcpSegment::Reset => self.terminate(net, to, LOST),
         }

@@ -207,7 +207,7 @@ fn trusting(
 /// id.
 fn expect_same_correlation_id(member: &BrokerProcess, joiner: BrokerProcess, code: &str) {
     let found = wait_until(&format!("both log {code}"), TIMEOUT, || {
-        let member_side = correlation_ids(member, code);
+        let member_side = correlation_ids(member, member_code(code));
         let joiner_side = correlation_ids(&joiner, code);
         let common: BTreeSet<_> = member_side.intersection(&joiner_side).cloned().collect();
         if common.is_empty() {
@@ -228,6 +228,15 @@ fn expect_same_correlation_id(member: &BrokerProcess, joiner: BrokerProcess, cod
         expect_spans(member, &joiner, &found);
     }
     expect_final_log_line(joiner, member, code);
+}
+
+/// Returns the member's code for a refusal that the joiner logs as `code`. TLS has no alert for a
+/// mismatched identity.
+fn member_code(code: &str) -> &str {
+    match code {
+        "IdentityMismatch" => "CertificateRejected",
+        code => code,
+    }
 }
 
 /// Returns the logged correlation ids of the connections that were refused with `code`.
@@ -257,11 +266,11 @@ fn expect_listed(member: &BrokerProcess, joiner: &BrokerProcess, code: &str) {
             .as_array()
             .unwrap()
             .iter()
-            .find(|refusal| refusal["code"] == code)
+            .find(|refusal| refusal["code"] == member_code(code))
             .and_then(|refusal| refusal["last_correlation"].as_str());
         let events = member.get("/events/recent")?;
         let has_event = events["events"].as_array().unwrap().iter().any(|event| {
-            event["code"] == code
+            event["code"] == member_code(code)
                 && event["correlation"]
                     .as_str()
                     .is_some_and(|name| joiner_side.contains(name))
@@ -325,7 +334,7 @@ fn expect_final_log_line(mut joiner: BrokerProcess, member: &BrokerProcess, code
     assert!(is_final_error, "{last}");
     assert_eq!(last["level"], "ERROR", "{last}");
     assert!(
-        correlation_ids(member, code)
+        correlation_ids(member, member_code(code))
             .iter()
             .any(|name| message.contains(name)),
         "{last}"

@@ -2,6 +2,7 @@
 
 mod cert_reload;
 mod cert_rotation;
+mod handshake_refusal;
 mod mode_mismatch;
 mod openssl;
 mod openssl_recipes;

@@ -5,7 +5,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, Frame, FrameHeader};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_node::transport::handshake::{self, SecuredStream};
 use phalanx_node::transport::link::{self, LinkEvent};
@@ -42,7 +41,7 @@ pub(crate) enum CertPresenter {
 pub(crate) struct HandshakeOutcome {
     /// The reason for the refusal in the verifier's log, and the code of the refusal.
     pub(crate) refused: Option<(&'static str, RefusalCode)>,
-    /// The code that the presenter has received.
+    /// The code that the presenter derived from the alert.
     pub(crate) received: Option<RefusalCode>,
 }
 
@@ -188,15 +187,12 @@ async fn read_raw_refusal(mut stream: impl AsyncRead + Unpin) -> Option<RefusalC
                 io::ErrorKind::ConnectionReset | io::ErrorKind::UnexpectedEof
             ) =>
         {
-            return None;
+            None
         }
-        Err(error) => return Some(alert(&error)),
-        Ok(0) => return None,
-        Ok(_) => {}
+        Err(error) => Some(alert(&error)),
+        Ok(0) => None,
+        Ok(_) => panic!("the verifier sent data"),
     }
-    let (header, payload) = bytes.split_at(FRAME_HEADER_LEN);
-    let header = FrameHeader::decode(header.try_into().unwrap()).unwrap();
-    refusal(Frame::decode(header, payload).unwrap())
 }
 
 /// Returns the refusal that a node reads first, if there is one.
@@ -207,18 +203,11 @@ async fn read_link_refusal(secured: SecuredStream) -> Option<RefusalCode> {
     let event = events.recv().await.unwrap().1;
     task.abort();
     match event {
-        LinkEvent::Frame(frame) => refusal(frame),
+        LinkEvent::Frame(frame) => panic!("the verifier sent {}", frame.name()),
         LinkEvent::Closed(error) if error.code == RefusalCode::Unreachable => None,
         LinkEvent::Closed(error) => Some(error.code),
         LinkEvent::PartialFrame => unreachable!("the peer is not authenticated"),
     }
-}
-
-fn refusal(frame: Frame) -> Option<RefusalCode> {
-    let Frame::Refused { code, .. } = frame else {
-        panic!("a refused peer was sent {}", frame.name());
-    };
-    Some(code)
 }
 
 fn alert(error: &io::Error) -> RefusalCode {

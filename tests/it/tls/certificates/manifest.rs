@@ -36,6 +36,12 @@ impl TimeProvider for FixedClock {
     }
 }
 
+/// Returns the same node with its clock stopped at `now`.
+pub(crate) fn with_clock_at(context: &TlsContext, now: Timestamp) -> TlsContext {
+    let now = UnixTime::since_unix_epoch(Duration::from_secs(now.as_secs()));
+    context.with_runtime(Arc::new(FixedClock(now)), None)
+}
+
 #[derive(Deserialize)]
 pub(crate) struct CertCase {
     pub(crate) name: String,
@@ -108,8 +114,7 @@ impl CertCorpus {
     }
 
     pub(crate) fn with_fixed_clock(&self, context: &TlsContext) -> TlsContext {
-        let now = UnixTime::since_unix_epoch(Duration::from_secs(self.manifest.now));
-        context.with_runtime(Arc::new(FixedClock(now)), None)
+        with_clock_at(context, self.now())
     }
 
     pub(crate) fn cases(&self) -> &[CertCase] {

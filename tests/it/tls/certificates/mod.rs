@@ -2,15 +2,15 @@
 //!
 //! * `handshake` cases run over TLS 1.3 on loopback sockets, with the real handshake code. First
 //!   the dialer verifies a server that sends its file unchanged. Then the listener verifies a
-//!   client, which is a node if a node starts with these files. The refused end must read the code
-//!   that the other end uses.
+//!   client, which is a node if a node starts with these files. The refused end must receive the
+//!   matching alert.
 //! * `load` cases test the loader, and `verify` cases only the verifier, at the time in the case.
 //!
 //! Cases are verified at the fixed time in the manifest, so the files never expire. To add a case,
 //! edit and run `tests/certs/generate.sh`.
 
 pub(crate) mod handshake;
-mod manifest;
+pub(crate) mod manifest;
 
 use std::fs;
 use std::process::Command;
@@ -84,7 +84,7 @@ struct CertCaseCounts {
     handshakes: usize,
     /// The connections for these cases, in both roles, with nodes and with plain files.
     connections: usize,
-    /// The connections that were refused with a code that both ends know.
+    /// The connections that were refused.
     refusals: usize,
     loads: usize,
     verified_alone: usize,
@@ -102,8 +102,8 @@ impl std::fmt::Display for CertCaseCounts {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
-            "certificate table: {} cases: {} handshakes over TLS 1.3 (in {} connections, {} of them refused with one code on \
-             both sides), {} loads, {} by the verifier alone, {} by the command, too",
+            "certificate table: {} cases: {} handshakes over TLS 1.3 (in {} connections, {} of them refused), \
+             {} loads, {} by the verifier alone, {} by the command, too",
             self.total(),
             self.handshakes,
             self.connections,
@@ -178,14 +178,17 @@ fn check_with_cli(corpus: &CertCorpus, case: &CertCase) -> Result<(), String> {
 fn check_outcome(case: &CertCase, outcome: &HandshakeOutcome) -> Result<(), String> {
     check(case, outcome.refused.map(|(reason, _)| reason))?;
     let code = outcome.refused.map(|(_, code)| code);
-    let vague = [
-        RefusalCode::CertificateRejected,
-        RefusalCode::HandshakeFailed,
-    ];
-    if code.is_some_and(|code| vague.contains(&code)) {
-        return Err(format!("refused with no code of its own: {code:?}"));
-    }
-    if code == outcome.received {
+    let expected = code.map(|code| match code {
+        RefusalCode::CertificateNotYetValid => RefusalCode::CertificateExpired,
+        RefusalCode::CertificateOutdated => RefusalCode::UnknownIssuer,
+        RefusalCode::BadCertificate
+        | RefusalCode::BadSignature
+        | RefusalCode::CertificateExpired
+        | RefusalCode::UnknownIssuer
+        | RefusalCode::WrongUsage => code,
+        _ => RefusalCode::CertificateRejected,
+    });
+    if expected == outcome.received {
         Ok(())
     } else {
         Err(format!(

@@ -1,0 +1,21 @@
+version: 1
+name: refused-by-tls-alert
+about: >
+  The cluster requires client certificates, and a joiner's certificate is not valid until tomorrow. TLS has
+  no alert for that, so the joiner is told that its certificate has expired. It knows better, and keeps trying.
+cost: quick
+duration: 40s
+nodes:
+  tls: true
+  config: {zeebe.broker.network.security.clientAuth: required}
+  groups:
+    - {name: cluster, count: 3}
+    - {name: early, count: 1, start: {at: 8s}, certificate: {from: 24h}}
+expect:
+  always:
+    - {never: {who: n4, as: alive}}
+  eventually:
+    - {within: 5s, of: 8s, refused: {who: n4, code: CertificateExpired}}
+  finally:
+    - {after: 10s, running: n4}
+    - {after: 10s, seen: {who: n1..n3, as: alive, by: n1..n3}}

@@ -1,0 +1,112 @@
+//! The outcome of verifying a peer during a TLS handshake, and the alert that a refused peer gets.
+
+use std::sync::{Arc, OnceLock};
+
+use rustls::pki_types::CertificateDer;
+use rustls::{AlertDescription, CertificateError};
+
+use crate::verify::error::VerifyError;
+use crate::verify::identity::PeerClaims;
+use crate::verify::path::verify;
+use crate::verify::truststore::{Truststore, check_v3_ca};
+use crate::verify::verified_peer::VerifiedPeer;
+use crate::x509::certificate::ParsedCertificate;
+use crate::x509::peer_role::PeerRole;
+use phalanx_time::Timestamp;
+
+/// How far into a chain to look for the peer's next certificate.
+const NEXT_SEARCH_MAX: usize = 8;
+
+/// The result of verifying one connection's peer. Clones share it.
+///
+/// A refused certificate fails the handshake whether or not anyone looks here. The verdict adds
+/// what rustls doesn't report: the verified peer, or the exact reason for refusing it.
+#[derive(Clone, Debug, Default)]
+pub struct PeerVerdict(Arc<OnceLock<Result<VerifiedPeer, CertRefusal>>>);
+
+impl PeerVerdict {
+    /// Returns the verdict, or `None` if the peer hasn't presented a certificate. The peer has only
+    /// proven that it owns the certificate once the handshake succeeds.
+    #[must_use]
+    pub fn get(&self) -> Option<Result<VerifiedPeer, CertRefusal>> {
+        self.0.get().cloned()
+    }
+
+    /// Stores the first verdict. A TLS 1.3 handshake needs at most one.
+    pub(crate) fn set(&self, verdict: Result<VerifiedPeer, CertRefusal>) {
+        let _ = self.0.set(verdict);
+    }
+}
+
+/// Why a certificate failed a TLS handshake.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CertRefusal {
+    /// The exact reason, for this node's log only.
+    pub error: VerifyError,
+    /// Whether the peer announced a next certificate that would be trusted. That proves nothing,
+    /// but makes it worth retrying.
+    pub is_outdated: bool,
+}
+
+impl CertRefusal {
+    /// Returns the alert that the refused peer receives.
+    #[must_use]
+    pub fn alert(&self) -> AlertDescription {
+        self.to_rustls().into()
+    }
+
+    /// quinn sends the error's text to the peer, so these must be variants without any details.
+    pub(crate) const fn to_rustls(&self) -> CertificateError {
+        match self.error {
+            _ if self.is_outdated => CertificateError::UnknownIssuer,
+            VerifyError::BadCertificate { .. } => CertificateError::BadEncoding,
+            VerifyError::BadSignature { .. } => CertificateError::BadSignature,
+            VerifyError::Expired { .. } => CertificateError::Expired,
+            VerifyError::NotForHandshake { .. } | VerifyError::WrongUsage { .. } => {
+                CertificateError::InvalidPurpose
+            }
+            VerifyError::NotYetValid { .. } => CertificateError::NotValidYet,
+            VerifyError::Revoked { .. } => CertificateError::Revoked,
+            VerifyError::UnknownIssuer { .. } => CertificateError::UnknownIssuer,
+            _ => CertificateError::ApplicationVerificationFailure,
+        }
+    }
+}
+
+/// Verifies the certificates of a handshake. `hosts` are the names under which the peer was found.
+pub(crate) fn verify_tls_chain(
+    truststore: &Truststore,
+    chain: &[CertificateDer<'_>],
+    role: PeerRole,
+    hosts: &[String],
+    now: Timestamp,
+) -> Result<VerifiedPeer, CertRefusal> {
+    let claims = PeerClaims {
+        member_id: None,
+        hosts,
+    };
+    match verify(truststore, chain, role, &claims, now) {
+        Ok(verified) => Ok(verified.peer),
+        Err(error) => Err(CertRefusal {
+            error,
+            is_outdated: would_trust_next(truststore, chain, role, now),
+        }),
+    }
+}
+
+/// During a rotation, a node sends its next chain after its current one.
+fn would_trust_next(
+    truststore: &Truststore,
+    chain: &[CertificateDer<'_>],
+    role: PeerRole,
+    now: Timestamp,
+) -> bool {
+    let is_leaf = |der: &CertificateDer<'_>| {
+        ParsedCertificate::from_der(der).is_ok_and(|one| check_v3_ca(&one).is_err())
+    };
+    // Only one candidate is verified, since a malicious peer may send many.
+    let next = (1..chain.len().min(NEXT_SEARCH_MAX)).find(|at| is_leaf(&chain[*at]));
+    next.is_some_and(|at| {
+        verify(truststore, &chain[at..], role, &PeerClaims::default(), now).is_ok()
+    })
+}

@@ -1,0 +1,123 @@
+//! With `clientAuth: required`, a contact point refuses a joiner's certificate with a TLS alert.
+//! The joiner should still be able to tell its operator what to do.
+
+use std::fs;
+
+use phalanx_test_support::TestCa;
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
+
+use crate::cli::fixture::{
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, phalanx, wait_for_view,
+};
+use crate::support::wait_until;
+use crate::tls::openssl_recipes::NodeCertFiles;
+
+fn write_files(fixture: &BrokerFixture, id: usize, pems: [&str; 3]) -> BrokerSecurity {
+    let [chain, key, trusted] = std::array::from_fn(|index| {
+        let path = fixture.directory().join(format!("{id}-{index}.pem"));
+        fs::write(&path, pems[index]).unwrap();
+        path
+    });
+    BrokerSecurity::Tls(NodeCertFiles {
+        chain,
+        key,
+        trusted: Some(trusted),
+    })
+}
+
+/// Starts a contact point that requires a client certificate for the host `member.test`.
+fn start_contact_point(fixture: &BrokerFixture, ca: &TestCa, trusted: &str) -> BrokerProcess {
+    let own = ca.issue("member.test");
+    let security = write_files(fixture, 0, [&own.chain, &own.key, trusted]);
+    let mut variables = fixture.variables(0, &security, &[]);
+    variables.extend([
+        (
+            "ZEEBE_BROKER_NETWORK_SECURITY_CLIENTAUTH",
+            "required".to_owned(),
+        ),
+        (
+            "ZEEBE_BROKER_NETWORK_SECURITY_PEERIDENTITY_DNS",
+            "member.test".to_owned(),
+        ),
+    ]);
+    let contact = fixture.start_with_args(0, &variables, &[]);
+    wait_for_view(&[&contact], &alive([0]));
+    contact
+}
+
+fn doctor(fixture: &BrokerFixture, security: &BrokerSecurity) -> String {
+    let mut command = phalanx(&fixture.variables(1, security, &[0]));
+    String::from_utf8(command.arg("doctor").output().unwrap().stdout).unwrap()
+}
+
+fn wait_for_log_line(broker: &BrokerProcess, words: &[&str]) {
+    wait_until(&format!("a log line contains {words:?}"), TIMEOUT, || {
+        let log = broker.process.stderr();
+        let is_logged = (log.lines()).any(|line| words.iter().all(|word| line.contains(word)));
+        is_logged.then_some(()).ok_or(log)
+    });
+}
+
+#[test]
+fn joiner_refused_by_alert_exits_with_remedy_and_correlation_id() {
+    let fixture = BrokerFixture::new(2);
+    let (ours, theirs) = (TestCa::new("ours"), TestCa::new("theirs"));
+    let contact = start_contact_point(&fixture, &ours, &ours.pem());
+    for (own, code, hint, exact_reason) in [
+        (
+            theirs.issue("member.test"),
+            "UnknownIssuer",
+            "the other node does not trust CN=theirs",
+            "was signed by CN=theirs",
+        ),
+        (
+            ours.issue("stranger.test"),
+            "CertificateRejected",
+            "read the log of the node that refused",
+            "matches no identity rule",
+        ),
+    ] {
+        let security = write_files(&fixture, 1, [&own.chain, &own.key, &ours.pem()]);
+        let report = doctor(&fixture, &security);
+        for words in [code, "in the TLS handshake", "The other node refuses", hint] {
+            assert!(report.contains(words), "{words}: {report}");
+        }
+
+        let mut joiner = fixture.start_with(1, &security, &[0]);
+        assert_eq!(joiner.wait().code(), Some(4));
+        let log = joiner.process.stderr();
+        let last = log.lines().last().unwrap();
+        for words in ["refused this node", code, hint] {
+            assert!(last.contains(words), "{words}: {log}");
+        }
+        let (_, id) = last.split_once("log of the other node for ").expect(last);
+        wait_for_log_line(&contact, &[&id[..8], exact_reason]);
+    }
+}
+
+/// The contact point lists a certificate for the joiner's CA that isn't valid yet, which TLS
+/// reports as expired.
+#[test]
+fn doctor_does_not_guess_clock_direction_from_an_alert() {
+    let ca_key = KeyPair::generate().unwrap();
+    let mut ca = CertificateParams::default();
+    ca.distinguished_name.push(DnType::CommonName, "theirs");
+    ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let key = KeyPair::generate().unwrap();
+    let leaf = CertificateParams::new(["member.test".to_owned()]).unwrap();
+    let leaf = leaf.signed_by(&key, &Issuer::from_params(&ca, &ca_key));
+    let chain = leaf.unwrap().pem() + &ca.self_signed(&ca_key).unwrap().pem();
+    ca.not_before = date_time_ymd(4000, 1, 1);
+    let future_ca = ca.self_signed(&ca_key).unwrap().pem();
+
+    let fixture = BrokerFixture::new(2);
+    let ours = TestCa::new("ours");
+    let contact = start_contact_point(&fixture, &ours, &future_ca);
+    let security = write_files(&fixture, 1, [&chain, &key.serialize_pem(), &ours.pem()]);
+    let report = doctor(&fixture, &security);
+    for words in ["CertificateExpired", "compare the clocks of both nodes"] {
+        assert!(report.contains(words), "{words}: {report}");
+    }
+    assert!(!report.contains("the clock of this machine is"), "{report}");
+    wait_for_log_line(&contact, &["CertificateNotYetValid"]);
+}
