@@ -241,6 +241,8 @@ impl SimWorld {
             NodeInput::Response(process_number, response)
                 if process_number == self.hosts[node].starts =>
             {
+                self.checker.is_releasing_records =
+                    matches!(response, DriverResponse::Verified(..));
                 self.handle_response(node, response);
             }
             NodeInput::Response(..) => {}
