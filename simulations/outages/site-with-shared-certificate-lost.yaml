@@ -18,3 +18,5 @@ expect:
     - {never: {who: "group:east", as: dead}}
   eventually:
     - {within: 15s, of: loss.start, views: truth}
+  finally:
+    - {after: 15s, views: truth}

@@ -14,3 +14,5 @@ timeline:
 expect:
   eventually:
     - {within: 20s, of: cut.end, views: truth}
+  finally:
+    - {after: 20s, views: truth}

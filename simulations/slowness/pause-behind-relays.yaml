@@ -15,8 +15,10 @@ nodes:
     - {name: a, count: 4, start: {at: 5s, every: 3s}}
     - {name: b, count: 4, start: {at: 6s, every: 3s}}
 timeline:
-  - {at: 1s, cut: {a: "group:a", b: "group:b"}}
+  - {at: 1s, cut: {a: "group:a", b: "group:b"}, for: 109s}
   - {at: 30s, pause: n5, for: 2500ms, every: 8s, times: 10}
 expect:
   always:
     - {never: {who: all, as: dead}}
+  finally:
+    - {after: 5s, views: truth}
