@@ -9,6 +9,9 @@
 //! §4.1.2.7) as 64 hexadecimal digits, with or without colons, optionally followed by a comment.
 //! Blank lines and lines starting with `#` are ignored, and anything else is an error. Since no
 //! line affects the meaning of another, adding one can never admit anyone.
+//!
+//! A hash inside a comment is an error too, as it was probably appended to a line that lacked its
+//! newline. The exception is a whole entry that has been commented out.
 
 use std::collections::BTreeSet;
 
@@ -36,8 +39,12 @@ impl RevokedKeys {
         let lines = text.trim_start_matches('\u{feff}').split(['\n', '\r']);
         let mut keys = BTreeSet::new();
         for (entry, line) in lines.map(str::trim).zip(1..) {
-            if !entry.is_empty() && !entry.starts_with('#') {
-                let invalid = || input.error(CertLoadErrorKind::BadRevocation { line });
+            let invalid = || input.error(CertLoadErrorKind::BadRevocation { line });
+            if entry.starts_with('#') {
+                if contains_hash(entry) && parse_entry(entry.trim_start_matches('#')).is_none() {
+                    return Err(invalid());
+                }
+            } else if !entry.is_empty() {
                 keys.insert(parse_entry(entry).ok_or_else(invalid)?);
             }
         }
@@ -67,11 +74,21 @@ impl RevokedKeys {
 
 /// Reads a line that starts with a hash, or that `openssl dgst` printed.
 fn parse_entry(line: &str) -> Option<Fingerprint> {
+    let is_label = |word: &str| {
+        (word.starts_with("SHA256(") || word.starts_with("SHA2-256(")) && word.ends_with(")=")
+    };
     match line.split_whitespace().collect::<Vec<_>>()[..] {
-        [label, hash] if label.ends_with(")=") && label.starts_with("SHA") => parse_hash(hash),
-        [hash, ..] => parse_hash(hash),
-        [] => None,
+        [label, hash] if is_label(label) => parse_hash(hash),
+        [hash, ref comment @ ..] if !comment.iter().any(|it| contains_hash(it)) => parse_hash(hash),
+        _ => None,
     }
+}
+
+/// Returns whether `text` has a run of at least 64 hexadecimal digits, ignoring colons.
+fn contains_hash(text: &str) -> bool {
+    let text = text.replace(':', "");
+    text.split(|it: char| !it.is_ascii_hexdigit())
+        .any(|run| run.len() >= 64)
 }
 
 /// Reads a hash. It may have colons between the bytes, because some tools write it in this way.

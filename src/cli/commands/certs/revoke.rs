@@ -45,7 +45,7 @@ fn revoke(args: &RevokeArgs) -> Result<String, CertsError> {
         );
     }
     let key = first.key_sha256;
-    let subject = &first.subject;
+    let subject = abbreviate_hashes(&first.subject);
     let until = UtcDateTime(first.not_after);
     let entry = format!("{key}  {subject}, valid until {until}");
     if let Some(to) = &args.to {
@@ -55,4 +55,34 @@ fn revoke(args: &RevokeArgs) -> Result<String, CertsError> {
         written.map_err(|error| CertsError::Usage(format!("{}: {error}", to.display())))?;
     }
     Ok(entry)
+}
+
+/// Shortens long runs of hexadecimal digits, since nodes reject a comment that contains a hash.
+fn abbreviate_hashes(subject: &str) -> String {
+    let (mut text, mut run) = (String::new(), 0);
+    for char in subject.chars() {
+        run = if char.is_ascii_hexdigit() || char == ':' {
+            run + 1
+        } else {
+            0
+        };
+        match run {
+            ..=48 => text.push(char),
+            49 => text.push_str("..."),
+            _ => {}
+        }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::abbreviate_hashes;
+
+    #[test]
+    fn hash_in_subject_is_abbreviated() {
+        let subject = format!("CN={}, O=Acme", "a".repeat(64));
+        let expected = format!("CN={}..., O=Acme", "a".repeat(48));
+        assert_eq!(abbreviate_hashes(&subject), expected);
+    }
 }
