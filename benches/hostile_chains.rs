@@ -7,6 +7,9 @@
 //! Each chain is refused, and its cost is reported as a multiple of accepting an ordinary chain in
 //! the same run. The trusted CA has a P-521 key, the slowest curve that nodes support. All chains
 //! fit into a TLS handshake message, which rustls limits to 64 KiB.
+//!
+//! After refusing a chain, a handshake also verifies the peer's next chain, which starts at the
+//! second leaf. Repeating the leaf therefore makes the node process the same CAs twice.
 
 use std::hint::black_box;
 use std::time::{Duration, Instant};
@@ -43,24 +46,23 @@ fn main() {
     assert_eq!(outcome, "accepted");
     println!("{:<44}{baseline:>10.2?}", "ordinary chain");
 
-    for (name, chain) in [
-        ("47 CAs sharing a key and the root's name", twins()),
+    for (name, mut chain) in [
+        ("46 CAs sharing a key and the root's name", twins(46)),
+        ("5 such CAs", twins(5)),
         ("15 CAs sharing a name", namesakes("other", 15, 0, false)),
         (
             "15 CAs named like the root",
             namesakes("root", 15, 0, false),
         ),
-        ("the same, one expired", namesakes("root", 15, 0, true)),
+        ("5 CAs named like the root", namesakes("root", 5, 0, false)),
+        ("the same, one expired", namesakes("root", 5, 0, true)),
         (
-            "5 CAs with 1,200 extensions each",
-            namesakes("other", 5, 1200, false),
+            "the same, with 1,200 extensions each",
+            namesakes("root", 5, 1200, true),
         ),
-        (
-            "the same, named like the root",
-            namesakes("root", 5, 1200, false),
-        ),
-        ("the same, one expired", namesakes("root", 5, 1200, true)),
+        ("the same, none expired", namesakes("root", 5, 1200, false)),
     ] {
+        chain.insert(1, chain[0].clone());
         assert!(chain.iter().map(|der| der.len() + 5).sum::<usize>() < 1 << 16);
         let (time, outcome) = measure(&node, &chain);
         assert_ne!(outcome, "accepted");
@@ -74,8 +76,8 @@ fn measure(node: &TlsContext, chain: &[CertificateDer<'_>]) -> (Duration, &'stat
     let round = |_| {
         #[expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
         let start = Instant::now();
-        let result = black_box(node.verify_peer(chain, PeerRole::Server, NOW));
-        let outcome = result.map_or_else(|error| error.reason(), |_| "accepted");
+        let result = black_box(node.verify_tls_chain(chain, PeerRole::Server, NOW));
+        let outcome = result.map_or_else(|refusal| refusal.error.reason(), |_| "accepted");
         (start.elapsed(), outcome)
     };
     (0..ROUNDS).map(round).min().expect("at least one round")
@@ -83,9 +85,9 @@ fn measure(node: &TlsContext, chain: &[CertificateDer<'_>]) -> (Duration, &'stat
 
 /// Every certificate has a valid signature from every other, which maximizes the work of a
 /// verifier that checks signatures from the leaf upwards.
-fn twins() -> Chain {
+fn twins(count: usize) -> Chain {
     let ca = Party::ca("root");
-    let cas = (0..47).map(|_| ca.signed_by(&ca));
+    let cas = (0..count).map(|_| ca.signed_by(&ca));
     let chain = [Party::leaf().signed_by(&ca)].into_iter().chain(cas);
     chain.map(Into::into).collect()
 }

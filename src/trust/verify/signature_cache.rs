@@ -52,11 +52,30 @@ impl SignatureCache {
     }
 }
 
-/// A signature algorithm that consults a [`SignatureCache`] first.
+/// A signature algorithm for a single path search, which checks each signature only once.
+///
+/// webpki starts afresh for every candidate path, so a handful of CAs that share a name could
+/// otherwise make it repeat the same few checks a hundred times.
 #[derive(Debug)]
 pub(super) struct CachedAlgorithm<'a> {
-    pub(super) inner: &'static dyn SignatureVerificationAlgorithm,
-    pub(super) cache: &'a SignatureCache,
+    inner: &'static dyn SignatureVerificationAlgorithm,
+    shared: Option<&'a SignatureCache>,
+    /// The key, message and signature of each check so far, and whether it passed.
+    checked: Mutex<Vec<([Vec<u8>; 3], bool)>>,
+}
+
+impl<'a> CachedAlgorithm<'a> {
+    pub(super) fn new(
+        inner: &'static dyn SignatureVerificationAlgorithm,
+        shared: Option<&'a SignatureCache>,
+    ) -> Self {
+        let checked = Mutex::default();
+        Self {
+            inner,
+            shared,
+            checked,
+        }
+    }
 }
 
 impl SignatureVerificationAlgorithm for CachedAlgorithm<'_> {
@@ -66,11 +85,20 @@ impl SignatureVerificationAlgorithm for CachedAlgorithm<'_> {
         message: &[u8],
         signature: &[u8],
     ) -> Result<(), InvalidSignature> {
+        let inputs = [key, message, signature];
+        let mut checked = self.checked.lock();
+        if let Some((_, is_valid)) = checked.iter().find(|(seen, _)| *seen == inputs) {
+            return is_valid.then_some(()).ok_or(InvalidSignature);
+        }
         let (key_id, signature_id) = (self.public_key_alg_id(), self.signature_alg_id());
         let parts = [key, message, signature, &key_id, &signature_id];
-        self.cache.verify_once(&parts, || {
-            self.inner.verify_signature(key, message, signature)
-        })
+        let verify = || self.inner.verify_signature(key, message, signature);
+        let result = match self.shared {
+            Some(cache) => cache.verify_once(&parts, verify),
+            None => verify(),
+        };
+        checked.push((inputs.map(<[u8]>::to_vec), result.is_ok()));
+        result
     }
 
     fn public_key_alg_id(&self) -> AlgorithmIdentifier {
@@ -85,6 +113,19 @@ impl SignatureVerificationAlgorithm for CachedAlgorithm<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn path_search_checks_a_bad_signature_only_once() {
+        let algorithm = CachedAlgorithm::new(crate::x509::signature::algorithms().all[0], None);
+        for signature in [b"one", b"two", b"one"] {
+            assert!(
+                algorithm
+                    .verify_signature(b"key", b"message", signature)
+                    .is_err()
+            );
+        }
+        assert_eq!(algorithm.checked.lock().len(), 2);
+    }
 
     #[test]
     fn signature_cache_stores_only_valid_signatures() {

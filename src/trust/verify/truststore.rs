@@ -95,17 +95,13 @@ impl Truststore {
             .is_ok()
     }
 
-    /// Calls `f` with the signature algorithms for webpki, which use the cache if there is one.
+    /// Calls `f` with the signature algorithms for one path search by webpki.
     pub(crate) fn with_algorithms<T>(
         &self,
         f: impl FnOnce(&[&dyn SignatureVerificationAlgorithm]) -> T,
     ) -> T {
-        let all = signature::algorithms().all;
-        let Some(cache) = self.signature_cache.get() else {
-            return f(all);
-        };
-        let cached: Vec<_> = (all.iter())
-            .map(|&inner| CachedAlgorithm { inner, cache })
+        let cached: Vec<_> = (signature::algorithms().all.iter())
+            .map(|&inner| CachedAlgorithm::new(inner, self.signature_cache.get()))
             .collect();
         f(&cached.iter().map(|it| it as _).collect::<Vec<_>>())
     }
