@@ -87,7 +87,7 @@ pub enum CertLoadErrorKind {
     BadPem(#[from] PemError),
     /// A line of a revocation file is not a valid entry.
     #[error(
-        "line {line} is not the SHA-256 of a public key (64 hexadecimal digits). Certificates and CRLs cannot be listed directly; `phalanx certs revoke node.pem` prints the line for a certificate"
+        "line {line} is not the SHA-256 of a public key (64 hexadecimal digits), or has another hash in its comment. Certificates and CRLs cannot be listed directly; `phalanx certs revoke node.pem` prints the line for a certificate"
     )]
     BadRevocation {
         /// The line, counted from 1.
@@ -176,8 +176,8 @@ pub enum CertLoadErrorKind {
     /// The file exists, but cannot be read.
     #[error("this process cannot read it")]
     UnreadableFile(#[source] io::Error),
-    /// Every other node would refuse the node's own certificate.
-    #[error("every peer would refuse it: {0}{remedy}", remedy = own_certificate_remedy(.0))]
+    /// Other nodes would refuse the node's own certificate.
+    #[error("{peers} would refuse it: {0}{remedy}", peers = refusing_peers(.0), remedy = own_certificate_remedy(.0))]
     Unusable(VerifyError),
     /// The encryption of the key is too weak, or would need too much work.
     #[error("it is encrypted in a way that is not supported ({form})")]
@@ -334,9 +334,20 @@ impl CertLoadErrorKind {
     }
 }
 
+/// An unsupported form only matters to peers that have to build a path for the certificate.
+const fn refusing_peers(cause: &VerifyError) -> &'static str {
+    match cause {
+        VerifyError::Unsupported { .. } => "peers that don't list this certificate",
+        _ => "every peer",
+    }
+}
+
 /// Returns the remedy for a flaw of the node's own certificate, unless its text already has one.
 const fn own_certificate_remedy(cause: &VerifyError) -> &'static str {
     match cause {
+        VerifyError::Unsupported { .. } => {
+            ". If all nodes share this certificate, you can add it to trustedCertificatesPath instead"
+        }
         VerifyError::Expired { .. } => {
             ". Correct the clock if it is wrong. Otherwise, issue a certificate that is valid now"
         }
@@ -352,7 +363,6 @@ const fn own_certificate_remedy(cause: &VerifyError) -> &'static str {
         }
         VerifyError::UnknownCriticalExtension { .. }
         | VerifyError::UnknownIssuer { .. }
-        | VerifyError::Unsupported { .. }
         | VerifyError::WeakSignature { .. } => "",
         _ => ". Issue it again without this flaw",
     }

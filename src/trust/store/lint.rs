@@ -30,9 +30,14 @@ pub(crate) fn check_supported(
     leaf: &ParsedCertificate,
     now: Timestamp,
 ) -> Result<(), VerifyError> {
+    // A certificate that peers list needs no path. They have to list a self-signed one, and the
+    // chain file always contains the leaf, so only the other file shows that it is shared.
+    let is_shared = (truststore.find_by_der(leaf.der()))
+        .any(|listed| listed.origin() == AnchorOrigin::TrustedCertificates);
     match check_issuer(truststore, leaf, now) {
-        // Peers have to list a self-signed certificate, so its path doesn't matter.
-        Err(error @ VerifyError::Unsupported { .. }) if !is_self_signed(leaf) => Err(error),
+        Err(error @ VerifyError::Unsupported { .. }) if !is_shared && !is_self_signed(leaf) => {
+            Err(error)
+        }
         _ => Ok(()),
     }
 }

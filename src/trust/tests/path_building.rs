@@ -224,7 +224,7 @@ fn both_chains_of_a_rotation_may_have_five_intermediates() {
 fn at_most_five_intermediates_reach_webpki() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));
     let chain = deep_chain(&pki, 1);
-    let impostors = [(); 5].map(|()| CertBuilder::ca("i1", "nobody").self_signed(&TestKey::new()));
+    let impostors = [(); 5].map(|()| CertBuilder::ca("i1", "root").self_signed(&TestKey::new()));
     let behind = |count| -> Vec<_> {
         let sent = [&chain[0]].into_iter().chain(&impostors[..count]);
         sent.chain([&chain[1]]).collect()
@@ -280,5 +280,39 @@ fn signature_cache_does_not_admit_a_forged_certificate() {
     ] {
         assert_accepted(&verifier, &[&form.sign(&key, &pki.root_key)]);
         assert_refused(&verifier, &[&form.sign(&key, &key)], "bad-signature");
+    }
+}
+
+#[test]
+fn expired_and_dead_end_intermediates_do_not_crowd_out_the_path() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let key = TestKey::new();
+    let leaf = CertBuilder::v3("peer", "int").sign(&TestKey::new(), &key);
+    let int = CertBuilder::ca("int", "root").sign(&key, &pki.root_key);
+    for useless in [
+        CertBuilder::ca("int", "root").valid_until("250601000000Z"),
+        CertBuilder::ca("int", "unlisted"),
+    ] {
+        let useless = [2, 3, 4, 5, 6].map(|n| useless.clone().serial(n).sign(&key, &pki.root_key));
+        let sent: Vec<_> = [&leaf].into_iter().chain(&useless).chain([&int]).collect();
+        assert_accepted(&pki.verifier(), &sent);
+    }
+}
+
+#[test]
+fn old_cross_certificate_does_not_hide_that_a_leaf_merely_expired() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let key = TestKey::new();
+    let leaf = CertBuilder::v3("peer", "int").valid_until("251201000000Z");
+    let leaf = leaf.sign(&TestKey::new(), &key);
+    for not_after in ["251215000000Z", "261231000000Z"] {
+        let int = CertBuilder::ca("int", "root").valid_from("250701000000Z");
+        let int = int.valid_until(not_after).sign(&key, &pki.root_key);
+        for old_root in ["unlisted", "root"] {
+            let old = CertBuilder::ca("int", old_root).valid_until("250601000000Z");
+            let old = old.sign(&key, &TestKey::new());
+            assert_refused(&pki.verifier(), &[&leaf, &old, &int], "expired");
+            assert_refused(&pki.verifier(), &[&leaf, &int, &old], "expired");
+        }
     }
 }

@@ -72,6 +72,12 @@ fn every_revocation_entry_format_revokes_only_its_key() {
         format!("{}  CN=peer", colons(&key.to_string().to_uppercase())),
         format!("\u{feff}# the laptop\r\n\r\n{key}  CN=peer, valid to 2027\r\n"),
         format!("SHA2-256(stdin)= {key}\n"),
+        format!("SHA256(key.der)= {key}\n"),
+        format!(
+            "{key}  CN={}..., valid until 2027-01-01T00:00:00Z",
+            "a".repeat(48)
+        ),
+        format!("# {}  CN=restored\n{key}", key_of(&other)),
         format!("{}\n{key}", key_of(&node.issue())),
         // People may take the hash of the certificate for the hash of its key.
         Fingerprint::of(&leaked).to_string(),
@@ -98,6 +104,12 @@ fn revocation_file_accepts_only_hashes() {
         format!("sha256 Fingerprint={}", colons(&key)),
         // Appending to a file without a final newline must not drop its last entry.
         format!("SHA2-256(stdin)= {key}SHA2-256(stdin)= {key}"),
+        format!("{key} {key}"),
+        format!("{key}  CN=peer{}", colons(&key)),
+        format!("# the laptop{key}"),
+        format!("# {key}  CN=restored{key}"),
+        format!("SHA3-256(stdin)= {key}"),
+        format!("SHA512-256(stdin)= {key}"),
         "node2.pem".to_owned(),
         pem.clone(),
         format!("{key}\n{pem}"),
@@ -194,5 +206,38 @@ fn validity_period_hides_no_revoked_or_removed_ca() {
         }
         // The other root has the same name, but another key.
         assert_refused(&other_root, &[&leaf, &ca], "bad-signature");
+    }
+}
+
+#[test]
+fn date_error_on_one_path_hides_no_revocation_on_another() {
+    let node = RevocationFixture::new();
+    let TestPki {
+        own,
+        root,
+        root_key,
+        ..
+    } = &node.cluster;
+    let [int_key, parent_key, other_key] = [(); 3].map(|()| TestKey::new());
+    let leaf = CertBuilder::v3("peer", "int").sign(&TestKey::new(), &int_key);
+    let int = CertBuilder::ca("int", "parent").sign(&int_key, &parent_key);
+    let cross = CertBuilder::ca("int", "other").sign(&int_key, &other_key);
+    let parent = || CertBuilder::ca("parent", "root");
+    let other = || CertBuilder::ca("other", "other");
+    for other in [
+        other().valid_until("251231000000Z"),
+        other().valid_from("260102000000Z"),
+    ] {
+        let file = chain_file(&[own, root, &other.self_signed(&other_key)]);
+        fs::write(node.directory.path().join("own.pem"), file).unwrap();
+        // webpki never completes the path through an expired parent.
+        for parent in [parent(), parent().valid_until("250601000000Z")] {
+            let parent = parent.sign(&parent_key, root_key);
+            for revoked in [&parent, root] {
+                let (context, _) = node.load(key_of(revoked).to_string()).unwrap();
+                assert_refused(&context, &[&leaf, &int, &parent, &cross], "revoked");
+                assert_refused(&context, &[&leaf, &cross, &int, &parent], "revoked");
+            }
+        }
     }
 }

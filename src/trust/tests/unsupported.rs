@@ -15,7 +15,7 @@ fn assert_unsupported(root: &CertBuilder, leaf: &CertBuilder, cause: &str) {
 
     let file = chain_file(&[&leaf, &root]);
     let at_startup = load(&file, &key.pem()).unwrap_err();
-    assert!(at_startup.to_string().ends_with(&refusal), "{at_startup}");
+    assert!(at_startup.to_string().contains(&refusal), "{at_startup}");
     let as_candidate = verifier.candidate(file.as_bytes(), NOW).unwrap_err();
     assert_eq!(as_candidate.reason(), "unsupported");
 }
@@ -83,4 +83,53 @@ fn intermediate_with_any_usage_or_critical_policies_must_be_listed() {
         assert_accepted(&node(&[&pki.own, &int], &pki.own_key), &[&leaf, &int]);
         load(&chain_file(&[&leaf, &int, &pki.root]), &key.pem()).unwrap();
     }
+}
+
+#[test]
+fn shared_unsupported_certificate_loads_if_listed_as_trusted() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root"));
+    let shared = CertBuilder::v3("shared", "root").with(extended_key_usage(&[0]));
+    let shared = shared.sign(&pki.own_key, &pki.root_key);
+    let (chain, key) = (chain_file(&[&shared, &pki.root]), pki.own_key.pem());
+    let error = load(&chain, &key).unwrap_err().to_string();
+    assert!(
+        error.contains("add it to trustedCertificatesPath"),
+        "{error}"
+    );
+    assert!(!error.contains("every peer"), "{error}");
+    let pem = TlsPem {
+        certificate_chain: chain.as_bytes(),
+        private_key: key.as_bytes(),
+        trusted_certificates: Some(chain.as_bytes()),
+        ..TlsPem::default()
+    };
+    assert_accepted(&TlsContext::from_pem(&pem, NOW).unwrap().0, &[&shared]);
+}
+
+#[test]
+fn member_id_in_constrained_common_name_is_refused_at_startup() {
+    let pki = TestPki::new(&CertBuilder::ca("root", "root").with(permitted_dns("a.test")));
+    let own = CertBuilder::v3("node-1", "root").with(dns_name("1.a.test"));
+    let chain = chain_file(&[&own.sign(&pki.own_key, &pki.root_key), &pki.root]);
+    let key = pki.own_key.pem();
+    let load = |chain: &str, dns: &[&str]| {
+        let pem = TlsPem {
+            certificate_chain: chain.as_bytes(),
+            private_key: key.as_bytes(),
+            identity: PeerIdentityConfig {
+                common_name: vec!["node-{memberId}".to_owned()],
+                dns: dns.iter().map(|&rule| rule.to_owned()).collect(),
+                ..PeerIdentityConfig::default()
+            },
+            ..TlsPem::default()
+        };
+        TlsContext::from_pem(&pem, NOW)
+    };
+    assert_eq!(load(&chain, &[]).unwrap_err().reason(), "unsupported");
+    load(&chain, &["{memberId}.a.test"]).unwrap();
+
+    let current = CertBuilder::v3("node-1", "node-1").self_signed(&pki.own_key);
+    let (current, _) = load(&chain_file(&[&current]), &[]).unwrap();
+    let error = current.candidate(chain.as_bytes(), NOW).unwrap_err();
+    assert_eq!(error.reason(), "unsupported");
 }

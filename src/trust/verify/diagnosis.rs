@@ -24,19 +24,17 @@ struct Candidate<'a> {
     is_listed: bool,
 }
 
-/// Returns the error for a chain without a valid path. `selected` are the intermediates that webpki
-/// was given.
+/// Returns the error for a chain without a valid path.
 ///
 /// This never returns a date error, which would imply that the chain is otherwise valid.
 pub(super) fn explain(
     verifier: &PathVerifier<'_>,
     sent: &Sent,
-    selected: &[&ParsedCertificate],
     cause: &webpki::Error,
 ) -> VerifyError {
     let checked = follow_signatures(verifier, sent).and_then(|path| {
         verifier.check_cas(&path[1..])?;
-        check_forms(verifier, &path, selected)?;
+        check_forms(verifier, &path)?;
         check_name_constraints(&path, cause)?;
         Ok(path)
     });
@@ -155,13 +153,11 @@ fn missing_issuer(
 fn check_forms(
     verifier: &PathVerifier<'_>,
     path: &[&ParsedCertificate],
-    selected: &[&ParsedCertificate],
 ) -> Result<(), VerifyError> {
     if exceptions::needs_listed_issuer(verifier.leaf) {
         return Err(unsupported(verifier.leaf, unsupported::IRREGULAR_LEAF));
     }
-    let unlisted = &path[..path.len() - 1];
-    for certificate in unlisted {
+    for certificate in &path[..path.len() - 1] {
         let extensions = certificate.extensions();
         if extensions.has_critical_policies {
             return Err(unsupported(certificate, unsupported::CRITICAL_POLICIES));
@@ -169,10 +165,6 @@ fn check_forms(
         if (extensions.extended_key_usage).is_some_and(|usage| !usage.names(verifier.role)) {
             return Err(unsupported(certificate, unsupported::ANY_USAGE));
         }
-    }
-    let was_selected = |ca: &&ParsedCertificate| selected.iter().any(|it| it.der() == ca.der());
-    if !unlisted[1..].iter().all(was_selected) {
-        return Err(too_many_intermediates(verifier));
     }
     Ok(())
 }
@@ -198,7 +190,7 @@ fn check_name_constraints(
     })
 }
 
-fn too_many_intermediates(verifier: &PathVerifier<'_>) -> VerifyError {
+pub(super) fn too_many_intermediates(verifier: &PathVerifier<'_>) -> VerifyError {
     VerifyError::TooManyIntermediates {
         subject: verifier.leaf.subject().to_string(),
         count_max: INTERMEDIATES_MAX,

@@ -215,10 +215,7 @@ impl IdentityRules {
         names: &CertNames,
         claims: &PeerClaims<'_>,
     ) -> Result<(), VerifyError> {
-        let is_known = claims.member_id.is_some();
-        let may_match = |rule: &IdentityRule| {
-            rule.matches(names, claims.member_id) || !is_known && rule.has_member_id()
-        };
+        let may_match = |rule: &IdentityRule| rule.may_match(names, claims);
         if !self.rules.is_empty() && !self.rules.iter().any(may_match) {
             return Err(VerifyError::IdentityMismatch {
                 subject: subject.to_owned(),
@@ -227,6 +224,13 @@ impl IdentityRules {
             });
         }
         self.verify_hostname(subject, names, claims.hosts)
+    }
+
+    /// Returns whether only a `commonName` rule could admit these names, whatever the member id
+    /// turns out to be.
+    pub(crate) fn needs_common_name(&self, names: &CertNames, claims: &PeerClaims<'_>) -> bool {
+        let mut others = (self.rules.iter()).filter(|it| it.kind != IdentityRuleKind::CommonName);
+        !self.rules.is_empty() && !others.any(|rule| rule.may_match(names, claims))
     }
 
     fn verify_hostname(
@@ -300,6 +304,11 @@ impl IdentityRule {
             IdentityRuleKind::Dns | IdentityRuleKind::Ip | IdentityRuleKind::Uri => {}
         }
         Ok(rule)
+    }
+
+    /// Returns whether the rule matches, or might once the member id is known.
+    fn may_match(&self, names: &CertNames, claims: &PeerClaims<'_>) -> bool {
+        self.matches(names, claims.member_id) || claims.member_id.is_none() && self.has_member_id()
     }
 
     fn has_member_id(&self) -> bool {

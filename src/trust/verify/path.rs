@@ -16,7 +16,8 @@ use super::identity::PeerClaims;
 use super::truststore::{TrustedCertificate, Truststore, check_v3_ca};
 use super::verified_peer::VerifiedPeer;
 use super::{diagnosis, exceptions};
-use crate::x509::certificate::ParsedCertificate;
+use crate::x509::certificate::{ParsedCertificate, ValidityPeriod};
+use crate::x509::distinguished_name::DistinguishedName;
 use crate::x509::names::CertNames;
 use crate::x509::peer_role::PeerRole;
 use crate::x509::signature;
@@ -122,21 +123,34 @@ impl PathVerifier<'_> {
         let sent: Vec<_> = (others.iter())
             .map(|der| ParsedCertificate::from_der(der))
             .collect();
-        let intermediates = self.select_intermediates(sent.iter().flatten());
+        let candidates = self.select_intermediates(sent.iter().flatten());
+        let intermediates = &candidates[..candidates.len().min(INTERMEDIATES_MAX)];
         let result = if exceptions::needs_listed_issuer(self.leaf) {
             self.verify_directly()
         } else {
-            self.verify_with_webpki(&intermediates, self.now)
-                .map_err(|error| self.look_past_dates(error, &intermediates))
+            self.verify_with_webpki(intermediates, self.now)
+                .map_err(|error| self.look_past_dates(error, intermediates))
         };
-        result.map_err(|error| match error {
-            PathError::Invalid(cause) => diagnosis::explain(self, &sent, &intermediates, &cause),
-            PathError::Refused(error) => error,
-        })
+        match result {
+            Ok(peer) => Ok(peer),
+            Err(PathError::Invalid(_)) if intermediates.len() < candidates.len() => {
+                Err(diagnosis::too_many_intermediates(self))
+            }
+            Err(PathError::Invalid(cause)) => Err(diagnosis::explain(self, &sent, &cause)),
+            Err(PathError::Refused(error)) if is_date_error(&error) => {
+                // webpki only finds paths that are valid at one instant, so it may have skipped
+                // one through a revoked CA.
+                let chain = [self.leaf].into_iter().chain(candidates);
+                let ders: Vec<_> = chain.map(|it| it.der().clone()).collect();
+                self.truststore.check_revocation(&ders).and(Err(error))
+            }
+            Err(PathError::Refused(error)) => Err(error),
+        }
     }
 
-    /// Picks the first few unlisted CAs whose names could link the leaf to a listed CA. Nodes send
-    /// their current chain first, so the next one can't crowd it out during a rotation.
+    /// Returns the unlisted CAs whose names could link the leaf to a listed CA, currently valid
+    /// ones first. They otherwise keep their order, so that during a rotation a node's next chain
+    /// can't crowd out its current one.
     fn select_intermediates<'s>(
         &self,
         sent: impl Iterator<Item = &'s ParsedCertificate>,
@@ -148,14 +162,15 @@ impl PathVerifier<'_> {
                 cas.push(ca);
             }
         }
-        let mut issuers = vec![self.leaf.issuer()];
-        while let Some(ca) = (cas.iter())
-            .find(|ca| issuers.contains(&ca.subject()) && !issuers.contains(&ca.issuer()))
-        {
-            issuers.push(ca.issuer());
-        }
-        cas.retain(|ca| issuers.contains(&ca.subject()));
-        cas.truncate(INTERMEDIATES_MAX);
+        let upwards = cas.iter().map(|ca| (ca.subject(), ca.issuer()));
+        let above_leaf = reachable(vec![self.leaf.issuer()], upwards);
+        let listed = (cas.iter().map(|ca| ca.issuer())).filter(|name| {
+            (self.truststore.find_by_subject(name)).any(|it| it.ca_status().is_ok())
+        });
+        let downwards = cas.iter().map(|ca| (ca.issuer(), ca.subject()));
+        let below_listed = reachable(listed.collect(), downwards);
+        cas.retain(|ca| above_leaf.contains(&ca.subject()) && below_listed.contains(&ca.issuer()));
+        cas.sort_by_key(|ca| !ca.validity().contains(self.now));
         cas
     }
 
@@ -234,11 +249,15 @@ impl PathVerifier<'_> {
         let PathError::Invalid(CertExpired { .. } | CertNotValidYet { .. }) = error else {
             return error;
         };
-        let periods = intermediates.iter().map(|ca| ca.validity());
-        let common = periods.fold(self.leaf.validity(), |common, period| {
+        // Where periods conflict, the more recent certificate is likelier to be on the path.
+        let closest =
+            |period: ValidityPeriod| self.now.max(period.not_before).min(period.not_after);
+        let mut periods: Vec<_> = intermediates.iter().map(|ca| ca.validity()).collect();
+        periods.sort_by_key(|&period| closest(period).as_secs().abs_diff(self.now.as_secs()));
+        let common = (periods.into_iter()).fold(self.leaf.validity(), |common, period| {
             common.overlap(period).unwrap_or(common)
         });
-        let result = self.verify_with_webpki(intermediates, common.not_before);
+        let result = self.verify_with_webpki(intermediates, closest(common));
         result.err().unwrap_or(error)
     }
 
@@ -260,8 +279,11 @@ impl PathVerifier<'_> {
         if is_constrained && !names.common_name().is_some_and(|it| names.lists_host(it)) {
             self.check_identity(&names)?;
             names = names.without_common_names();
-            self.check_identity(&names)
-                .map_err(|_| unsupported(self.leaf, unsupported::CONSTRAINED_COMMON_NAME))?;
+            let rules = self.truststore.identity();
+            if rules.needs_common_name(&names, self.claims) || self.check_identity(&names).is_err()
+            {
+                return Err(unsupported(self.leaf, unsupported::CONSTRAINED_COMMON_NAME));
+            }
         }
         self.authorize(names, intermediates, anchor)
     }
@@ -325,12 +347,38 @@ impl PathVerifier<'_> {
     }
 }
 
-/// Keeps the first refusal, unless a later path is only outside its validity period.
+/// Extends `names` with every name that can be reached from them by following `links`.
+fn reachable<'a>(
+    mut names: Vec<&'a DistinguishedName>,
+    links: impl Iterator<Item = (&'a DistinguishedName, &'a DistinguishedName)>,
+) -> Vec<&'a DistinguishedName> {
+    let mut links: Vec<_> = links.collect();
+    let mut next = 0;
+    while let Some(&name) = names.get(next) {
+        names.extend(links.iter().filter(|it| it.0 == name).map(|it| it.1));
+        links.retain(|it| it.0 != name);
+        next += 1;
+    }
+    names
+}
+
+/// Keeps the first refusal of the highest rank. A date error shows that a path is otherwise valid,
+/// but members survive it, so a revocation on any path takes precedence.
 fn record_refusal(refusal: &mut Option<VerifyError>, error: VerifyError) {
-    use VerifyError::{Expired, NotYetValid};
-    if refusal.is_none() || matches!(error, Expired { .. } | NotYetValid { .. }) {
+    let rank = |it: &VerifyError| (matches!(it, VerifyError::Revoked { .. }), is_date_error(it));
+    if refusal
+        .as_ref()
+        .is_none_or(|kept| rank(&error) > rank(kept))
+    {
         *refusal = Some(error);
     }
+}
+
+const fn is_date_error(error: &VerifyError) -> bool {
+    matches!(
+        error,
+        VerifyError::Expired { .. } | VerifyError::NotYetValid { .. }
+    )
 }
 
 fn check_leaf(leaf: &ParsedCertificate, role: PeerRole) -> Result<(), VerifyError> {
