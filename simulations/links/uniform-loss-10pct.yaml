@@ -3,7 +3,7 @@ name: uniform-loss-10pct
 about: >
   All links lose one of ten packets all the time (SWIM, figure 4). No member is declared dead.
 cost: quick
-duration: 120s
+duration: 360s
 nodes:
   count: 16
 network:
