@@ -254,12 +254,15 @@ fn config_check_finds_start_failures() {
         "-----BEGIN X509 CRL-----\nAAAA\n-----END X509 CRL-----\n",
     )
     .unwrap();
-    for variable in [
-        CHAIN,
-        "ZEEBE_BROKER_NETWORK_SECURITY_REVOKEDCERTIFICATESPATH",
+    for (variable, remedy) in [
+        (CHAIN, "nodes read no CRLs"),
+        (
+            "ZEEBE_BROKER_NETWORK_SECURITY_REVOKEDCERTIFICATESPATH",
+            "`phalanx certs revoke node.pem` prints the line",
+        ),
     ] {
         let (_, _, err) = run(phalanx(&variables).env(variable, &crl).arg("validate"));
-        assert!(err.contains("nodes read no CRLs"), "{err}");
+        assert!(err.contains(remedy), "{err}");
     }
 }
 
