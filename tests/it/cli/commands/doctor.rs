@@ -51,7 +51,9 @@ fn only_failure(variables: &[(&str, String)]) -> (Value, Value, Value, Value) {
 }
 
 fn pair(fixture: &BrokerFixture, security: &[BrokerSecurity]) -> [BrokerProcess; 2] {
-    let cluster = [0, 1].map(|id| fixture.start_with(id, &security[id], &[0, 1]));
+    // Brokers that join through each other can each found an origin and only agree on one at the
+    // next sync. With a single contact point, the origin in the findings is stable from the start.
+    let cluster = [0, 1].map(|id| fixture.start_with(id, &security[id], &[0]));
     wait_for_view(&[&cluster[0], &cluster[1]], &alive(0..2));
     cluster
 }
