@@ -373,7 +373,7 @@ const BENCHMARKS: &[DetectionBenchmark] = &[
         description: "3 members at rest: bytes of datagrams a second and member",
         runs: 4,
         measure: |seed| idle_traffic(3, seed, |sent| sent.bytes),
-        limit: Percent(50, 123.5),
+        limit: Percent(50, 107.5),
     },
     DetectionBenchmark {
         name: "rest-datagrams-100",
@@ -387,7 +387,7 @@ const BENCHMARKS: &[DetectionBenchmark] = &[
         description: "100 members at rest: bytes",
         runs: 4,
         measure: |seed| idle_traffic(100, seed, |sent| sent.bytes),
-        limit: Percent(50, 127.5),
+        limit: Percent(50, 111.5),
     },
     DetectionBenchmark {
         name: "rest-voters-packets-3",
@@ -401,7 +401,7 @@ const BENCHMARKS: &[DetectionBenchmark] = &[
         description: "3 voters at rest: their bytes",
         runs: 4,
         measure: |seed| idle_voter_traffic(3, seed, |sent| sent.bytes),
-        limit: Percent(50, 433.0),
+        limit: Percent(50, 377.0),
     },
     DetectionBenchmark {
         name: "rest-voters-packets-7",
@@ -415,7 +415,7 @@ const BENCHMARKS: &[DetectionBenchmark] = &[
         description: "7 voters at rest: their bytes",
         runs: 4,
         measure: |seed| idle_voter_traffic(7, seed, |sent| sent.bytes),
-        limit: Percent(50, 1_015.0),
+        limit: Percent(50, 884.0),
     },
 ];
 
