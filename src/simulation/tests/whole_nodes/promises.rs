@@ -13,6 +13,7 @@ use super::{name, secs};
 use crate::{NodeId, PacketOutcome, Transcript, TranscriptEntry};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_messages::{DeliveryStatus, MessageError};
+use phalanx_node::transport::Transport;
 use phalanx_protocol::membership::QuorumStatus;
 
 /// The time after which a member that nobody can reach is in no live view.
@@ -261,9 +262,18 @@ impl Run<'_> {
             }) else {
                 continue;
             };
+            let in_flight = since(Duration::ZERO);
             let promise = if !self.is_clean(sender, recipient, &since(SETTLE_TIME)) {
+                // Loss collapses QUIC's congestion window, and until it has grown back, a request
+                // or its reply can queue behind a burst for seconds. Simulated TCP has no window.
+                if self.setup.transport == Transport::Quic
+                    && (sender.has_burst(recipient, &in_flight)
+                        || recipient.has_burst(sender, &in_flight))
+                {
+                    continue;
+                }
                 Promise::RequestSucceedsSoonAfterFault
-            } else if sender.has_burst(recipient, &since(Duration::ZERO)) {
+            } else if sender.has_burst(recipient, &in_flight) {
                 Promise::SlowHandlerDelaysNoOtherSubject
             } else {
                 Promise::RequestSucceeds
