@@ -473,7 +473,7 @@ fn name_constraints_are_enforced() {
 /// webpki doesn't apply name constraints to common names, so a constrained CA could otherwise admit
 /// anyone under a `commonName` rule.
 #[test]
-fn common_name_below_constrained_ca_counts_only_if_also_an_alt_name() {
+fn constrained_common_name_needs_matching_alt_name() {
     // The common name, the alternative name, and whether a rule for common names admits the peer.
     let rows = [
         ("n.a.test", Some("n.a.test"), Ok(())),

@@ -284,7 +284,7 @@ fn signature_cache_does_not_admit_a_forged_certificate() {
 }
 
 #[test]
-fn expired_and_dead_end_intermediates_do_not_crowd_out_the_path() {
+fn path_search_skips_unusable_intermediates() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));
     let key = TestKey::new();
     let leaf = CertBuilder::v3("peer", "int").sign(&TestKey::new(), &key);
@@ -300,7 +300,7 @@ fn expired_and_dead_end_intermediates_do_not_crowd_out_the_path() {
 }
 
 #[test]
-fn old_cross_certificate_does_not_hide_that_a_leaf_merely_expired() {
+fn leaf_expiry_is_reported_despite_old_cross_certificate() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));
     let key = TestKey::new();
     let leaf = CertBuilder::v3("peer", "int").valid_until("251201000000Z");

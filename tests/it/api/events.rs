@@ -9,7 +9,7 @@ use phalanx::{Event, StreamItem};
 use tokio::time::timeout;
 
 #[test]
-fn every_death_and_return_is_an_event_although_logs_are_limited() {
+fn log_rate_limit_drops_no_member_events() {
     const ROUNDS: usize = 15;
     let file = tempfile::NamedTempFile::new().unwrap();
     let subscriber = tracing_subscriber::fmt()
