@@ -21,6 +21,6 @@ expect:
     - {within: 6s, views: truth}
     - {within: 5s, of: restart.end, refused: {who: n6, code: CertificateExpired}}
     - {within: 5s, of: restart.end, stopped: n6}
-    - {within: 25s, of: restart.end, seen: {who: n6, as: gone}}
+    - {within: 25s, of: restart.end, seen: {who: n6, as: dead}}
   finally:
     - {after: 30s, views: truth}

@@ -16,6 +16,8 @@ expect:
     - {never: {who: n5, as: alive}}
   eventually:
     - {within: 5s, of: 8s, refused: {who: n5, code: CertificateNotYetValid}}
+    - {within: 20s, of: 20s, refused: {who: n5, code: CertificateNotYetValid}}
   finally:
     - {after: 10s, running: n5}
     - {after: 10s, seen: {who: n1..n4, as: alive, by: n1..n4}}
+    - {after: 5s, seen: {who: n5, as: unknown}}

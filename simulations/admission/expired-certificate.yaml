@@ -18,3 +18,4 @@ expect:
     - {within: 5s, of: 10s, stopped: n5}
   finally:
     - {after: 10s, views: truth}
+    - {after: 5s, seen: {who: n5, as: unknown}}

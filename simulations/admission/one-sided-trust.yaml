@@ -17,3 +17,4 @@ expect:
     - {within: 5s, of: 8s, refused: {who: n5, code: UnknownIssuer}}
   finally:
     - {after: 10s, views: truth}
+    - {after: 5s, seen: {who: n5, as: unknown}}

@@ -16,6 +16,7 @@ expect:
     - {never: {who: n4, as: alive}}
   eventually:
     - {within: 5s, of: 8s, refused: {who: n4, code: CertificateExpired}}
+    - {within: 20s, of: 20s, refused: {who: n4, code: CertificateExpired}}
   finally:
     - {after: 10s, running: n4}
     - {after: 10s, seen: {who: n1..n3, as: alive, by: n1..n3}}

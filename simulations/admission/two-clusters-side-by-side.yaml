@@ -26,6 +26,8 @@ expect:
   eventually:
     - {within: 5s, seen: {who: n1..n3, as: alive, by: n1..n3}}
     - {within: 5s, seen: {who: n4..n6, as: alive, by: n4..n6}}
+    - {within: 5s, refused: {who: [n1, n4], code: ClusterNameMismatch}}
+    - {within: 40s, of: 20s, refused: {who: [n1, n4], code: ClusterNameMismatch}}
   finally:
     - {after: 30s, seen: {who: n1..n3, as: unknown, by: n4..n6}}
     - {after: 30s, seen: {who: n4..n6, as: unknown, by: n1..n3}}

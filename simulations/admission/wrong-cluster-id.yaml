@@ -24,6 +24,7 @@ expect:
   eventually:
     - {within: 5s, seen: {who: n1..n4, as: alive, by: n1..n4}}
     - {within: 5s, of: 5s, refused: {who: n5, code: ClusterIdMismatch}}
+    - {within: 20s, of: 20s, refused: {who: n5, code: ClusterIdMismatch}}
   finally:
     - {after: 10s, running: n5}
     - {after: 10s, seen: {who: n5, as: unknown}}

@@ -22,3 +22,4 @@ expect:
     - {within: 5s, of: 5s, stopped: n5}
   finally:
     - {after: 5s, views: truth}
+    - {after: 5s, seen: {who: n5, as: unknown}}

@@ -12,7 +12,8 @@ timeline:
 expect:
   always:
     - {unchanged: all, from: 10s}
-    - {traffic: {messages: 25}, from: 15s, until: 45s}
+    - {traffic: {messages: 4}, from: 8s, until: 15s}
+    - {traffic: {messages: 4}, from: 15s, until: 45s}
   eventually:
     - {within: 5s, views: truth}
   finally:

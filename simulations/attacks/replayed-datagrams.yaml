@@ -14,8 +14,9 @@ timeline:
 expect:
   always:
     - {unchanged: n1..n5, from: 10s}
-    - {never: {who: n6, as: alive}, from: 15s}
+    - {never: {who: n6, as: live}, from: leave.start}
     - {traffic: {messages: 8}, from: 15s, until: 45s}
+    - {unchanged: n6, from: 10s, until: 24s}
   eventually:
     - {within: 5s, views: truth}
     - {within: 3s, of: leave.start, seen: {who: n6, as: left}}

@@ -20,5 +20,6 @@ expect:
     - {traffic: {messages: 25}, from: 15s, until: 45s}
   eventually:
     - {within: 5s, views: truth}
+    - {within: 31s, of: 15s, seen: {who: n5, as: suspect, by: n1}}
   finally:
     - {after: 5s, views: truth}

@@ -12,6 +12,6 @@ expect:
   always:
     - {never: {who: all, as: dead}}
   eventually:
-    - {within: 16s, views: truth}
+    - {within: 14s, of: 1s, views: truth}
   finally:
     - {after: 20s, views: truth}

@@ -1,8 +1,8 @@
 version: 1
 name: contact-point-starts-last
 about: >
-  The only contact point starts half a minute after the other nodes. They keep dialing it, and join as soon
-  as it runs.
+  The only contact point starts half a minute after the other nodes. They keep redialing it with a backoff, and
+  form one cluster within fifteen seconds of its start.
 cost: quick
 duration: 80s
 nodes:
@@ -13,6 +13,6 @@ expect:
   always:
     - {never: {who: all, as: dead}}
   eventually:
-    - {within: 45s, views: truth}
+    - {within: 15s, of: 30s, views: truth}
   finally:
     - {after: 20s, views: truth}

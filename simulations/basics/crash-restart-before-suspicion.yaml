@@ -1,19 +1,20 @@
 version: 1
 name: crash-restart-before-suspicion
 about: >
-  A node crashes and starts again within half a second, before any member suspects it. Its new generation
-  replaces the old one in all views. No other member is suspected.
+  A node crashes and restarts immediately, before any member can suspect it. Its new generation replaces the old
+  one in all views, and no member is ever suspected.
 cost: quick
 duration: 60s
 nodes:
   count: 6
   contacts: n1..n2
 timeline:
-  - {id: back, at: 10s, restart: {nodes: n4, down: 500ms}}
+  - {id: back, at: 10s, restart: {nodes: n4}}
 expect:
   always:
     - {no_false_positives: all}
     - {never: {who: n4, as: dead}, from: back.end + 2s}
+    - {never: {who: all, as: suspect}}
   eventually:
     - {within: 2s, of: back.end, views: truth}
   finally:

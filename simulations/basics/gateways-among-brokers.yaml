@@ -18,5 +18,7 @@ expect:
   eventually:
     - {within: 5s, views: truth}
     - {within: 16s, of: crash.start, views: truth}
+    - {within: 1s, of: crash.start, seen: {who: n5, as: left}}
+    - {within: 16s, of: crash.start, seen: {who: n6, as: dead}}
   finally:
     - {after: 20s, views: truth}

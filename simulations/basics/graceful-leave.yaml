@@ -13,6 +13,7 @@ expect:
   always:
     - {never: {who: n3..n4, as: dead}}
     - {no_false_positives: all}
+    - {never: {who: n3..n4, as: suspect}}
   eventually:
     - {within: 1s, of: leave.start, seen: {who: n3..n4, as: left}}
     - {within: 6s, of: leave.start, stopped: n3..n4}

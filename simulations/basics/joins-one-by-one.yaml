@@ -12,6 +12,6 @@ expect:
   always:
     - {no_false_positives: all}
   eventually:
-    - {within: 28s, views: truth}
+    - {within: 5s, of: 23s, views: truth}
   finally:
     - {after: 5s, views: truth}

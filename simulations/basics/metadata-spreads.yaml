@@ -16,11 +16,12 @@ timeline:
   - {id: back, at: 70s, restart: {nodes: n12}}
 expect:
   eventually:
-    - {within: 9s, metadata: {who: n1..n11, key: zone, value: blue}}
+    - {within: 9s, metadata: {who: all, key: zone, value: blue}}
     - {within: 16s, metadata: {who: n2, key: zone, value: green, by: n1..n8}}
     - {within: 59s, metadata: {who: n2, key: zone, value: green}}
     - {within: 4s, of: removed.end, metadata: {who: n3, key: zone}}
     - {within: 10s, of: back.end, metadata: {who: n12, key: zone}}
+    - {within: 4s, of: back.end, metadata: {who: n4..n11, key: zone, value: blue, by: n12}}
   finally:
     - {after: 10s, metadata: {who: n2, key: zone, value: green}}
     - {after: 10s, metadata: {who: n4, key: zone, value: blue}}

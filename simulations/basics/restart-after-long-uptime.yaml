@@ -1,8 +1,8 @@
 version: 1
 name: restart-after-long-uptime
 about: >
-  A node pauses three times, and refutes a suspicion each time. Then it crashes and starts again. Its new
-  generation replaces the old one, although the old one has a higher incarnation.
+  A node pauses three times, which gets it suspected and makes it raise its incarnation. Then it crashes and
+  restarts. Its new generation replaces the old one despite having a lower incarnation.
 cost: quick
 duration: 150s
 nodes:
@@ -13,7 +13,9 @@ timeline:
 expect:
   always:
     - {never: {who: n5, as: dead}, from: back.end + 5s}
+    - {never: {who: all, as: dead}, until: back.start}
   eventually:
     - {within: 5s, of: back.end, views: truth}
+    - {within: 34s, of: 10s, seen: {who: n5, as: suspect, by: n1}}
   finally:
     - {after: 10s, views: truth}

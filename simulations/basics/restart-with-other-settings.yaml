@@ -18,7 +18,7 @@ expect:
   eventually:
     - {within: 5s, of: wrong.end, refused: {who: n3, code: ClusterNameMismatch}}
     - {within: 5s, of: wrong.end, stopped: n3}
-    - {within: 25s, of: wrong.end, seen: {who: n3, as: gone, by: [n1, n2, n4]}}
+    - {within: 25s, of: wrong.end, seen: {who: n3, as: dead, by: [n1, n2, n4]}}
     - {within: 10s, of: right.end, views: truth}
   finally:
     - {after: 20s, views: truth}

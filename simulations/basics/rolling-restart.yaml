@@ -11,7 +11,13 @@ nodes:
 timeline:
   - {id: roll, at: 10s, rolling_restart: {nodes: all, down: 3s, gap: 5s}}
 expect:
+  always:
+    - {no_false_positives: all}
   eventually:
+    - {within: 4s, of: 13s, views: truth}
+    - {within: 4s, of: 21s, views: truth}
+    - {within: 4s, of: 29s, views: truth}
+    - {within: 4s, of: 37s, views: truth}
     - {within: 5s, of: roll.end, views: truth}
   finally:
     - {after: 10s, views: truth}

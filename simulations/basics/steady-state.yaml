@@ -10,7 +10,7 @@ nodes:
 expect:
   always:
     - {unchanged: all, from: 15s}
-    - {traffic: {messages: 30, bytes: 8KB}, from: 30s}
+    - {traffic: {messages: 4, bytes: 512}, from: 30s}
   eventually:
     - {within: 10s, views: truth}
   finally:

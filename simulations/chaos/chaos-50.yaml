@@ -1,8 +1,8 @@
 version: 1
 name: chaos-50
 about: >
-  Fifty nodes suffer every kind of fault for two minutes, four faults at a time. Afterwards, they are one
-  cluster again.
+  Fifty nodes suffer random process and network faults for two minutes, up to four at a time. Afterwards, they
+  are one cluster again.
 cost: large
 duration: 190s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: chaos-small
 about: >
-  Five nodes suffer every kind of fault for two minutes, two faults at a time. Afterwards, they are one
-  cluster again.
+  Five nodes suffer random process and network faults for two minutes, up to two at a time. Afterwards, they are
+  one cluster again.
 cost: quick
 duration: 190s
 nodes:

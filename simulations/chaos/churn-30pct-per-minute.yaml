@@ -14,6 +14,19 @@ expect:
   always:
     - {no_false_positives: all}
   eventually:
-    - {within: 20s, of: churn.end, views: truth}
+    # The views must catch up with each restart before the next round of crashes.
+    - {within: 4900ms, of: 25s, views: truth}
+    - {within: 4900ms, of: 35s, views: truth}
+    - {within: 4900ms, of: 45s, views: truth}
+    - {within: 4900ms, of: 55s, views: truth}
+    - {within: 4900ms, of: 65s, views: truth}
+    - {within: 4900ms, of: 75s, views: truth}
+    - {within: 4900ms, of: 85s, views: truth}
+    - {within: 4900ms, of: 95s, views: truth}
+    - {within: 4900ms, of: 105s, views: truth}
+    - {within: 4900ms, of: 115s, views: truth}
+    - {within: 4900ms, of: 125s, views: truth}
+    - {within: 4900ms, of: 135s, views: truth}
+    - {within: 1s, of: churn.start, views: truth}
   finally:
     - {after: 25s, views: truth}

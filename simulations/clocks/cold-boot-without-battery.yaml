@@ -20,6 +20,6 @@ expect:
     - {never: {who: all, as: dead}}
     - {unchanged: all, from: right.start}
   eventually:
-    - {within: 5s, of: boot.start, views: truth}
+    - {within: 2s, of: boot.start, views: truth}
   finally:
     - {after: 20s, views: truth}

@@ -1,8 +1,8 @@
 version: 1
 name: contact-two-minutes-behind
 about: >
-  The clock of the contact point is two minutes behind, so a new certificate is not valid there yet. Its node
-  is refused with the reason, and keeps trying. It joins as soon as the clock is right.
+  The contact point's clock is two minutes behind, so a new certificate is not valid there yet. The joiner is
+  refused with the reason and keeps retrying. It joins within fifteen seconds of the clock being corrected.
 cost: quick
 duration: 120s
 nodes:
@@ -19,7 +19,7 @@ expect:
     - {never: {who: n4, as: alive}, until: right.start}
   eventually:
     - {within: 5s, of: 20s, refused: {who: n4, code: CertificateNotYetValid}}
-    - {within: 20s, of: right.start, views: truth}
+    - {within: 15s, of: right.start, views: truth}
   finally:
     - {after: 20s, running: all}
     - {after: 20s, views: truth}

@@ -20,6 +20,6 @@ expect:
     - {unchanged: n6, from: 15s, until: crash.start}
   eventually:
     - {within: 5s, views: truth}
-    - {within: 15s, of: crash.start, seen: {who: n6, as: dead}}
+    - {within: 1s, of: crash.start, seen: {who: n6, as: dead}}
   finally:
     - {after: 20s, views: truth}

@@ -16,7 +16,7 @@ expect:
   always:
     - {no_false_positives: all}
   eventually:
-    - {within: 30s, views: truth}
+    - {within: 27s, of: 3s, views: truth}
     - {within: 25s, of: crash.start, views: truth}
   finally:
     - {after: 30s, views: truth}

@@ -1,8 +1,7 @@
 version: 1
 name: burst-loss
 about: >
-  Every link loses most packets in bursts of about a second. Members are suspected, and refute that. No member
-  is declared dead.
+  Every link loses most of its packets in bursts of about a second. No member is declared dead.
 cost: quick
 duration: 150s
 nodes:

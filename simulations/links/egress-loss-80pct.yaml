@@ -10,6 +10,8 @@ nodes:
 timeline:
   - {id: lossy, at: 15s, link: {from: n7, loss: 80%}, for: 60s}
 expect:
+  always:
+    - {never: {who: not:n7, as: dead, by: not:n7}}
   eventually:
     - {within: 30s, of: lossy.end, views: truth}
   finally:

@@ -1,8 +1,9 @@
 version: 1
 name: proxy-restarts
 about: >
-  The proxy beside a node restarts, and refuses connections for 5 s. The member stays alive, because its
-  datagrams pass. When its process is killed later, all members know that within a second.
+  A node's sidecar proxy restarts and refuses connections for 5 s. Since datagrams still pass, the resulting
+  suspicions are refuted and no member is declared dead. When the process is killed later, all members know
+  within a second.
 cost: quick
 duration: 90s
 nodes:

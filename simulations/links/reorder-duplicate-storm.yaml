@@ -1,8 +1,8 @@
 version: 1
 name: reorder-duplicate-storm
 about: >
-  Every second packet overtakes another one, and every third datagram arrives twice. Old updates never replace
-  newer ones in a view, and no member is declared dead.
+  Every second packet overtakes another, and every third datagram arrives twice. Meanwhile, one node restarts.
+  Old updates never replace newer ones in a view, and no running member is declared dead.
 cost: quick
 duration: 90s
 nodes:
@@ -15,7 +15,7 @@ timeline:
 expect:
   always:
     - {no_false_positives: all}
-    - {never: {who: n5, as: dead}, from: back.end + 5s}
+    - {never: {who: n5, as: dead}, from: back.end}
   eventually:
     - {within: 15s, of: back.end, views: truth}
   finally:

@@ -15,6 +15,7 @@ expect:
   always:
     - {never: {who: all, as: dead}}
     - {never: {who: n7, as: alive}, until: stall.end}
+    - {never: {who: all, as: suspect}}
   eventually:
     - {within: 25s, of: stall.end, views: truth}
   finally:

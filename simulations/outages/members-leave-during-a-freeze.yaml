@@ -18,5 +18,7 @@ timeline:
 expect:
   always:
     - {never: {who: n6..n10, as: live, by: n1..n4}, from: 50s}
+  eventually:
+    - {within: 40s, of: 100s, seen: {who: n6..n10, as: unknown, by: n1..n4}}
   finally:
     - {after: 55s, views: truth}

@@ -14,6 +14,8 @@ timeline:
   - {id: split, at: 8s, partition: [n1..n2, n3], for: 8s}
   - {id: stopped, at: 26s, pause: n1, for: 6s}
 expect:
+  always:
+    - {quorum: {who: n1..n2, as: majority}, from: 7s, until: stopped.start}
   eventually:
     - {within: 7s, quorum: {who: all, as: majority}}
     - {within: 5s, of: split.start, quorum: {who: n3, as: minority}}

@@ -17,6 +17,6 @@ expect:
   always:
     - {never: {who: "group:east", as: dead}}
   eventually:
-    - {within: 15s, of: loss.start, views: truth}
+    - {within: 11s, of: loss.start, views: truth}
   finally:
     - {after: 15s, views: truth}

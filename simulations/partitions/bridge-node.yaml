@@ -11,7 +11,7 @@ timeline:
   - {id: bridge, at: 10s, partition: [n1..n4, n4..n7], for: 45s}
 expect:
   always:
-    - {never: {who: n4, as: dead}}
+    - {never: {who: all, as: dead}}
   eventually:
     - {within: 25s, of: bridge.end, views: truth}
   finally:

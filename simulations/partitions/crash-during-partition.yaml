@@ -12,7 +12,7 @@ timeline:
   - {at: 30s, crash: n3}
 expect:
   always:
-    - {never: {who: n3, as: alive}, from: split.end}
+    - {never: {who: n3, as: live}, from: split.end}
   eventually:
     - {within: 20s, of: split.end, views: truth}
   finally:

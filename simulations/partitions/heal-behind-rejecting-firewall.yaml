@@ -14,6 +14,6 @@ timeline:
   - {at: 60s, reject: {a: n80, b: "not:n80"}, for: 3s}
 expect:
   always:
-    - {from: split.end, never: {who: n1..n110, as: dead, by: n1..n110}}
+    - {never: {who: n1..n110, as: dead, by: n1..n110}}
   finally:
     - {after: 4s, views: truth}

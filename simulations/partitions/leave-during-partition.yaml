@@ -12,10 +12,11 @@ timeline:
   - {at: 35s, leave: n3}
 expect:
   always:
-    - {never: {who: n3, as: alive}, from: split.end}
+    - {never: {who: n3, as: live}, from: split.end}
     - {never: {who: n3, as: dead, by: n1..n4}, from: 35s}
   eventually:
     - {within: 20s, of: split.end, views: truth}
     - {within: 20s, of: split.end, seen: {who: n3, as: left, by: n1..n4}}
+    - {within: 50s, of: split.start, seen: {who: n3, as: dead, by: n5..n8}}
   finally:
     - {after: 20s, views: truth}

@@ -1,15 +1,18 @@
 version: 1
 name: partition-minority
 about: >
-  A random minority of eleven nodes is cut off for a minute. Neither side declares one of its own members
-  dead. After the partition heals, all views are complete.
+  Four of eleven nodes, including the contact point, are cut off for a minute. Neither side declares one of its
+  own members dead, and all views are complete again once the partition heals.
 cost: quick
 duration: 130s
 nodes:
   count: 11
 timeline:
-  - {id: split, at: 10s, partition: [minority, rest], for: 60s}
+  - {id: split, at: 10s, partition: [n1..n4, rest], for: 60s}
 expect:
+  always:
+    - {never: {who: n1..n4, as: dead, by: n1..n4}}
+    - {never: {who: n5..n11, as: dead, by: n5..n11}}
   eventually:
     - {within: 45s, of: split.start, views: components}
     - {within: 15s, of: split.end, views: truth}

@@ -15,5 +15,6 @@ timeline:
 expect:
   eventually:
     - {within: 10s, of: back.end, seen: {who: n4, as: alive, by: not:n4}}
+    - {within: 10s, of: back.end, views: truth}
   finally:
     - {after: 20s, views: truth}

@@ -14,6 +14,7 @@ timeline:
 expect:
   always:
     - {never: {who: not:n4, as: alive, by: n4}, from: back.start + 1s, until: rejects.end}
+    - {never: {who: n4, as: alive}, from: back.start + 1s, until: rejects.end}
   eventually:
     - {within: 20s, of: rejects.end, views: truth}
   finally:

@@ -10,10 +10,10 @@ nodes:
   contacts: [n1, n5]
 timeline:
   - {id: split, at: 10s, partition: [n1..n4, n5..n8], for: 50s}
-  - {at: 30s, restart: {nodes: n3, down: 5s}}
+  - {id: back, at: 30s, restart: {nodes: n3, down: 5s}}
 expect:
   always:
-    - {never: {who: n3, as: dead}, from: split.end + 5s}
+    - {never: {who: n3, as: dead}, from: back.end}
   eventually:
     - {within: 20s, of: split.end, views: truth}
   finally:

@@ -7,10 +7,13 @@ cost: quick
 duration: 320s
 nodes: {count: 5}
 timeline:
-  - {at: 20s, isolate: all, for: 60s}
+  - {id: first, at: 20s, isolate: all, for: 60s}
   - {id: second, at: 200s, isolate: all, for: 60s}
 expect:
   eventually:
-    - {within: 30s, of: second.end, views: truth}
+    - {within: 60s, of: first.start, views: components}
+    - {within: 5s, of: first.end, views: truth}
+    - {within: 60s, of: second.start, views: components}
+    - {within: 5s, of: second.end, views: truth}
   finally:
     - {after: 30s, views: truth}

@@ -13,7 +13,9 @@ timeline:
 expect:
   always:
     - {quorum: {who: n1..n3, as: majority}, from: 10s}
-    - {quorum: {who: n4..n5, as: minority}, from: split.start + 4600ms, until: split.end}
+    - {quorum: {who: n4..n5, as: minority}, from: split.start + 4500ms, until: split.end}
     - {quorum: {who: all, as: majority}, from: split.end + 3s}
+  eventually:
+    - {within: 50s, of: split.start, views: components}
   finally:
     - {after: 5s, views: truth}

@@ -2,7 +2,7 @@ version: 1
 name: certificates-renewed-in-time
 about: >
   All certificates expire after a minute. They are renewed a little earlier, on one node after the other and
-  without a restart. No member is suspected, and a node that restarts after that minute can join.
+  without a restart. No running member is suspected, and a node that restarts after that minute can join.
 cost: quick
 duration: 110s
 nodes:
@@ -17,6 +17,7 @@ expect:
   always:
     - {never: {who: all, as: suspect}, until: 74s}
     - {never: {who: all, as: dead}, until: 74s}
+    - {never: {who: not:n4, as: suspect}}
   eventually:
     - {within: 6s, views: truth}
     - {within: 5s, of: back.end, views: truth}

@@ -2,7 +2,7 @@ version: 1
 name: one-by-one-in-any-order
 about: >
   The nodes get the files of another CA in any order, minutes apart. They use their old certificates until the
-  last node has the new files, and no member is declared dead. One node restarts meanwhile. If it already has
+  last node has the new files, and no running member is declared dead. One node restarts meanwhile. If it already has
   new files, the others cannot trust it before they have theirs. So it keeps trying, as it would under a
   supervisor.
 cost: quick
@@ -23,6 +23,7 @@ expect:
   always:
     - {never: {who: all, as: suspect}, until: 199s}
     - {never: {who: [n1..n2, n4..n5], as: dead}}
+    - {never: {who: n3, as: dead}, until: back.start}
   eventually:
     - {within: 6s, views: truth}
   finally:

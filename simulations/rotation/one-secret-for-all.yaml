@@ -2,7 +2,8 @@ version: 1
 name: one-secret-for-all
 about: >
   All nodes read their files from one place. These files are replaced by those of another CA. The nodes read
-  them within a minute, in any order. The old certificates expire soon after that. No member is suspected.
+  them within a minute, in any order. The old certificates expire soon after that. No running member is
+  suspected, and a node that restarts afterwards can join.
 cost: quick
 duration: 300s
 nodes:
@@ -19,6 +20,7 @@ expect:
   always:
     - {never: {who: all, as: suspect}, until: 239s}
     - {never: {who: all, as: dead}, until: 239s}
+    - {never: {who: not:n4, as: suspect}}
   eventually:
     - {within: 6s, views: truth}
     - {within: 5s, of: back.end, views: truth}

@@ -18,9 +18,10 @@ expect:
   always:
     - {never: {who: n1..n3, as: dead, by: n1..n3}}
     - {never: {who: n4..n5, as: dead, by: n4..n5}}
+    - {never: {who: n4..n5, as: alive, by: n1..n3}, from: 50s, until: mend.start}
   eventually:
     - {within: 6s, views: truth}
-    - {within: 60s, of: mend.end, views: truth}
+    - {within: 10s, of: mend.end, views: truth}
   finally:
     - {after: 60s, running: all}
     - {after: 60s, views: truth}

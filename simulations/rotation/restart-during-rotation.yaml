@@ -17,10 +17,11 @@ timeline:
 expect:
   always:
     - {never: {who: [n1, n3..n5], as: dead, by: [n1, n3..n5]}}
+    - {never: {who: n2, as: alive}, from: back.end, until: last.start}
   eventually:
     - {within: 6s, views: truth}
     - {within: 5s, of: back.end, refused: {who: n2, code: CertificateOutdated}}
-    - {within: 45s, of: last.end, views: truth}
+    - {within: 15s, of: last.end, views: truth}
   finally:
     - {after: 45s, running: all}
     - {after: 45s, views: truth}

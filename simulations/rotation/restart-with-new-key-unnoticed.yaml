@@ -14,5 +14,6 @@ timeline:
 expect:
   eventually:
     - {within: 20s, of: cut.end, views: truth}
+    - {within: 20s, of: cut.end, seen: {who: n4, as: dead, by: n3}}
   finally:
     - {after: 20s, views: truth}

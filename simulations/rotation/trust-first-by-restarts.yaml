@@ -16,9 +16,18 @@ timeline:
   - {after: first.end + 50s, certificate: {nodes: all, certificate: {authority: new, trusts: [ca]}}}
   - {id: second, after: first.end + 60s, rolling_restart: {nodes: all, down: 20s, gap: 10s}}
 expect:
+  always:
+    - {no_false_positives: all}
   eventually:
-    - {within: 45s, of: first.end, views: truth}
-    - {within: 45s, of: second.end, views: truth}
+    # After each restart, the views must be complete before the next node goes down.
+    - {within: 9s, of: first.start + 20s, views: truth}
+    - {within: 9s, of: first.start + 50s, views: truth}
+    - {within: 9s, of: first.start + 80s, views: truth}
+    - {within: 9s, of: first.start + 110s, views: truth}
+    - {within: 9s, of: second.start + 20s, views: truth}
+    - {within: 9s, of: second.start + 50s, views: truth}
+    - {within: 9s, of: second.start + 80s, views: truth}
+    - {within: 9s, of: second.start + 110s, views: truth}
   finally:
     - {after: 50s, running: all}
     - {after: 50s, views: truth}

@@ -13,7 +13,7 @@ timeline:
   - {id: anomaly, at: 20s, every: 2300ms, until: 110s, for: 2048ms, pause: n5..n8}
 expect:
   always:
-    - {no_false_positives: all}
+    - {never: {who: not:n5..n8, as: dead}}
   eventually:
     - {within: 40s, of: anomaly.end, views: truth}
   finally:

@@ -1,9 +1,8 @@
 version: 1
 name: pause-while-suspected
 about: >
-  A node is cut off, and suspects all others. Then it pauses for longer than a suspicion lasts. When it
-  continues, it pings the suspects again, because it could not receive their acks. It declares no member
-  dead.
+  A node is cut off and starts suspecting its peers, then pauses for longer than a suspicion lasts. On resuming,
+  it pings its suspects again instead of declaring them dead, since it could not have received their acks.
 cost: quick
 duration: 130s
 nodes:
