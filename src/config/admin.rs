@@ -3,16 +3,13 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use serde::Deserialize;
-
 use phalanx_node::JoinTokenSource;
-use phalanx_trust::{TlsConfig, not_null};
+use phalanx_trust::TlsConfig;
 
 /// The management port.
 ///
 /// Build it with `..AdminConfig::default()`, because later versions add fields.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdminConfig {
     /// The host name or IP address on which it listens, without brackets.
     pub address: String,
@@ -22,14 +19,12 @@ pub struct AdminConfig {
     /// rest.
     pub metrics: Option<MetricsPort>,
     /// The token that requests must have, if there is one.
-    #[serde(deserialize_with = "not_null")]
     pub token: Option<JoinTokenSource>,
     /// A prefix such as `/phalanx` that is allowed before all paths.
     pub base_path: Option<String>,
     /// True if metrics need no token.
     pub metrics_public: bool,
     /// TLS 1.3 for every connection, or `None` for plain HTTP.
-    #[serde(deserialize_with = "not_null")]
     pub tls: Option<AdminTlsConfig>,
 }
 
@@ -76,8 +71,7 @@ impl Default for AdminConfig {
 }
 
 /// A separate port that serves only metrics.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetricsPort {
     /// The host name or IP address on which it listens, without brackets.
     pub address: String,
@@ -86,20 +80,17 @@ pub struct MetricsPort {
 }
 
 /// The certificate of the management port. No file has been opened yet.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdminTlsConfig {
     /// The paths of the certificate and its key.
     pub trust: TlsConfig,
     /// The clients that can read metrics with a certificate instead of the token. Without this, no
     /// client is asked for a certificate.
-    #[serde(default, deserialize_with = "not_null")]
     pub clients: Option<ClientCertConfig>,
 }
 
 /// The certificates of clients of the management port. No file has been opened yet.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientCertConfig {
     /// The PEM file with their CAs.
     pub authorities: PathBuf,

@@ -68,7 +68,7 @@ pub use load::secret::Secret;
 pub use store::ca_key_scan::{ExposedCaKey, find_exposed_ca_keys};
 pub use store::candidate_chain::CandidateChain;
 pub use store::options::{
-    ClientAuth, InlinePem, KeyPermissionPolicy, KeyStore, Passphrase, TlsConfig, TlsPem, not_null,
+    ClientAuth, InlinePem, KeyPermissionPolicy, KeyStore, Passphrase, TlsConfig, TlsPem,
 };
 pub use store::system_roots::SystemRoots;
 pub use store::warning::TlsWarning;

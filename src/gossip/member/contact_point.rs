@@ -4,8 +4,6 @@ use std::fmt;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 
-use serde::{Deserialize, Deserializer, de};
-
 /// An address at which a node asks to join. It has a host name or an IP address, and a TCP port.
 /// The name is resolved again at every attempt.
 ///
@@ -174,15 +172,6 @@ impl FromStr for ContactPoint {
                 port: port.to_owned(),
             }),
         }
-    }
-}
-
-impl<'de> Deserialize<'de> for ContactPoint {
-    /// Reads the text form.
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer)?
-            .parse()
-            .map_err(de::Error::custom)
     }
 }
 

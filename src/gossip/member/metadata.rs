@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use serde::{Serialize, Serializer};
 
 /// The most entries.
 pub const METADATA_ENTRIES_MAX: usize = 256;
@@ -151,17 +151,6 @@ impl Serialize for Metadata {
             str::from_utf8(bytes).map_or(SerializedValue::Bytes(bytes), SerializedValue::Text)
         };
         serializer.collect_map(self.iter().map(|(key, bytes)| (key, value(bytes))))
-    }
-}
-
-impl<'de> Deserialize<'de> for Metadata {
-    /// Reads a map of strings, with the limits of [`Metadata::insert`].
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let mut metadata = Self::default();
-        for (key, value) in BTreeMap::<String, String>::deserialize(deserializer)? {
-            metadata.insert(&key, value).map_err(de::Error::custom)?;
-        }
-        Ok(metadata)
     }
 }
 

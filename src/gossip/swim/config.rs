@@ -3,8 +3,6 @@
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use serde::Deserialize;
-
 use super::state::suspicion::CONFIRMATIONS_MAX;
 use crate::member::MEMBER_ID_LEN_MAX;
 use crate::wire::datagram;
@@ -17,8 +15,7 @@ pub const DATAGRAM_LEN_MIN: usize = 576;
 /// The tuning parameters of failure detection and gossip. [`SwimConfig::lan`] has Zeebe's defaults.
 ///
 /// Build it with `..SwimConfig::lan()`, because later versions add fields.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(default = "SwimConfig::lan", deny_unknown_fields)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SwimConfig {
     /// The highest local health score. The times of probes are multiplied by at most this number
     /// plus one. 0 turns local health off.
@@ -40,22 +37,18 @@ pub struct SwimConfig {
     /// In a mass failure, suspicions wait for each other. The limit is then this timeout, or 5/4 of
     /// the shortest suspicion if that is more. With the default settings, it is more from about 470
     /// members on.
-    #[serde(with = "humantime_serde")]
     pub failure_timeout: Duration,
     /// The number of random members to which a gossip tick sends updates.
     pub gossip_fanout: NonZeroUsize,
     /// The time between gossip ticks while updates wait to be sent.
-    #[serde(with = "humantime_serde")]
     pub gossip_interval: Duration,
     /// Send a suspect one additional datagram with the accusation at once.
     pub notify_suspect: bool,
     /// The time between probes, before it is multiplied by the local health score plus one.
-    #[serde(with = "humantime_serde")]
     pub probe_interval: Duration,
     /// The time without an ack after which a probe sends ping-reqs and a fallback probe over TCP,
     /// before it is multiplied by the local health score plus one. The probe has not failed at this
     /// time. Acks count until the interval ends, so longer round trips work.
-    #[serde(with = "humantime_serde")]
     pub probe_timeout: Duration,
     /// The number of independent confirmations that shorten a suspicion to its shortest duration.
     /// In a cluster of n members, at most n − 3 count. It is at most [`CONFIRMATIONS_MAX`]. With 0,
@@ -63,17 +56,14 @@ pub struct SwimConfig {
     pub suspicion_confirmations: u32,
     /// The shortest duration of a suspicion. In a cluster of more than ten members, it is 3 · log10
     /// n · `probe_interval` if that is longer, but never more than `failure_timeout`.
-    #[serde(with = "humantime_serde")]
     pub suspicion_floor: Duration,
     /// The number of members that ping the target before an accusation. One is this node, the
     /// others are relays.
     pub suspect_probes: NonZeroUsize,
     /// The time between syncs with a random member.
-    #[serde(with = "humantime_serde")]
     pub sync_interval: Duration,
     /// The time for which the tombstone of a member stays, so that an old record does not bring the
     /// member back.
-    #[serde(with = "humantime_serde")]
     pub tombstone_ttl: Duration,
 }
 

@@ -3,7 +3,6 @@
 //! message arrived.
 
 use bytes::Bytes;
-use serde::Deserialize;
 
 use crate::wire::PayloadEncoding;
 #[cfg(feature = "compression")]
@@ -13,8 +12,7 @@ use crate::wire::{COMPRESSION_GZIP, COMPRESSION_SNAPPY};
 pub const COMPRESSED_LEN_MIN: usize = 1024;
 
 /// The compression of messages.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "snake_case")]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Compression {
     /// No compression.

@@ -3,8 +3,6 @@
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::time::Duration;
 
-use serde::Deserialize;
-
 use super::handler_queue::HandlerLimits;
 use phalanx_messages::{Compression, SessionOptions};
 
@@ -36,8 +34,7 @@ pub const MESSAGE_LEN_MAX: u64 = 512 << 20;
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MessagingConfig {
     /// The longest request or reply, in bytes before compression: 1 to [`MESSAGE_LEN_MAX`]. Streams
     /// have no such limit.
@@ -56,18 +53,14 @@ pub struct MessagingConfig {
     /// compressed.
     pub compression: Compression,
     /// The time without data after which a connection is tested. Not zero.
-    #[serde(with = "humantime_serde")]
     pub heartbeat_interval: Duration,
     /// The time without data after which a connection counts as lost. Longer than the interval.
     /// Halfway between the two, new requests and streams change to another connection.
-    #[serde(with = "humantime_serde")]
     pub heartbeat_timeout: Duration,
     /// The timeout of requests, messages and the opening of streams, if the call sets none. Not
     /// zero.
-    #[serde(with = "humantime_serde")]
     pub request_timeout: Duration,
     /// The time after which an unused connection is closed. Not zero.
-    #[serde(with = "humantime_serde")]
     pub idle_timeout: Duration,
     /// The maximum number of messages that one subject handles at the same time. The others wait.
     pub handlers_max: NonZeroUsize,

@@ -7,7 +7,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::Deserialize;
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -41,8 +40,7 @@ const WEAK_WORDS: [&str; 12] = [
 ];
 
 /// The source of the join token.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(from = "TokenSourceRepr")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum JoinTokenSource {
     /// The token is the first line of this file. A second line has another token, which is accepted
@@ -175,28 +173,6 @@ fn weakness(token: &[u8]) -> Option<&'static str> {
         Some("it has fewer than 8 different characters")
     } else {
         None
-    }
-}
-
-/// The serialized form of [`JoinTokenSource`]. It is untagged, because the error of a tagged enum would
-/// repeat a secret that is given in its place.
-#[derive(Deserialize)]
-#[serde(
-    untagged,
-    deny_unknown_fields,
-    expecting = "expected a table with either `file` or `inline`"
-)]
-enum TokenSourceRepr {
-    File { file: PathBuf },
-    Inline { inline: Secret },
-}
-
-impl From<TokenSourceRepr> for JoinTokenSource {
-    fn from(table: TokenSourceRepr) -> Self {
-        match table {
-            TokenSourceRepr::File { file } => Self::File(file),
-            TokenSourceRepr::Inline { inline } => Self::Inline(inline),
-        }
     }
 }
 

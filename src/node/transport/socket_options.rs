@@ -3,14 +3,12 @@
 use std::io;
 use std::net::SocketAddr;
 
-use serde::Deserialize;
 use socket2::Socket;
 
 /// The options of every socket.
 ///
 /// Build it with `..SocketOptions::default()`, because later versions add fields.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SocketOptions {
     /// `SO_SNDBUF` in bytes, or `None` for the default of the system. Linux doubles the value, and
     /// limits it to `net.core.wmem_max`.

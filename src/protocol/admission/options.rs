@@ -3,8 +3,6 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use serde::Deserialize;
-
 use crate::crypto::{GossipKeyPair, JoinToken};
 use phalanx_gossip::member::{Generation, MemberId};
 use phalanx_gossip::wire::hello::SignedIdentity;
@@ -31,8 +29,7 @@ pub struct AdmissionOptions {
 }
 
 /// Whether a contact point connects back to a joining node to check its advertised address.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "snake_case")]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DialBackPolicy {
     /// Dial the advertised address, whichever host it names, and refuse a node that doesn't answer

@@ -2,18 +2,9 @@
 
 use std::fmt;
 
-use serde::{Deserialize, Deserializer, de};
 use zeroize::Zeroizing;
 
 /// A passphrase, or a private key as text. Its printed form is `******`.
-///
-/// It implements `Deserialize`, but not `Serialize`:
-///
-/// ```compile_fail,E0277
-/// # use phalanx_trust::Secret;
-/// fn publish(_: impl serde::Serialize) {}
-/// publish(Secret::from("text"));
-/// ```
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secret(Zeroizing<String>);
 
@@ -34,15 +25,6 @@ impl From<String> for Secret {
 impl From<&str> for Secret {
     fn from(text: &str) -> Self {
         Self::from(text.to_owned())
-    }
-}
-
-impl<'de> Deserialize<'de> for Secret {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        // The original error would repeat the value.
-        let text = String::deserialize(deserializer);
-        text.map(Self::from)
-            .map_err(|_| de::Error::custom("a secret must be a string"))
     }
 }
 

@@ -2,8 +2,6 @@
 
 use std::path::{Path, PathBuf};
 
-use serde::{Deserialize, Deserializer};
-
 use super::system_roots::SystemRoots;
 use super::warning::TlsWarning;
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
@@ -30,8 +28,7 @@ use crate::x509::certificate;
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsConfig {
     /// A PEM file with the node's own certificate, followed by its chain. All of them are trusted
     /// certificates. Relative paths begin at the working directory.
@@ -47,12 +44,10 @@ pub struct TlsConfig {
     /// The policy if others can read the file of the private key.
     pub key_permissions: KeyPermissionPolicy,
     /// A PEM file with further trusted certificates, or `None`.
-    #[serde(deserialize_with = "not_null")]
     pub trusted_certificates: Option<PathBuf>,
     /// A file with certificates that are refused, or `None`. All certificates that they have issued
     /// are refused too. Its entries are hashes of public keys, as `phalanx certs revoke` prints
     /// them.
-    #[serde(deserialize_with = "not_null")]
     pub revoked_certificates: Option<PathBuf>,
     /// The setting for the CAs of the system.
     pub system_roots: SystemRoots,
@@ -67,24 +62,10 @@ pub struct TlsConfig {
     pub require_post_quantum: bool,
 }
 
-/// Reads a setting that may be absent, but not null. A template renders a missing value as null,
-/// and that must not switch a protection off.
-///
-/// # Errors
-///
-/// Those of `T`.
-#[doc(hidden)]
-pub fn not_null<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
-    deserializer: D,
-) -> Result<Option<T>, D::Error> {
-    T::deserialize(deserializer).map(Some)
-}
-
 /// Certificate chain and private key as texts for variables. Each is PEM, or PEM in base64.
 ///
 /// Build it with `..InlinePem::default()`, because later versions add fields.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InlinePem {
     /// See [`TlsConfig::certificate_chain`].
     pub certificate_chain: Option<String>,
@@ -95,8 +76,7 @@ pub struct InlinePem {
 /// A PKCS#12 file with exactly one private key. All its certificates are trusted certificates.
 ///
 /// Build it with `..KeyStore::default()`, because later versions add fields.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyStore {
     /// The path of the file.
     pub file: PathBuf,
@@ -105,8 +85,7 @@ pub struct KeyStore {
 }
 
 /// The password of a private key.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(from = "PassphraseRepr")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Passphrase {
     /// The password is the first line of this file.
@@ -117,8 +96,7 @@ pub enum Passphrase {
 
 /// The policy if others than the owner can change the file of a private key, or others than the
 /// owner and group can read it. This has no effect on systems without such permissions.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
-#[serde(rename_all = "snake_case")]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum KeyPermissionPolicy {
     /// Ignore it.
@@ -133,8 +111,7 @@ pub enum KeyPermissionPolicy {
 /// The policy for client certificates (mutual TLS) in the TLS handshake. The signed identity
 /// authenticates a client in any case. With mutual TLS, unauthenticated peers are refused one step
 /// earlier.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
-#[serde(rename_all = "snake_case")]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ClientAuth {
     /// A listener does not ask for a certificate.
@@ -299,26 +276,4 @@ fn is_pipe(file: &Path) -> bool {
 #[cfg(not(unix))]
 const fn is_pipe(_: &Path) -> bool {
     false
-}
-
-/// The serialized form of [`Passphrase`]. It is untagged, because the error of a tagged enum would
-/// repeat a secret that is given in its place.
-#[derive(Deserialize)]
-#[serde(
-    untagged,
-    deny_unknown_fields,
-    expecting = "expected a table with either `file` or `literal`"
-)]
-enum PassphraseRepr {
-    File { file: PathBuf },
-    Literal { literal: Secret },
-}
-
-impl From<PassphraseRepr> for Passphrase {
-    fn from(table: PassphraseRepr) -> Self {
-        match table {
-            PassphraseRepr::File { file } => Self::File(file),
-            PassphraseRepr::Literal { literal } => Self::Literal(literal),
-        }
-    }
 }

@@ -6,8 +6,6 @@
 
 use std::path::PathBuf;
 
-use serde::Deserialize;
-
 use super::warning::TlsWarning;
 use crate::load::error::{CertLoadError, CertLoadErrorKind, CertSource};
 use crate::load::input::LoadedPem;
@@ -17,8 +15,7 @@ use crate::x509::certificate::ParsedCertificate;
 use crate::x509::signature;
 
 /// The setting for the CAs of the system.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "snake_case")]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SystemRoots {
     /// The node trusts them only if its files have no self-signed certificate, and either a CA of

@@ -16,7 +16,6 @@ use std::fmt;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use regex_lite::{Regex, RegexBuilder};
-use serde::Deserialize;
 use thiserror::Error;
 
 use super::error::VerifyError;
@@ -25,8 +24,7 @@ use crate::x509::names::{CertNames, server_name};
 /// The identity rules, in the form of the settings. See [`IdentityRuleKind::check`].
 ///
 /// Build it with `..PeerIdentityConfig::default()`, because later versions add fields.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerIdentityConfig {
     /// Regular expressions. One must match the whole common name of the subject, and there must be
     /// exactly one common name.
@@ -56,8 +54,7 @@ impl PeerIdentityConfig {
 }
 
 /// The rule for the host name at which a peer is reached.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
-#[serde(rename_all = "snake_case")]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum HostnameVerification {
     /// A certificate needs no host name. Certificates of a cluster's own CA often have none.
