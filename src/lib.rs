@@ -222,7 +222,7 @@ pub mod options {
     pub use phalanx_node::transport::tcp::SocketOptions;
     #[doc(inline)]
     pub use phalanx_node::{
-        DEFAULT_CLUSTER, DEFAULT_PORT, EVENTS_MAX, JoinTokenSource, MESSAGE_LEN_MAX, NodeSecurity,
+        DEFAULT_CLUSTER, DEFAULT_PORT, EVENTS_MAX, JoinTokenSource, MESSAGE_LEN_MAX, TlsSource,
     };
     #[doc(inline)]
     pub use phalanx_protocol::membership::{CertExpiryPolicy, DialBackPolicy};

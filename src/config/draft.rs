@@ -21,7 +21,7 @@ impl ConfigDraft {
     pub(super) fn new(role: Role) -> Self {
         let any_id = MemberId::new("0").expect("a digit is a member id");
         let node = NodeConfig {
-            id: None,
+            member_id: None,
             role,
             ..NodeConfig::new(any_id)
         };

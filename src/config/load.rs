@@ -36,7 +36,7 @@ impl LoadedConfig {
     /// be meant for another one.
     #[must_use]
     pub fn missing_files(&self) -> Vec<Diagnostic> {
-        let has_tls = self.node.security.is_some();
+        let has_tls = self.node.tls.is_some();
         let missing = |setting: &Setting| {
             let key = setting.key;
             let is_effective = has_tls || !key.needs_tls();
@@ -67,7 +67,7 @@ impl LoadedConfig {
 ///
 /// let environment = [("ZEEBE_BROKER_CLUSTER_NODEID".to_owned(), "2".to_owned())];
 /// let loaded = phalanx_config::load(Role::Broker, None, environment.into_iter())?;
-/// assert_eq!(loaded.node.id.unwrap().as_str(), "2");
+/// assert_eq!(loaded.node.member_id.unwrap().as_str(), "2");
 /// assert_eq!(loaded.node.bind_port, 26_502);
 /// # Ok::<(), phalanx_config::ConfigError>(())
 /// ```

@@ -10,7 +10,7 @@ use crate::load::{LoadedConfig, environment, load_with_flags};
 use crate::settings::ResolvedSettings;
 use crate::source::reader::FlagValue;
 use phalanx_gossip::member::Role;
-use phalanx_node::NodeSecurity;
+use phalanx_node::TlsSource;
 use phalanx_node::{Node, ReloadError, ReloadOutcome};
 use phalanx_trust::Secret;
 
@@ -152,8 +152,8 @@ impl ReloadableConfig {
             let settings = needs_restart.join(", ");
             tracing::warn!(settings, "these new settings need a restart");
         }
-        let reloaded = match config.security {
-            Some(NodeSecurity::Files(options)) => node.reload_tls_with(*options).await,
+        let reloaded = match config.tls {
+            Some(TlsSource::Files(options)) => node.reload_tls_with(*options).await,
             _ => node.reload_tls().await,
         };
         let mut trust = match reloaded {
@@ -239,8 +239,8 @@ mod tests {
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
             .collect();
         let loaded = load(Role::Broker, None, last_of_each.into_iter());
-        match loaded.unwrap().node.security {
-            Some(NodeSecurity::Files(options)) => *options,
+        match loaded.unwrap().node.tls {
+            Some(TlsSource::Files(options)) => *options,
             other => panic!("{other:?}"),
         }
     }
@@ -269,7 +269,7 @@ mod tests {
                 "privateKeyPasswordFile" => "/other",
                 "requirePostQuantum" | "systemRoots" => "true",
                 "handshakeTimeout" | "reloadInterval" => "20s",
-                "trustAgeMax" | "trustOverlap" => "2h",
+                "trustOverlap" => "2h",
                 _ => "other",
             };
             let after = options(&[(&key.variable, value)]);

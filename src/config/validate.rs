@@ -7,10 +7,10 @@ use crate::admin::{AdminConfig, AdminTlsConfig};
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::source::origin::SettingSource;
 use crate::value::contact_point::ContactScheme;
-use crate::value::kind::{is_loopback, is_wildcard};
+use crate::value::kind::is_wildcard;
 use phalanx_gossip::member::{MemberId, Role};
 use phalanx_node::transport::Transport;
-use phalanx_node::{JoinTokenSource, NodeConfig, NodeSecurity};
+use phalanx_node::{JoinTokenSource, NodeConfig, TlsSource};
 use phalanx_protocol::crypto::JoinToken;
 use phalanx_protocol::membership::VOTERS_MAX;
 use phalanx_trust::{Secret, TlsConfig};
@@ -87,7 +87,7 @@ pub(super) fn build_config(
     let switch = validator.setting(".security.enabled");
     validator.exclusive_settings();
     if section == Role::Broker {
-        node.id = validator.broker_id();
+        node.member_id = validator.broker_id();
         if validator.setting(".zone").is_set() && validator.setting(".voters").texts().is_empty() {
             // Each zone numbers its own brokers, so the size does not determine their ids.
             node.voters.clear();
@@ -101,7 +101,6 @@ pub(super) fn build_config(
     validator.metadata(&mut node);
     validator.intervals(&mut node);
     validator.security(&node);
-    validator.unintended_plaintext(&node);
     validator.quic_port(&node);
     node.cluster_size = node.cluster_size.max(node.ready_members);
     node.explicit_plaintext = !switch.bool() && !switch.source.is_default();
@@ -110,7 +109,7 @@ pub(super) fn build_config(
     admin_tls.trust.revoked_certificates = revoked_certificates;
     if switch.bool() {
         let contacts = node.contact_points.iter();
-        node.security = Some(NodeSecurity::Files(Box::new(TlsConfig {
+        node.tls = Some(TlsSource::Files(Box::new(TlsConfig {
             contact_hosts: contacts.map(|contact| contact.host.clone()).collect(),
             ..trust
         })));
@@ -375,20 +374,6 @@ impl<'a> ConfigValidator<'a> {
                     self.error(switch, text, "set it to a PEM file, or switch TLS off");
                 }
             }
-        }
-    }
-
-    /// Warns if other machines can reach the node in plaintext, and nobody has decided that. There
-    /// are more wrong ways to ask for TLS than any list can have, so this checks the result.
-    fn unintended_plaintext(&mut self, node: &NodeConfig) {
-        let switch = self.setting(".security.enabled");
-        if switch.source.is_default() && !is_loopback(&node.bind_host) {
-            let text = format!(
-                "is not set, so the node listens on {} without TLS, and anybody who reaches it can join",
-                node.bind_host
-            );
-            let remedy = "set it to true, or to false if you do not want TLS";
-            self.warning(switch, text, remedy);
         }
     }
 

@@ -111,6 +111,9 @@ fn show(input: &ConfigInputArgs) -> ExitStatus {
         Err(error) => return report_error(&error),
     };
     report_warnings(&loaded.warnings);
+    if let Some(warning) = loaded.node.plaintext_warning() {
+        eprintln!("warning: {warning}");
+    }
     let entries: Vec<SettingEntry> = loaded.settings.entries().collect();
     match input.format {
         OutputFormat::Human => print(&show_table(&entries)),
@@ -161,7 +164,10 @@ fn findings(
 ) -> (Vec<String>, Vec<String>) {
     let log = WarningCollector::install();
     let mut errors = Vec::new();
-    if !settings_only {
+    let mut plaintext = None;
+    if settings_only {
+        plaintext = loaded.node.plaintext_warning();
+    } else {
         loaded.warnings.extend(unresolved_advertised_host(&loaded));
         errors = block_on(start_errors(role, &loaded));
     }
@@ -172,6 +178,7 @@ fn findings(
     let warnings = [
         lines(&loaded.warnings),
         lines(&missing),
+        Vec::from_iter(plaintext),
         log.lines().clone(),
     ]
     .concat();

@@ -209,15 +209,15 @@ async fn start(
     let started = Node::start_with_events(config.clone()).await;
     let (node, events) =
         started.map_err(|error| start_failure::from_start_error(&error, role, settings))?;
-    let tcp = match &config.security {
+    let tcp = match &config.tls {
         Some(_) => "TLS 1.3 on every connection",
         None => "plaintext, because TLS is off",
     };
-    let gossip = gossip_protection(config.udp, config.security.is_some());
+    let gossip = gossip_protection(config.udp, config.tls.is_some());
     tracing::info!(
         version = %env!("CARGO_PKG_VERSION"),
         member = %node.local().record().id,
-        cluster = %config.cluster,
+        cluster = %config.cluster_name,
         "{role} started"
     );
     tracing::info!("TCP: {tcp}");

@@ -136,8 +136,8 @@ mod tests {
         let directory = ("DIRECTORY", directory.path().to_str().unwrap());
         let variables = [directory, (SWITCH, "false")];
         let loaded = load_with(Some(&at("main.yaml")), &variables).unwrap();
-        assert_eq!(loaded.node.id.unwrap().as_str(), "2");
-        assert_eq!(loaded.node.cluster, "orders");
+        assert_eq!(loaded.node.member_id.unwrap().as_str(), "2");
+        assert_eq!(loaded.node.cluster_name, "orders");
         assert_eq!(loaded.settings.cluster_size(), Some(5));
         let warnings: Vec<String> = loaded
             .warnings

@@ -35,7 +35,6 @@ fn names() -> Vec<(Role, &'static SettingKey, &'static str)> {
         ".dialBack",
         ".filePermissions",
         ".onCertificateExpiry",
-        ".trustAgeMax",
         ".trustOverlap",
         ".handshakeTimeout",
         ".reloadInterval",
@@ -206,7 +205,7 @@ fn empty_env_var_cannot_remove_join_token() {
 
 #[test]
 fn empty_placeholder_cannot_reset_security_duration() {
-    for end in ["security.trustAgeMax", "security.trustOverlap"] {
+    for end in ["security.trustOverlap"] {
         let yaml = format!("zeebe.broker.network.{end}: ${{X:}}");
         let error = load_values(Role::Broker, &yaml, &[]).unwrap_err();
         assert!(error.contains("has no value"), "{end}: {error}");

@@ -239,7 +239,7 @@ fn configured_zone_becomes_member_id_prefix() {
         let variables = [(name, value), ("CAMUNDA_CLUSTER_NODEID", "2")];
         let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let loaded = load(Role::Broker, None, variables.into_iter()).unwrap();
-        assert_eq!(loaded.node.id.unwrap().as_str(), "east_2");
+        assert_eq!(loaded.node.member_id.unwrap().as_str(), "east_2");
     }
     let long = "x".repeat(64);
     let error = load_values(Role::Broker, "", &[("CAMUNDA_CLUSTER_ZONE", &long)]).unwrap_err();

@@ -261,14 +261,6 @@ fn check_numeric_host(host: &str) -> Result<(), ValueError> {
     Ok(())
 }
 
-/// Returns whether only this machine can reach `host`. Names other than `localhost` may resolve to
-/// any address.
-pub(crate) fn is_loopback(host: &str) -> bool {
-    let address = host.parse::<IpAddr>();
-    host.eq_ignore_ascii_case("localhost")
-        || address.is_ok_and(|address| address.to_canonical().is_loopback())
-}
-
 /// Returns whether `host` is `0.0.0.0` or `::`.
 pub(crate) fn is_wildcard(host: &str) -> bool {
     let bare = host.trim_start_matches('[').trim_end_matches(']');

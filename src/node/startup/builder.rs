@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::api::node::Node;
 #[cfg(doc)]
 use crate::config::DEFAULT_CLUSTER;
-use crate::config::{NodeConfig, NodeSecurity, trimmed_elements};
+use crate::config::{NodeConfig, TlsSource, trimmed_elements};
 use crate::error::{ConfigField, ConfigFieldError, StartError};
 use crate::messenger::MessagingConfig;
 use crate::runtime::traits::NodeRuntime;
@@ -19,7 +19,8 @@ impl Node {
     /// Returns a builder for a node.
     ///
     /// By default, the node listens on all IPv4 addresses without TLS, so anybody who reaches it can
-    /// join. See [`NodeBuilder::tls`].
+    /// join. It logs a warning unless you call [`NodeBuilder::tls`] or
+    /// [`NodeBuilder::explicit_plaintext`].
     ///
     /// # Examples
     ///
@@ -59,13 +60,25 @@ impl Node {
 pub struct NodeBuilder {
     config: NodeConfig,
     error: Option<StartError>,
+    /// Whether a missing id is an error. In a [`NodeConfig`], it asks for a random id instead.
+    requires_member_id: bool,
+}
+
+impl From<NodeConfig> for NodeBuilder {
+    fn from(config: NodeConfig) -> Self {
+        Self {
+            config,
+            error: None,
+            requires_member_id: false,
+        }
+    }
 }
 
 impl NodeBuilder {
     pub(crate) fn new() -> Self {
         Self {
-            config: NodeConfig::without_id(),
-            error: None,
+            requires_member_id: true,
+            ..NodeConfig::without_id().into()
         }
     }
 
@@ -83,7 +96,7 @@ impl NodeBuilder {
     /// ```
     pub fn member_id(mut self, id: impl ToString) -> Self {
         match MemberId::new(&id.to_string()) {
-            Ok(id) => self.config.id = Some(id),
+            Ok(id) => self.config.member_id = Some(id),
             Err(error) => self.record_error(ConfigField::MemberId, error.into()),
         }
         self
@@ -107,7 +120,7 @@ impl NodeBuilder {
     /// # }
     /// ```
     pub fn cluster_name(mut self, name: impl ToString) -> Self {
-        self.config.cluster = name.to_string();
+        self.config.cluster_name = name.to_string();
         self
     }
 
@@ -134,8 +147,15 @@ impl NodeBuilder {
         let addr = addr.to_string();
         match host_and_port(&addr) {
             Some((host, port)) => {
-                host.clone_into(&mut self.config.bind_host);
-                self.config.bind_port = port;
+                let config = &mut self.config;
+                // Loaded settings advertise their bind host, which is being replaced.
+                if config.advertised_port.is_none() {
+                    config
+                        .advertised_host
+                        .take_if(|it| *it == config.bind_host && it != host);
+                }
+                host.clone_into(&mut config.bind_host);
+                config.bind_port = port;
             }
             None => self.record_error(ConfigField::Bind, not_host_and_port(&addr)),
         }
@@ -223,6 +243,7 @@ impl NodeBuilder {
     /// ```
     #[doc(alias = "quorum")]
     pub fn voters(mut self, ids: impl IntoIterator<Item: ToString>) -> Self {
+        self.config.voters.clear();
         for id in ids {
             match MemberId::new(&id.to_string()) {
                 Ok(id) => self.config.voters.push(id),
@@ -278,7 +299,14 @@ impl NodeBuilder {
     /// # }
     /// ```
     pub fn tls(mut self, files: TlsConfig) -> Self {
-        self.config.security = Some(NodeSecurity::Files(Box::new(files)));
+        self.config.tls = Some(TlsSource::Files(Box::new(files)));
+        self
+    }
+
+    /// Declares that running without TLS is intended, which silences the warning about listening
+    /// beyond loopback in plaintext. This never turns TLS off if it has been configured.
+    pub fn explicit_plaintext(mut self, is_intended: bool) -> Self {
+        self.config.explicit_plaintext = is_intended;
         self
     }
 
@@ -286,7 +314,7 @@ impl NodeBuilder {
     /// tests. Programs with PEM texts use [`NodeBuilder::tls`] with [`TlsConfig::inline`].
     #[doc(hidden)]
     pub fn trust(mut self, trust: TlsContext) -> Self {
-        self.config.security = Some(NodeSecurity::Loaded(trust));
+        self.config.tls = Some(TlsSource::Loaded(trust));
         self
     }
 
@@ -362,7 +390,7 @@ impl NodeBuilder {
     /// # }
     /// ```
     pub fn config(mut self) -> Result<NodeConfig, StartError> {
-        if self.config.id.is_none() {
+        if self.requires_member_id && self.config.member_id.is_none() {
             self.record_error(ConfigField::MemberId, ConfigFieldError::Missing);
         }
         match self.error {
@@ -524,7 +552,7 @@ mod tests {
             ),
             (
                 |mut builder| {
-                    builder.config.id = None;
+                    builder.config.member_id = None;
                     builder
                 },
                 ConfigField::MemberId,

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use crate::api::events::EventStream;
 use crate::api::live_view;
 use crate::api::node::Node;
-use crate::config::{NodeConfig, NodeSecurity, membership_options};
+use crate::config::{NodeConfig, TlsSource, membership_options};
 use crate::driver::address::{AddressWatcher, Rule};
 use crate::driver::cert_reload::{CertReloader, DEBOUNCE_DELAY, REQUESTS_MAX};
 use crate::driver::tasks::DialConfig;
@@ -132,8 +132,8 @@ pub(crate) struct BoundSockets {
 pub(crate) async fn prepare(mut config: NodeConfig) -> Result<BoundSockets, StartError> {
     config.validate()?;
     let runtime = config.runtime();
-    if config.id.is_none() {
-        config.id = Some(random_id(&*runtime, config.role)?);
+    if config.member_id.is_none() {
+        config.member_id = Some(random_id(&*runtime, config.role)?);
     }
     let clock = NodeClock::start(Arc::clone(&runtime));
     let (tls, files_sha256) = load_tls(&config, &clock).await?;
@@ -149,6 +149,9 @@ pub(crate) async fn prepare(mut config: NodeConfig) -> Result<BoundSockets, Star
         addr: bind,
         source,
     })?;
+    if let Some(warning) = config.plaintext_warning() {
+        tracing::warn!("{warning}");
+    }
     let address = AddressWatcher::new(&config, &listener, bound, clock.clone()).await?;
     let advertised = address.addr();
     if let Some(tls) = &tls {
@@ -317,10 +320,10 @@ async fn load_tls(
     config: &NodeConfig,
     clock: &NodeClock,
 ) -> Result<(Option<TlsContext>, Option<[u8; 32]>), StartError> {
-    let files = match &config.security {
+    let files = match &config.tls {
         None => return Ok((None, None)),
-        Some(NodeSecurity::Loaded(tls)) => return Ok((Some(clock.with_runtime(tls)), None)),
-        Some(NodeSecurity::Files(files)) => files,
+        Some(TlsSource::Loaded(tls)) => return Ok((Some(clock.with_runtime(tls)), None)),
+        Some(TlsSource::Files(files)) => files,
     };
     files.check_no_pipes()?;
     let (tls, warnings, contents) = loop {
@@ -341,7 +344,7 @@ async fn load_tls(
     for warning in warnings {
         tracing::warn!("{warning}");
     }
-    if !files.identity.binds_ids() {
+    if !files.peer_identity.binds_ids() {
         tracing::info!("any trusted certificate can take any free member id; see peerIdentity");
     }
     Ok((Some(clock.with_runtime(&tls)), Some(contents)))
@@ -353,7 +356,7 @@ fn warn_if_identity_mismatch(tls: &TlsContext, config: &NodeConfig, advertised: 
     let host = config.advertised_host.clone();
     let hosts = [host.unwrap_or_else(|| advertised.to_string())];
     let claim = PeerClaims {
-        member_id: config.id.as_ref().map(MemberId::as_str),
+        member_id: config.member_id.as_ref().map(MemberId::as_str),
         hosts: &hosts,
     };
     let remedy = match tls.authorize_self(&claim) {

@@ -52,7 +52,7 @@ impl Site {
     async fn start(&self, id: &str, name: Option<&str>, contacts: &[&str]) -> TestResult<Node> {
         let builder = self.network.node(id);
         let mut config = builder.bind(format!("0.0.0.0:{DEFAULT_PORT}")).config()?;
-        config.security.take_if(|_| !self.has_tls);
+        config.tls.take_if(|_| !self.has_tls);
         config.advertised_host = name.map(str::to_owned);
         let contact = |host| format!("{host}:{DEFAULT_PORT}").parse();
         config.contact_points = contacts.iter().map(contact).collect::<Result<_, _>>()?;
@@ -206,7 +206,7 @@ fn node_without_its_address_is_not_ready() {
         for_each_site(async |site| {
             // The first node is bound to its address.
             let mut config = site.network.node("n1").config()?;
-            config.security.take_if(|_| !site.has_tls);
+            config.tls.take_if(|_| !site.has_tls);
             let one = Node::start(config).await?;
             let nodes = [one, site.start("n2", name, &PRIVATE).await?];
             wait_until_whole(&nodes, PRIVATE).await?;
@@ -249,8 +249,8 @@ fn new_contact_points_decide_address() {
 fn refusal_by_new_answer_ends_readiness() {
     for_each_site(async |site| {
         let mut other = site.network.node("n2").config()?;
-        other.security.take_if(|_| !site.has_tls);
-        other.cluster = "other".to_owned();
+        other.tls.take_if(|_| !site.has_tls);
+        other.cluster_name = "other".to_owned();
         other.contact_points.clear();
         let _other = Node::start(other).await?;
         site.set_dns("peers", PRIVATE[0]);

@@ -47,7 +47,7 @@ pub(super) async fn cluster<const N: usize>(
     for number in 1..=N {
         let mut config = network.node(number).config()?;
         match setup {
-            Setup::Plaintext => config.security = None,
+            Setup::Plaintext => config.tls = None,
             Setup::Quic => config.transport = Transport::Quic,
             Setup::Tcp => {}
             Setup::WithoutUdp => config.udp = false,

@@ -31,7 +31,7 @@ impl VoterCluster {
         let node = self.network.node(&self.ids[index]).voters(&self.ids);
         let mut config = node.config()?;
         if !self.has_tls {
-            config.security = None;
+            config.tls = None;
         }
         Ok(Node::start(config).await?)
     }

@@ -115,7 +115,7 @@ impl TlsContext {
         };
         let options = TlsConfig {
             system_roots: SystemRoots::Off,
-            identity: pem.identity.clone(),
+            peer_identity: pem.identity.clone(),
             client_auth: pem.client_auth,
             require_post_quantum: pem.require_post_quantum,
             passphrase: pem.passphrase.map(|text| Passphrase::Literal(text.into())),
@@ -129,10 +129,11 @@ impl TlsContext {
         options: &TlsConfig,
         now: Timestamp,
     ) -> Result<(Self, Vec<TlsWarning>), CertLoadError> {
-        let identity = IdentityRules::new(&options.identity).map_err(|(kind, rule, cause)| {
-            let problem = CertLoadErrorKind::BadRule { rule, cause };
-            CertLoadError::new(CertSource::PeerIdentity(kind), problem)
-        })?;
+        let identity =
+            IdentityRules::new(&options.peer_identity).map_err(|(kind, rule, cause)| {
+                let problem = CertLoadErrorKind::BadRule { rule, cause };
+                CertLoadError::new(CertSource::PeerIdentity(kind), problem)
+            })?;
         let passphrase = options.passphrase()?;
         let read = NodeCredentials::read(&inputs.chain, &inputs.key, passphrase.as_ref(), now)?;
         let (credentials, chain) = read;

@@ -32,30 +32,37 @@ use crate::x509::certificate;
 pub struct TlsConfig {
     /// A PEM file with the node's own certificate, followed by its chain. All of them are trusted
     /// certificates. Relative paths begin at the working directory.
+    #[doc(alias = "certificateChainPath")]
     pub certificate_chain: PathBuf,
     /// A PEM file with the private key of that certificate. It may be the same file.
+    #[doc(alias = "privateKeyPath")]
     pub private_key: PathBuf,
     /// Certificate chain and private key as texts, instead of the two files.
     pub inline: InlinePem,
     /// Certificate chain and private key in one PKCS#12 file, instead of the two files.
     pub key_store: Option<KeyStore>,
     /// The password of the private key, if it is encrypted.
+    #[doc(alias = "privateKeyPassword")]
     pub passphrase: Option<Passphrase>,
     /// The policy if others can read the file of the private key.
+    #[doc(alias = "filePermissions")]
     pub key_permissions: KeyPermissionPolicy,
     /// A PEM file with further trusted certificates, or `None`.
+    #[doc(alias = "trustedCertificatesPath")]
     pub trusted_certificates: Option<PathBuf>,
     /// A file with certificates that are refused, or `None`. All certificates that they have issued
     /// are refused too. Its entries are hashes of public keys, as `phalanx certs revoke` prints
     /// them.
+    #[doc(alias = "revokedCertificatesPath")]
     pub revoked_certificates: Option<PathBuf>,
     /// The setting for the CAs of the system.
     pub system_roots: SystemRoots,
-    /// The hosts of the configured contact points, without ports. If `identity` has no rule, the
+    /// The hosts of the configured contact points, without ports. If `peer_identity` has no rule, the
     /// node accepts certificates of system roots only for these names.
     pub contact_hosts: Vec<String>,
     /// The identity rules.
-    pub identity: PeerIdentityConfig,
+    #[doc(alias = "peerIdentity")]
+    pub peer_identity: PeerIdentityConfig,
     /// The policy for client certificates (mutual TLS) in the TLS handshake.
     pub client_auth: ClientAuth,
     /// True if connections need a hybrid key exchange with ML-KEM.
@@ -135,7 +142,7 @@ pub struct TlsPem<'a> {
     pub trusted_certificates: Option<&'a [u8]>,
     /// The password of the private key, if it is encrypted.
     pub passphrase: Option<&'a str>,
-    /// See [`TlsConfig::identity`]. Certificates of public CAs need a rule here, because there
+    /// See [`TlsConfig::peer_identity`]. Certificates of public CAs need a rule here, because there
     /// are no contact points.
     pub identity: PeerIdentityConfig,
     /// See [`TlsConfig::client_auth`].

@@ -43,7 +43,7 @@ impl PublicCaFixture {
             system_roots: SystemRoots::Off,
             key_permissions: KeyPermissionPolicy::Ignore,
             contact_hosts: hosts.iter().map(ToString::to_string).collect(),
-            identity,
+            peer_identity: identity,
             ..TlsConfig::default()
         };
         TlsContext::load(&options, NOW).unwrap()

@@ -47,7 +47,7 @@ impl SystemRootsFixture {
             certificate_chain: self.directory.path().join("own.pem"),
             private_key: self.directory.path().join("own.key"),
             system_roots,
-            identity,
+            peer_identity: identity,
             key_permissions: KeyPermissionPolicy::Ignore,
             contact_hosts: hosts.iter().map(ToString::to_string).collect(),
             ..TlsConfig::default()

@@ -168,7 +168,7 @@ impl InspectArgs {
             (None, None) => return Ok(None),
         };
         if !self.host.is_empty() {
-            options.identity.hostname_verification = HostnameVerification::Require;
+            options.peer_identity.hostname_verification = HostnameVerification::Require;
         }
         Ok(Some(options))
     }

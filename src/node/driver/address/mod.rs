@@ -120,7 +120,10 @@ impl AddressWatcher {
         bound: SocketAddr,
         clock: NodeClock,
     ) -> Result<Self, StartError> {
-        let id = config.id.as_ref().expect("the start has chosen an id");
+        let id = config
+            .member_id
+            .as_ref()
+            .expect("the start has chosen an id");
         let is_name = |host: &String| host.parse::<IpAddr>().is_err();
         let host = config.advertised_host.as_ref().unwrap_or(&config.bind_host);
         let mut watcher = Self {

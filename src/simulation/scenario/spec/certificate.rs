@@ -134,7 +134,7 @@ impl CaRegistry {
             certificate_chain: certificate.chain.as_bytes(),
             private_key: certificate.key.as_bytes(),
             trusted_certificates: trusted.map(str::as_bytes),
-            identity: settings.identity,
+            identity: settings.peer_identity,
             client_auth: settings.client_auth,
             require_post_quantum: settings.require_post_quantum,
             ..TlsPem::default()

@@ -76,7 +76,7 @@ impl Certificates {
             ..TlsConfig::default()
         };
         if self.has_identity_rule {
-            config.identity.dns = vec!["{memberId}".to_owned()];
+            config.peer_identity.dns = vec!["{memberId}".to_owned()];
         }
         config
     }

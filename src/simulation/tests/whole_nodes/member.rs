@@ -132,7 +132,7 @@ impl Member {
             .tls(cluster.certificates.lock().tls_config(id))
             .config()?;
         config
-            .security
+            .tls
             .take_if(|_| setup.security == Security::Plaintext);
         if !setup.addresses.is_empty() {
             // A node that is bound to one address has no choice.

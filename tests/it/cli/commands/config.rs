@@ -391,11 +391,7 @@ fn config_check_warns_of_unintended_plaintext() {
         "--config",
         empty.to_str().unwrap(),
     ];
-    run(&arguments, &[]).expect_line(
-        0,
-        "warning: zeebe.broker.network.security.enabled",
-        PLAINTEXT,
-    );
+    run(&arguments, &[]).expect_line(0, "warning: this node listens on 0.0.0.0", PLAINTEXT);
     let decided = run(&arguments, &["ZEEBE_BROKER_NETWORK_SECURITY_ENABLED=false"]);
     assert_eq!((decided.code, decided.stderr.as_str()), (0, ""));
 }

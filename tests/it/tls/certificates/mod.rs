@@ -335,7 +335,7 @@ fn verifier_files(corpus: &CertCorpus, case: &CertCase) -> (TlsConfig, Option<Na
         case.own_key.as_deref().expect("own_key"),
     );
     options.client_auth = ClientAuth::Required;
-    options.identity = case.identity();
+    options.peer_identity = case.identity();
     let extra = corpus.join(&case.trust[1..]);
     options.trusted_certificates = extra.as_ref().map(|file| file.path().to_owned());
     if let Some(bundle) = &case.system_roots {
