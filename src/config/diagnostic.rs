@@ -1,11 +1,11 @@
 //! [`Diagnostic`]: an error or a warning about a setting.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::PathBuf;
 use std::{fmt, io};
 
 use super::schema::SettingKey;
+use crate::lint::unknown_keys::UnknownName;
 use crate::source::origin::{FilePosition, SettingSource};
 
 /// The reason why there is no configuration. Nothing was started.
@@ -98,12 +98,10 @@ fn lines(problems: &[Diagnostic]) -> String {
 pub(super) struct Diagnostics {
     pub(super) errors: Vec<Diagnostic>,
     pub(super) warnings: Vec<Diagnostic>,
-    /// The configuration file and its imports.
-    pub(super) files_read: Vec<Arc<Path>>,
-    /// Keys and sources that are not read, and may enable TLS.
-    pub(super) tls_requests: Vec<UnreadTlsRequest>,
-    /// The value of each name of the TLS switch, by the index of the name.
-    pub(super) tls_switches: BTreeMap<usize, (bool, SettingSource)>,
+    /// Unknown names, which are judged once it is known whether the TLS switch is set.
+    pub(super) unknown: Vec<UnknownName>,
+    /// Whether every unknown name is an error.
+    pub(super) denies_unknown: bool,
     /// The source of a contact point with a join token, even if another source overrides it.
     pub(super) contact_token: Option<SettingSource>,
     /// True if there is a setting only for this kind of node.
@@ -113,15 +111,4 @@ pub(super) struct Diagnostics {
     /// Warnings about access control for the other kind of node, by the path of this node's key
     /// with the same meaning. They apply only if this node has no such setting.
     pub(super) other_access_control: BTreeMap<&'static str, Diagnostic>,
-}
-
-/// A key that seems to enable TLS, or a source that may do so. Phalanx does not read it.
-#[derive(Debug)]
-pub(crate) struct UnreadTlsRequest {
-    pub(crate) diagnostic: Diagnostic,
-    /// True if it stops the node, unless the switch is set. Otherwise, it may be for other software
-    /// or for clients.
-    pub(crate) is_fatal: bool,
-    /// True if it can only be for Phalanx, so that it always causes a warning.
-    pub(crate) is_for_phalanx: bool,
 }

@@ -9,9 +9,9 @@
 //! |---|---|
 //! | `spelling`, `value` | the spellings of keys; the types of values and their parsers |
 //! | `admin`, `draft` | the configuration types that the settings fill |
-//! | [`schema`] | every key with its type, default and aliases |
+//! | [`schema`] | every key with its type and default |
 //! | `diagnostic`, `lint` | errors and warnings; detection of likely mistakes |
-//! | [`source`] | raw values from YAML and the environment, with Spring's relaxed binding |
+//! | [`source`] | raw values from YAML and the environment |
 //! | `settings` | precedence between sources, and the parsed values |
 //! | `validate` | checks that involve several settings |
 //! | `load`, `reload` | the entry points; start here |
@@ -43,7 +43,7 @@ pub use reload::{ConfigReloadError, ConfigReloadOutcome, ReloadableConfig};
 pub use schema::Setting;
 pub use settings::{DisplayValue, ResolvedSettings, SettingEntry};
 pub use source::origin::{FilePosition, SettingSource};
-pub use source::reader::FlagValue;
+pub use source::reader::{FlagValue, LOG_LEVEL_VARIABLE};
 pub use value::MASK;
 pub use value::contact_point::{ContactScheme, ContactUrl};
 pub use value::kind::{SettingValue, ValueError, ValueKind};

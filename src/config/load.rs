@@ -5,14 +5,12 @@ use std::sync::Arc;
 
 use crate::admin::AdminConfig;
 use crate::diagnostic::{ConfigError, Diagnostic, Diagnostics};
-use crate::lint::tls_typos;
 use crate::schema::Setting;
 use crate::settings::ResolvedSettings;
-use crate::source::origin::{FilePosition, SettingSource};
-use crate::source::placeholder::{EnvVars, PlaceholderResolver};
-use crate::source::reader::{self, ConfigSourceReader, FlagValue, RawSettingValue};
-use crate::source::yaml::YamlNode;
-use crate::source::{flatten, spring, spring_json};
+use crate::source::origin::SettingSource;
+use crate::source::read_text;
+use crate::source::reader::{self, ConfigSourceReader, EnvVars, FlagValue, RawSettingValue};
+use crate::source::yaml::{self, YamlNode, YamlSyntaxError};
 use crate::validate;
 use crate::value::kind::ValueKind;
 use phalanx_gossip::member::Role;
@@ -54,7 +52,8 @@ impl LoadedConfig {
 /// Reads the configuration of a node of `section` from `file` and `environment`. The environment
 /// overrides the file.
 ///
-/// Settings of the other section have no effect, but unknown names are errors in both.
+/// Settings of the other section have no effect. Unknown names cause warnings, or errors if they
+/// concern security.
 ///
 /// # Errors
 ///
@@ -93,24 +92,27 @@ pub fn load_with_flags(
     let mut diagnostics = Diagnostics::default();
     let variables = environment.collect();
     let from_file = match file {
-        Some(file) => read_file(section, file, &variables, &mut diagnostics)?,
+        Some(file) => read_trees(section, file, &[&parse_file(file)?], &mut diagnostics),
         None => Vec::new(),
     };
     resolve(section, &from_file, &variables, flags, diagnostics)
 }
 
 /// Like [`load`], but from mappings that are anywhere in `file`. Later ones override earlier ones.
+///
+/// This is for scenarios, which must not pass because of a typo, so every unknown name is an error.
 pub fn load_mappings(
     section: Role,
     file: &Path,
     mappings: &[&YamlNode],
     environment: impl Iterator<Item = (String, String)>,
 ) -> Result<LoadedConfig, ConfigError> {
-    let mut diagnostics = Diagnostics::default();
+    let mut diagnostics = Diagnostics {
+        denies_unknown: true,
+        ..Diagnostics::default()
+    };
     let variables = environment.collect();
-    let file = Arc::from(file);
-    let files: Vec<_> = mappings.iter().map(|root| (&file, *root)).collect();
-    let from_file = read_trees(section, &files, &variables, &mut diagnostics);
+    let from_file = read_trees(section, file, mappings, &mut diagnostics);
     resolve(section, &from_file, &variables, &[], diagnostics)
 }
 
@@ -121,9 +123,7 @@ fn resolve(
     flags: &[FlagValue],
     mut diagnostics: Diagnostics,
 ) -> Result<LoadedConfig, ConfigError> {
-    let from_variables = reader::read_variables(variables, section, &mut diagnostics);
-    let from_json = read_json(section, variables, &mut diagnostics);
-    let from_environment = reader::overlay(from_json, from_variables);
+    let from_environment = reader::read_variables(variables, section, &mut diagnostics);
     let from_flags = reader::read_flags(flags, section, &mut diagnostics);
     // Unlike a blank variable, a blank flag does not give way to the next source.
     let has_flag = |raw: &RawSettingValue| from_flags.iter().any(|it| it.key.path == raw.key.path);
@@ -131,8 +131,10 @@ fn resolve(
     overrides.retain(|raw| !has_flag(raw));
     overrides.extend(from_flags);
     let settings = ResolvedSettings::resolve(section, from_file, &overrides, &mut diagnostics);
-    let tls_switch = settings.by_suffix(".security.enabled");
-    tls_typos::report_typos(!tls_switch.source.is_default(), &mut diagnostics);
+    let is_switch_set = !settings.by_suffix(".security.enabled").source.is_default();
+    for unknown in std::mem::take(&mut diagnostics.unknown) {
+        unknown.report(section, is_switch_set, &mut diagnostics);
+    }
     validate::check_sources(section, &mut diagnostics);
     let source_warnings = diagnostics.warnings.len();
     let (node, admin) = validate::build_config(section, &settings, &mut diagnostics);
@@ -165,69 +167,29 @@ pub fn environment() -> impl Iterator<Item = (String, String)> {
     })
 }
 
-/// Reads a file and the files that it imports.
-fn read_file(
-    section: Role,
-    file: &Path,
-    variables: &EnvVars,
-    diagnostics: &mut Diagnostics,
-) -> Result<Vec<RawSettingValue>, ConfigError> {
-    let mut files = Vec::new();
-    spring::read(file, variables, &mut files)?;
-    diagnostics.files_read = files.iter().map(|(file, _)| Arc::clone(file)).collect();
-    let read: Vec<_> = files.iter().map(|(file, root)| (file, root)).collect();
-    let leaves = flatten::leaves(&files[0].1);
-    let source = SettingSource::file(&files[0].0, FilePosition { line: 1, column: 1 });
-    let wrong_file = |text: &str, remedy: &str| ConfigError::Settings {
-        problems: vec![Diagnostic::new(None, &source, text, remedy)],
-        warnings: Vec::new(),
-    };
-    if flatten::is_helm_or_manifest(&leaves) {
-        return Err(wrong_file(
-            "this is a file of values for Helm, or a manifest for Kubernetes",
-            "use the file that the node gets, such as application.yaml in the ConfigMap",
-        ));
-    }
-    let values = read_trees(section, &read, variables, diagnostics);
-    let is_reported = !diagnostics.errors.is_empty() || !diagnostics.tls_requests.is_empty();
-    if let Some(names) = flatten::names_if_unknown(&leaves).filter(|_| !is_reported) {
-        let text = format!("it has no settings of Phalanx or Zeebe ({names})");
-        return Err(wrong_file(&text, "is it the right file?"));
-    }
-    Ok(values)
-}
-
-/// Returns the settings of several trees. Later ones override earlier ones.
-fn read_trees(
-    section: Role,
-    files: &[(&Arc<Path>, &YamlNode)],
-    variables: &EnvVars,
-    diagnostics: &mut Diagnostics,
-) -> Vec<RawSettingValue> {
-    let placeholders = PlaceholderResolver::new(variables, files.iter().map(|(_, root)| *root));
-    files.iter().fold(Vec::new(), |base, (file, root)| {
-        let source = |at| SettingSource::file(file, at);
-        let reader = ConfigSourceReader::new(section, Some(&placeholders), diagnostics);
-        reader::overlay(reader.read_tree(root, source), base)
+fn parse_file(file: &Path) -> Result<YamlNode, ConfigError> {
+    let text = read_text(file).map_err(|cause| ConfigError::Read {
+        file: path::absolute(file).unwrap_or_else(|_| file.to_owned()),
+        cause,
+    })?;
+    yaml::parse(&text).map_err(|YamlSyntaxError { at, message }| ConfigError::Syntax {
+        file: file.to_owned(),
+        at,
+        message,
     })
 }
 
-/// Returns the settings in the variable with JSON, which overrides other variables, as in Spring.
-fn read_json(
+/// Returns the settings in several trees from `file`. Later trees override earlier ones.
+fn read_trees(
     section: Role,
-    variables: &EnvVars,
+    file: &Path,
+    roots: &[&YamlNode],
     diagnostics: &mut Diagnostics,
 ) -> Vec<RawSettingValue> {
-    let Some((name, root)) = spring_json::parse(variables) else {
-        return Vec::new();
-    };
-    let source = SettingSource::environment(name);
-    let Ok(root) = root else {
-        let problem = Diagnostic::new(None, &source, "not valid JSON", "");
-        diagnostics.errors.push(problem);
-        return Vec::new();
-    };
-    let placeholders = PlaceholderResolver::new(variables, []);
-    let reader = ConfigSourceReader::new(section, Some(&placeholders), diagnostics);
-    reader.read_tree(&root, |_| source.clone())
+    let file = Arc::from(file);
+    roots.iter().fold(Vec::new(), |base, root| {
+        let reader = ConfigSourceReader::new(section, diagnostics);
+        let values = reader.read_tree(root, |at| SettingSource::file(&file, at));
+        reader::overlay(values, base)
+    })
 }

@@ -6,9 +6,8 @@ use super::schema::{self, Setting, SettingKey};
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::lint::inline_secrets;
 use crate::source::origin::SettingSource;
-use crate::source::reader::RawSettingValue;
+use crate::source::reader::{RawSettingValue, ValueSyntax};
 use crate::value::kind::{SettingValue, ValueKind, is_wildcard};
-use crate::value::parse::boolean;
 use crate::value::{MASK, contact_point};
 use phalanx_gossip::member::Role;
 
@@ -20,7 +19,7 @@ const SHOWN_LEN_MAX: usize = 80;
 #[derive(Clone, Debug, Default)]
 pub struct ResolvedSettings {
     settings: Vec<Setting>,
-    /// The keys that guard access and are written without a value, each with its source.
+    /// The settings that are unset because of a bare YAML key, each with its source.
     bare_keys: Vec<(&'static SettingKey, SettingSource)>,
 }
 
@@ -62,23 +61,15 @@ impl ResolvedSettings {
         let resolve = |key: &'static SettingKey| {
             let [variable, in_file] =
                 [environment, file].map(|layer| layer.iter().find(|raw| raw.key.path == key.path));
-            if let Some(variable) = variable {
-                validate_override(variable, in_file, diagnostics);
+            if let (Some(variable), Some(in_file)) = (variable, in_file) {
+                check_lost_token(variable, in_file, diagnostics);
             }
             match variable.or(in_file) {
-                Some(blank) if blank.is_blank() && key.guards_access() => {
-                    // An empty variable has its own warning.
-                    if variable.is_none() {
-                        let remedy = format!("give it a value. {}", removal_hint(key));
-                        let text = "is empty, so it has no effect";
-                        let warning = Diagnostic::new(Some(key), &blank.source, text, remedy);
-                        diagnostics.warnings.push(warning);
-                    }
-                    bare_keys.push((key, blank.source.clone()));
-                    Setting::default_of(key)
-                }
                 Some(blank) if blank.is_blank() => {
-                    check_blank(blank, in_file, diagnostics);
+                    if blank.is_bare() {
+                        bare_keys.push((key, blank.source.clone()));
+                    }
+                    diagnostics.warnings.extend(blank_warning(blank, in_file));
                     Setting::default_of(key)
                 }
                 Some(raw) => Setting::new(raw, diagnostics),
@@ -129,8 +120,8 @@ impl ResolvedSettings {
             .collect()
     }
 
-    /// Returns a problem for each security setting that loses its value because `new` has only its
-    /// key. A template without quotes renders a missing secret like this.
+    /// Returns a problem for each setting that a bare key in `new` would clear. That is how a
+    /// template renders a missing value.
     pub(super) fn validate_reload(&self, new: &Self) -> Vec<Diagnostic> {
         let changed = self.changed(new);
         new.bare_keys
@@ -138,8 +129,7 @@ impl ResolvedSettings {
             .filter(|(key, _)| changed.contains(&key.path))
             .map(|(key, source)| {
                 let text = "is empty, but the running node has a value";
-                let remedy = format!("give it a value. {}", removal_hint(key));
-                Diagnostic::new(Some(key), source, text, remedy)
+                Diagnostic::new(Some(key), source, text, key.empty_value_remedy())
             })
             .collect()
     }
@@ -173,20 +163,10 @@ impl Setting {
     /// default.
     fn new(raw: &RawSettingValue, diagnostics: &mut Diagnostics) -> Self {
         let RawSettingValue { key, source, .. } = raw;
-        if let Some(text) = &raw.unset {
-            let remedy = if key.guards_access() {
-                format!("give it a value. {}", removal_hint(key))
-            } else {
-                "set this environment variable, or write the value into the file".to_owned()
-            };
-            let error = Diagnostic::new(Some(key), source, text, remedy);
-            diagnostics.errors.push(error);
-            return Self::default_of(key);
-        }
         let texts = raw.texts();
         let is_for_binding = |(text, _): &(&str, &SettingSource)| is_wildcard(text.trim());
         if key.path.ends_with("dvertisedHost") && texts.iter().any(is_for_binding) {
-            // Examples in Camunda's documentation have this value.
+            // Zeebe configurations commonly have this value.
             let text = "is ignored, because nobody can reach a wildcard address";
             let warning = Diagnostic::new(Some(key), source, text, "");
             diagnostics.warnings.push(warning);
@@ -275,95 +255,37 @@ impl Setting {
     }
 }
 
-/// Adds a problem if an empty `variable` would reset a security setting of the file. If it
-/// changes nothing, this adds a warning.
-fn validate_override(
+/// Adds a problem if an empty variable would discard the contact points that carry the join token.
+fn check_lost_token(
     variable: &RawSettingValue,
-    in_file: Option<&RawSettingValue>,
+    in_file: &RawSettingValue,
     diagnostics: &mut Diagnostics,
 ) {
-    let key = variable.key;
-    let Some(source) = variable.first_empty() else {
-        return;
-    };
-    let in_file = in_file.filter(|raw| raw.has_value() && !is_default(raw));
-    let is_lost = |raw: &&RawSettingValue| {
-        key.guards_access() || (has_contact_token(raw) && !variable.has_value())
-    };
-    if let Some(in_file) = in_file.filter(is_lost) {
+    let has_token = in_file.key.spec.kind == ValueKind::ContactPoint
+        && in_file.texts().iter().any(|(text, _)| text.contains('@'));
+    if has_token && !variable.has_value() {
         let text = format!("is empty, but overrides the value at {}", in_file.source);
-        let remedy = format!(
-            "give the variable a value, or unset it. {}",
-            removal_hint(key)
-        );
-        let error = Diagnostic::new(Some(key), source, text, remedy);
-        diagnostics.errors.push(error);
-    } else if key.guards_access() {
-        let text = "is empty, so it has no effect";
         let remedy = "give the variable a value, or unset it";
-        let warning = Diagnostic::new(Some(key), source, text, remedy);
-        diagnostics.warnings.push(warning);
-    }
-}
-
-/// Returns whether the value is the default of its key.
-fn is_default(raw: &RawSettingValue) -> bool {
-    matches!(raw.texts()[..], [(text, _)] if raw.key.is_default(text))
-}
-
-/// Returns whether one of the contact points has the join token.
-fn has_contact_token(raw: &RawSettingValue) -> bool {
-    raw.key.spec.kind == ValueKind::ContactPoint
-        && raw.texts().iter().any(|(text, _)| text.contains('@'))
-}
-
-/// Explains how to remove a setting on purpose.
-const fn removal_hint(key: &SettingKey) -> &'static str {
-    if key.is_identity_rule() {
-        "To remove the rules, delete the key from the file or write []"
-    } else {
-        "To remove the setting, delete the key from the file"
-    }
-}
-
-/// Adds a warning or a problem, because an empty value brings back the default instead of the value
-/// `in_file`.
-fn check_blank(
-    blank: &RawSettingValue,
-    in_file: Option<&RawSettingValue>,
-    diagnostics: &mut Diagnostics,
-) {
-    let RawSettingValue { key, source, .. } = blank;
-    let in_file = in_file.filter(|raw| !raw.is_blank());
-    let is_on = |raw: &&RawSettingValue| {
-        let texts = raw.texts();
-        texts
-            .iter()
-            .any(|(text, _)| boolean(text.trim()) != Some(false))
-    };
-    if key.is_tls_switch()
-        && let Some(in_file) = in_file.filter(is_on)
-    {
-        let text = format!("is empty, but {} switches TLS on", in_file.source);
-        let remedy = "set the variable to true or false, or remove it";
-        let error = Diagnostic::new(Some(key), source, text, remedy);
+        let error = Diagnostic::new(Some(variable.key), &variable.source, text, remedy);
         diagnostics.errors.push(error);
-    } else if in_file.is_some()
-        || key.requires_placeholder_value()
-        || (source.is_variable() && !key.spec.default.is_empty())
-    {
-        let value = match key.spec.default {
-            "" => "no value".to_owned(),
-            default => format!("its default, {default}"),
-        };
-        let warning = Diagnostic::new(
-            Some(key),
-            source,
-            format!("is empty, so the setting has {value}"),
-            "",
-        );
-        diagnostics.warnings.push(warning);
     }
+}
+
+/// Returns a warning if a blank value was probably meant to be filled in.
+fn blank_warning(blank: &RawSettingValue, in_file: Option<&RawSettingValue>) -> Option<Diagnostic> {
+    let RawSettingValue { key, source, .. } = blank;
+    let is_suspicious = key.guards_access()
+        || key.has_risky_default()
+        || in_file.is_some_and(|raw| !raw.is_blank())
+        || (source.is_variable() && !key.spec.default.is_empty());
+    if !is_suspicious || blank.syntax == ValueSyntax::NullSection {
+        return None;
+    }
+    let text = match key.spec.default {
+        "" => "is empty, so the setting has no value".to_owned(),
+        default => format!("is empty, so the setting has its default, {default}"),
+    };
+    Some(Diagnostic::new(Some(key), source, text, ""))
 }
 
 /// Warns of a duration without a unit that is far below the default, because seconds were probably
@@ -401,9 +323,8 @@ fn parse(key: &SettingKey, text: &str) -> Result<SettingValue, (String, String)>
     let is_rule = matches!(key.spec.kind, ValueKind::IdentityRule(_));
     let cause = if !is_rule && (is_quoted('"') || is_quoted('\'')) {
         "the quotes are part of the value. Write it without them".to_owned()
-    } else if !is_rule && (text.contains("$(") || text.contains("${")) {
-        "the variable in it was not replaced. Kubernetes needs $(NAME), \
-             and the file of --config needs ${NAME}"
+    } else if !is_rule && text.contains("$(") {
+        "the variable was not replaced. Kubernetes only replaces $(NAME) if NAME is defined first"
             .to_owned()
     } else {
         match key.spec.kind.parse(text) {

@@ -1,4 +1,4 @@
-//! Converts between the spellings of a key, as Spring's relaxed binding does.
+//! Converts between the spellings of a key.
 
 /// Normalizes a name to its letters and digits, in lower case. The result is equal for a path and
 /// each spelling of its variable.

@@ -36,9 +36,7 @@ const EXCLUSIVE: [[&str; 2]; 10] = [
     [".ssl.keyStore", ".ssl.certificate"],
 ];
 
-/// Adds a problem if the settings are only for the other kind of node, or if two names of the TLS
-/// switch disagree. The environment may override a file that all nodes share, so only names are
-/// compared, not sources.
+/// Adds a warning if all settings are for the other kind of node.
 pub(super) fn check_sources(section: Role, diagnostics: &mut Diagnostics) {
     if !diagnostics.has_own_section
         && let Some(source) = &diagnostics.other_section
@@ -49,17 +47,6 @@ pub(super) fn check_sources(section: Role, diagnostics: &mut Diagnostics) {
         let remedy = format!("is this node a {section}?");
         let warning = Diagnostic::new(None, source, text, remedy);
         diagnostics.warnings.push(warning);
-    }
-    let mut switches = diagnostics.tls_switches.values();
-    let first = switches.next();
-    if let Some((is_on, source)) = first
-        && let Some((_, other)) = switches.find(|(other, _)| other != is_on)
-    {
-        let key = schema::security_key(section, "enabled");
-        let text = format!("disagrees with {other}");
-        let remedy = "remove one of them, or set both to the same value";
-        let error = Diagnostic::new(Some(key), source, text, remedy);
-        diagnostics.errors.push(error);
     }
 }
 
@@ -278,8 +265,8 @@ impl<'a> ConfigValidator<'a> {
         }
     }
 
-    /// Warns about access control that only the other kind of node has. Brokers and gateways may
-    /// share a file, so settings for both are no mistake.
+    /// Warns about access control that only the other kind of node has, which is an error for the
+    /// TLS switch. Brokers and gateways may share a file, so settings for both are no mistake.
     fn other_access_control(&mut self, node: &NodeConfig) {
         let is_given = |setting: &Setting| !setting.source.is_default();
         let mut settings = self.settings.iter();
@@ -288,7 +275,12 @@ impl<'a> ConfigValidator<'a> {
             let own = self.setting(path);
             let has_equivalent = (own.key.is_identity_rule() && has_rules)
                 || (path.contains(".cluster.token") && node.token.is_some());
-            if !is_given(own) && !has_equivalent {
+            if is_given(own) || has_equivalent {
+                continue;
+            }
+            if own.key.is_tls_switch() {
+                self.diagnostics.errors.push(warning);
+            } else {
                 self.diagnostics.warnings.push(warning);
             }
         }
@@ -377,7 +369,7 @@ impl<'a> ConfigValidator<'a> {
         }
     }
 
-    /// Returns the certificate of the management port: two files or a key store, as in Spring.
+    /// Returns the certificate of the management port: two files or a key store.
     /// Returns `None` if nothing is set or TLS is off.
     fn management_tls(&mut self, mut tls: AdminTlsConfig) -> Option<AdminTlsConfig> {
         let [enabled, certificate, key, store, authorities] = [

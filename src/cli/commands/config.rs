@@ -88,8 +88,6 @@ struct ConfigCheckReport {
 struct EnvVarInfo {
     variable: &'static str,
     also: Option<String>,
-    /// Camunda's name for it.
-    alias: Option<String>,
     key: &'static str,
     default: Option<&'static str>,
     takes: String,
@@ -220,10 +218,8 @@ fn unresolved_advertised_host(loaded: &LoadedConfig) -> Option<Diagnostic> {
 }
 
 fn env(section: Option<Role>, format: OutputFormat) -> ExitStatus {
-    let is_wanted = |key: &&SettingKey| {
-        !key.spec.is_foreign
-            && (section.is_none() || key.section.is_none() || key.section == section)
-    };
+    let is_wanted =
+        |key: &&SettingKey| section.is_none() || key.section.is_none() || key.section == section;
     let keys = schema::keys().iter().filter(is_wanted);
     match format {
         OutputFormat::Human => print(&env_table(keys)),
@@ -252,7 +248,6 @@ impl EnvVarInfo {
         Self {
             variable: &key.variable,
             also: (underscored != key.variable).then_some(underscored),
-            alias: key.aliases.first().map(|alias| schema::variable(alias)),
             key: &key.path,
             default: Some(key.spec.default).filter(|default| !default.is_empty()),
             takes: key.accepted_values(),
@@ -287,8 +282,7 @@ fn env_table(keys: impl Iterator<Item = &'static SettingKey>) -> String {
     }
     format!(
         "{}\n\nYou can also write ..._NODE_ID for ..._NODEID. \
-             Separate the elements of a list by commas, or write a variable for each: ..._0_, ..._1_. \
-             --format json also has Camunda's names, CAMUNDA_...",
+             Separate the elements of a list by commas, or write a variable for each: ..._0_, ..._1_.",
         table.trim_fmt()
     )
 }

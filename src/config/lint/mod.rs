@@ -1,8 +1,6 @@
-//! Detects likely mistakes: unknown keys, names from other products, requests for TLS that are not
-//! read, and secrets in place of paths.
+//! Detects likely mistakes: unknown names, and secrets given in place of paths.
 
-mod foreign_names;
 pub(crate) mod inline_secrets;
-pub(crate) mod tls_typos;
+mod other_role;
 pub(crate) mod unknown_keys;
 pub(crate) mod wording;

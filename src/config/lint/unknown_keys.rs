@@ -1,290 +1,241 @@
-//! Detects unknown keys, and suggests the intended ones.
+//! Decides what to do about a name that isn't in the schema.
+//!
+//! Unknown names normally cause a warning, since files and environments written for Zeebe contain
+//! many settings that Phalanx has no use for. Names that concern security are errors instead:
+//! nodes tend to share their configuration, so they would all drop the protection and still form
+//! a cluster.
 
-use super::foreign_names::{self, SettingEquivalent};
-use super::tls_typos;
-use super::wording::{name_prefix, suggestion};
-use crate::diagnostic::{Diagnostic, Diagnostics, UnreadTlsRequest};
-use crate::schema::{self, SettingKey, normalize};
+use super::wording::suggestion;
+use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::schema::{self, SettingKey, SettingKeySpelling, normalize};
 use crate::source::origin::SettingSource;
-use crate::source::placeholder::EnvVars;
-use crate::source::spring;
-use crate::value::kind::ValueKind;
 use phalanx_gossip::member::Role;
 
-/// The sections in which each name must be known, without separators. Inner sections come first.
-const STRICT_SECTIONS: [&str; 6] = [
+// Names in these tables are normalized: lower case, without separators.
+
+/// Products whose settings may have been meant to enable TLS.
+const PRODUCTS: [&str; 3] = ["zeebe", "camunda", "spring"];
+/// Sections in which every key must be known.
+const SECURITY_SECTIONS: [&str; 3] = [
     "zeebebrokernetworksecurity",
-    "zeebebrokernetwork",
-    "zeebebrokercluster",
     "zeebegatewayclustersecurity",
+    "managementserverssl",
+];
+/// Sections in which any mention of a token refers to one of ours.
+const OWN_SECTIONS: [&str; 4] = [
+    "zeebebrokercluster",
+    "zeebebrokernetwork",
     "zeebegatewaycluster",
     "managementserver",
 ];
-/// Camunda's section for TLS, without separators. Phalanx ignores most other names of Camunda.
-const CAMUNDA_TLS: &str = "camundasecuritytransportlayersecurity";
-/// Camunda's section for the network, without separators. An unknown name in it may be a security
-/// setting of a newer version of Camunda.
-const CAMUNDA_NETWORK: &str = "camundaclusternetwork";
-/// Camunda's name for `zeebe.broker.network.commandApi`, without separators.
-const CAMUNDA_COMMAND_API: &str = "camundaclusternetworkcommandapi";
-/// The sections in which a name like that of a token is probably for Phalanx, without separators.
-const RELATED_SECTIONS: [&str; 3] = ["zeebe", "camundacluster", "management"];
-/// Parts of names in these sections that have tokens for other services.
-const OTHER_SERVICES: [&str; 4] = ["backup", "exporter", "metricsexport", "zeebeclient"];
-/// The maximum edit distance for a suggestion outside of the strict sections.
-const EDIT_DISTANCE_MAX: usize = 2;
+/// Zeebe's settings for TLS and authentication between its gateway and its clients.
+const CLIENT_SECURITY_SECTIONS: [&str; 2] = ["zeebegatewaysecurity", "zeebebrokergatewaysecurity"];
+/// Zeebe's listeners for its clients, whose `host` and `port` aren't misplaced settings of ours.
+const CLIENT_NETWORK_SECTIONS: [&str; 2] = ["zeebegatewaynetwork", "zeebebrokergatewaynetwork"];
+/// Spring settings that bring in further settings, possibly including the TLS switch.
+const SPRING_SOURCES: [&str; 5] = [
+    "springapplicationjson",
+    "springconfigadditionallocation",
+    "springconfigimport",
+    "springconfiglocation",
+    "springconfigname",
+];
+/// The words that make up section names, used to recognize a setting in the wrong section.
+const SECTION_WORDS: [&str; 14] = [
+    "broker",
+    "camunda",
+    "cluster",
+    "gateway",
+    "internalapi",
+    "management",
+    "membership",
+    "network",
+    "peeridentity",
+    "security",
+    "server",
+    "ssl",
+    "tls",
+    "zeebe",
+];
+/// The maximum edit distance that counts as a typo.
+const TYPO_DISTANCE_MAX: usize = 2;
 
-impl Diagnostics {
-    /// Adds a problem or a warning for an unknown name, if it needs one.
-    pub(crate) fn check_unknown_key(
-        &mut self,
-        name: &str,
-        value: &str,
-        source: &SettingSource,
-        section: Role,
-    ) {
-        let mut word = normalize(name);
-        if let Some(rest) = word.strip_prefix(CAMUNDA_TLS) {
-            let rest = rest.strip_prefix("cluster").unwrap_or(rest);
-            word = normalize(schema::security(section)) + rest;
-        }
-        // Kubernetes has set it for a service.
-        if name.ends_with("_PORT") && value.contains("://") {
-            return;
-        }
-        let owner = [Role::Broker, Role::Gateway].into_iter().find(|role| {
-            let security = normalize(schema::security(*role));
-            word.starts_with(&security)
-        });
-        let section_of_name = STRICT_SECTIONS
-            .into_iter()
-            .find(|checked| word.starts_with(checked));
-        let is_tls_typo = || UnreadTlsRequest::detect(name, value, source, section).is_some();
-        let Some(checked) = section_of_name.filter(|_| owner.is_some() || !is_tls_typo()) else {
-            return self.check_stray_key(name, value, source, section);
+/// A key or variable that isn't in the schema. Its value isn't kept, as it may be a secret.
+#[derive(Debug)]
+pub(crate) struct UnknownName {
+    name: String,
+    normalized: String,
+    source: SettingSource,
+}
+
+impl UnknownName {
+    /// Returns `None` for a variable that has nothing to do with Phalanx, such as `HOME`.
+    pub(crate) fn new(name: &str, source: &SettingSource) -> Option<Self> {
+        let unknown = Self {
+            name: name.to_owned(),
+            normalized: normalize(name),
+            source: source.clone(),
         };
-        let suffix = owner.and_then(|_| foreign_names::match_suffix(&tls_typos::split_words(name)));
-        let remedy = match (owner, suffix) {
-            // The nearest key in the same section may be the TLS switch, and `false` would turn
-            // TLS off.
-            _ if word.ends_with("udpenabled") => did_you_mean(source, name, udp_switch(checked)),
-            (_, Some((SettingEquivalent::Advice(advice), _))) => advice.to_owned(),
-            (Some(owner), Some((SettingEquivalent::Setting(setting), _))) => {
-                did_you_mean(source, name, schema::security_key(owner, setting))
+        let is_relevant = source.is_file()
+            || unknown.is_in(&PRODUCTS)
+            || unknown.is_in(&["management"])
+            || unknown.misspelled_key().is_some();
+        is_relevant.then_some(unknown)
+    }
+
+    /// Adds an error or a warning for this name.
+    pub(crate) fn report(&self, role: Role, is_switch_set: bool, diagnostics: &mut Diagnostics) {
+        let intended = self.misplaced_key(role).or_else(|| self.misspelled_key());
+        let hint = intended.map(|key| self.did_you_mean(key));
+        let switch = schema::security_key(self.named_role().unwrap_or(role), "enabled");
+        let (is_error, remedy) = if self.is_near_token() {
+            let fallback = || self.did_you_mean(self.token_key(role));
+            (true, hint.unwrap_or_else(fallback))
+        } else if self.is_in(&SECURITY_SECTIONS) {
+            let fallback = "remove it, or look up its name with `phalanx config env`";
+            (true, hint.unwrap_or_else(|| fallback.to_owned()))
+        } else if self.is_in(&CLIENT_SECURITY_SECTIONS) {
+            let switch = suggestion(&self.source, switch);
+            let remedy = format!("it secures Zeebe's clients; for TLS between nodes, set {switch}");
+            (false, remedy)
+        } else if !is_switch_set && self.may_enable_tls(intended) {
+            let switch = suggestion(&self.source, schema::security_key(role, "enabled"));
+            let remedy = format!("it may be meant to enable TLS, so set {switch} to true or false");
+            match hint {
+                Some(hint) => (true, format!("{remedy}; {hint}")),
+                None => (true, remedy),
             }
-            _ => did_you_mean(source, name, nearest(&word, checked)),
-        };
-        let text = if source.is_variable() {
-            "unknown variable".to_owned()
         } else {
-            format!("unknown key {name}")
+            (
+                false,
+                hint.unwrap_or_else(|| "Phalanx ignores it".to_owned()),
+            )
         };
-        let problem = Diagnostic::new(None, source, text, remedy);
-        self.errors.push(problem);
-    }
-
-    /// Records a key of the other kind of node, if it guards access and differs from the default.
-    pub(crate) fn check_other_role_key(
-        &mut self,
-        other: &SettingKey,
-        name: &str,
-        value: &str,
-        source: &SettingSource,
-        section: Role,
-    ) {
-        let value = value.trim();
-        let has_token = other.spec.kind == ValueKind::ContactPoint && value.contains('@');
-        let own_name = if has_token { "token" } else { other.spec.name };
-        let has_value = !["", "[]"].contains(&value) && !other.is_default(value);
-        let is_restriction = has_token || (other.guards_access() && has_value);
-        let is_own = |key: &&SettingKey| key.section.is_some() && key.spec.name == own_name;
-        let own = schema::keys_of(section).find(is_own);
-        let Some(key) = own.filter(|_| is_restriction) else {
-            return;
+        let text = match &self.source {
+            SettingSource::Environment { variable } if *variable == self.name => {
+                "unknown variable".to_owned()
+            }
+            _ => format!("unknown key {}", self.name),
         };
-        let name_prefix = name_prefix(source, name);
-        let text =
-            format!("{name_prefix}is for another kind of node, so this {section} ignores it");
-        let remedy = format!("set {} too", suggestion(source, name, key));
-        let warning = Diagnostic::new(None, source, text, remedy);
-        self.other_access_control.insert(&key.path, warning);
-    }
-
-    /// Adds a problem or a warning for a key outside of the strict sections, if it would enable
-    /// TLS, is a typo of a setting, looks like access control, or is in Camunda's section for the
-    /// network.
-    pub(crate) fn check_stray_key(
-        &mut self,
-        name: &str,
-        value: &str,
-        source: &SettingSource,
-        section: Role,
-    ) {
-        let word = normalize(name);
-        // Only the variable of this name is read, not an option of Java.
-        let is_json = word == "springapplicationjson" && !name_prefix(source, name).is_empty();
-        if is_json || word.starts_with("springconfig") {
-            let is_source = is_json || spring::names_sources(&word);
-            return self.check_spring_key(name, value, source, section, is_source);
-        }
-        let access_control = misplaced_access_control(&word, section);
-        if let Some(typo) = UnreadTlsRequest::detect(name, value, source, section) {
-            let is_always_reported = typo.is_for_phalanx;
-            self.tls_requests.push(typo);
-            if is_always_reported || access_control.is_none() {
-                return;
-            }
-        }
-        if word.starts_with(CAMUNDA_COMMAND_API) {
-            let name = name_prefix(source, name);
-            let text = format!("{name}belongs to Zeebe, and Phalanx ignores it");
-            self.warnings.push(Diagnostic::new(None, source, text, ""));
-        } else if let Some(key) = misspelled(&word).or(access_control) {
-            let text = format!("{}is not read by Phalanx", name_prefix(source, name));
-            let warning = Diagnostic::new(None, source, text, did_you_mean(source, name, key));
-            self.warnings.push(warning);
-        } else if word.starts_with(CAMUNDA_NETWORK) {
-            let text = format!("{}is not read by Phalanx", name_prefix(source, name));
-            let remedy = "remove it, or look up the right name with `phalanx config env`";
-            self.warnings
-                .push(Diagnostic::new(None, source, text, remedy));
-        }
-    }
-
-    /// Reports a key that tells Spring how to load settings. If it names a source that is not read,
-    /// the TLS switch may be in there, so the node starts only if the switch is set elsewhere.
-    fn check_spring_key(
-        &mut self,
-        name: &str,
-        value: &str,
-        source: &SettingSource,
-        section: Role,
-        is_source: bool,
-    ) {
-        let name = name_prefix(source, name);
-        if is_source && !spring::are_read(value, source, &self.files_read) {
-            let text = format!(
-                "{name}names settings that Phalanx does not read, and they may switch TLS on"
-            );
-            let switch = schema::security_key(section, "enabled");
-            let remedy = format!("give the file to --config, or set {switch} to true or false");
-            self.tls_requests.push(UnreadTlsRequest {
-                diagnostic: Diagnostic::new(None, source, text, remedy),
-                is_fatal: true,
-                is_for_phalanx: true,
-            });
-        } else if !is_source && !value.is_empty() {
-            let text = format!("{name}is a feature of Spring that Phalanx does not support");
-            let remedy = "put all settings into the file of --config";
-            let warning = Diagnostic::new(None, source, text, remedy);
-            self.warnings.push(warning);
-        }
-    }
-}
-
-/// Adds warnings about settings in the options of Java, because only Java reads them.
-pub(crate) fn check_java_options(
-    variables: &EnvVars,
-    section: Role,
-    diagnostics: &mut Diagnostics,
-) {
-    let has_options = |name: &str| {
-        let ends = ["_OPTS", "_OPTIONS", "_ARGS"];
-        ends.iter().any(|end| name.ends_with(end))
-    };
-    for (variable, options) in variables.iter().filter(|(name, _)| has_options(name)) {
-        for option in options.split_whitespace() {
-            let option = option.trim_matches(['"', '\'']);
-            let option = option
-                .strip_prefix("-D")
-                .or_else(|| option.strip_prefix("--"));
-            if let Some((name, value)) = option.and_then(|option| option.split_once('=')) {
-                let value = value.trim_matches(['"', '\'']);
-                diagnostics.check_stray_key(
-                    name,
-                    value,
-                    &SettingSource::environment(variable),
-                    section,
-                );
-            }
-        }
-    }
-}
-
-fn did_you_mean(source: &SettingSource, name: &str, key: &SettingKey) -> String {
-    format!("did you mean {}?", suggestion(source, name, key))
-}
-
-/// Returns the UDP switch for the kind of node to which a strict section belongs.
-fn udp_switch(checked: &str) -> &'static SettingKey {
-    let role = if checked.starts_with("zeebegateway") {
-        Role::Gateway
-    } else {
-        Role::Broker
-    };
-    let switch = schema::keys_of(role).find(|key| key.is_udp_switch());
-    switch.expect("each kind of node has the switch")
-}
-
-/// Returns the nearest key of a section. A key within edit distance 1 comes first, then one with
-/// the same last part, preferably with a default, and then the most similar one.
-fn nearest(word: &str, section: &str) -> &'static SettingKey {
-    let distance = |name: &&schema::SettingKeySpelling| {
-        let distance = strsim::osa_distance(word, &name.normalized);
-        let suffix = name.key.path.rsplit('.').next().unwrap_or_default();
-        let has_same_suffix = !name.key.spec.is_foreign && word.ends_with(&normalize(suffix));
-        let is_match = [
-            distance <= 1,
-            has_same_suffix && !name.key.spec.default.is_empty(),
-            has_same_suffix,
-        ];
-        let is_foreign = name.key.spec.is_foreign;
-        (is_match.map(|is_match| !is_match), is_foreign, distance)
-    };
-    let nearest = schema::names()
-        .iter()
-        .filter(|name| name.normalized.starts_with(section))
-        .min_by_key(distance);
-    nearest.expect("every checked section has keys").key
-}
-
-/// Returns the key that guards access and that `word` names in a wrong section.
-fn misplaced_access_control(word: &str, section: Role) -> Option<&'static SettingKey> {
-    let is_nearby = RELATED_SECTIONS.iter().any(|start| word.starts_with(start));
-    if !is_nearby || OTHER_SERVICES.iter().any(|part| word.contains(part)) {
-        return None;
-    }
-    let word = word.trim_end_matches(|c: char| c.is_ascii_digit());
-    let has_same_suffix = |key: &SettingKey| {
-        let suffix = key.path.rsplit('.').next().unwrap_or_default();
-        word.ends_with(&normalize(suffix))
-    };
-    let is_match = |key: &&SettingKey| {
-        if key.is_identity_rule() {
-            word.contains("peeridentity")
+        let diagnostic = Diagnostic::new(None, &self.source, text, remedy);
+        if is_error || diagnostics.denies_unknown {
+            diagnostics.errors.push(diagnostic);
         } else {
-            // Spring's names below `ssl`, such as `enabled`, are too common to be a hint.
-            key.guards_access() && !key.spec.name.starts_with("ssl.") && has_same_suffix(key)
+            diagnostics.warnings.push(diagnostic);
         }
-    };
-    let is_management = word.starts_with("management");
-    schema::keys_of(section).filter(is_match).min_by_key(|key| {
-        (
-            !has_same_suffix(key),
-            key.section.is_none() != is_management,
-        )
-    })
+    }
+
+    fn is_in(&self, sections: &[&str]) -> bool {
+        let mut sections = sections.iter();
+        sections.any(|section| self.normalized.starts_with(section))
+    }
+
+    fn did_you_mean(&self, key: &SettingKey) -> String {
+        format!("did you mean {}?", suggestion(&self.source, key))
+    }
+
+    /// Returns whether the name resembles `token` or `tokenFile`, as opposed to another service's
+    /// token such as `zeebe.broker.data.backup.azure.sasToken`.
+    fn is_near_token(&self) -> bool {
+        let rest = strip_sections(&self.normalized);
+        let is_close = |name| strsim::osa_distance(rest, name) <= TYPO_DISTANCE_MAX;
+        let is_token = |key: &SettingKey| key.spec.name.starts_with("token");
+        [
+            "token",
+            "tokenfile",
+            "tokenpath",
+            "jointoken",
+            "jointokenfile",
+        ]
+        .into_iter()
+        .any(is_close)
+            || (self.is_in(&OWN_SECTIONS) && rest.contains("token"))
+            || self.misspelled_key().is_some_and(is_token)
+    }
+
+    fn token_key(&self, role: Role) -> &'static SettingKey {
+        let is_path = self.normalized.ends_with("file") || self.normalized.ends_with("path");
+        let name = if is_path { "tokenFile" } else { "token" };
+        let key = self.candidate_keys(role).find(|key| key.spec.name == name);
+        key.expect("every section has both token settings")
+    }
+
+    /// Returns whether the name mentions TLS or could hide the TLS switch. Our own TLS settings
+    /// count even if their `zeebe` prefix is misspelled or missing.
+    fn may_enable_tls(&self, intended: Option<&SettingKey>) -> bool {
+        let is_ours = intended.is_some_and(|key| key.security_name().is_some());
+        self.is_in(&SPRING_SOURCES) || ((self.is_in(&PRODUCTS) || is_ours) && self.mentions_tls())
+    }
+
+    fn mentions_tls(&self) -> bool {
+        // Letters must not combine across words, and "ssl" also occurs inside "processLimit".
+        let is_tls =
+            |word: &str| word.contains("tls") || word.starts_with("ssl") || word.ends_with("ssl");
+        let name = self.name.replace("Ssl", "_ssl").to_ascii_lowercase();
+        let mut words = name.split(|c: char| !c.is_ascii_alphabetic());
+        self.normalized.contains("security") || words.any(is_tls)
+    }
+
+    fn named_role(&self) -> Option<Role> {
+        let mut roles = [Role::Broker, Role::Gateway].into_iter();
+        roles.find(|role| self.normalized.contains(role.as_str()))
+    }
+
+    /// Returns the keys of the management server or of the role that the name refers to.
+    fn candidate_keys(&self, role: Role) -> impl Iterator<Item = &'static SettingKey> {
+        let is_management = self.is_in(&["management", "server"]);
+        let section = (!is_management).then(|| self.named_role().unwrap_or(role));
+        schema::keys()
+            .iter()
+            .filter(move |key| key.section == section)
+    }
+
+    /// Returns the key that this name would be if it were in the right section.
+    fn misplaced_key(&self, role: Role) -> Option<&'static SettingKey> {
+        if self.is_in(&CLIENT_NETWORK_SECTIONS) {
+            return None;
+        }
+        let name = self
+            .normalized
+            .trim_end_matches(|c: char| c.is_ascii_digit());
+        let is_match = |key: &&SettingKey| {
+            let last_part = key.path.rsplit('.').next().unwrap_or_default();
+            let sections = name.strip_suffix(&normalize(last_part));
+            sections.is_some_and(|sections| strip_sections(sections).is_empty())
+        };
+        // Of several matches, such as the ports, the one with a default is the most common.
+        let rank = |key: &&SettingKey| {
+            let distance = strsim::osa_distance(name, &normalize(&key.path));
+            (key.spec.default.is_empty(), distance)
+        };
+        self.candidate_keys(role).filter(is_match).min_by_key(rank)
+    }
+
+    /// Returns the key that differs from this name only by a typo or by the `zeebe` prefix.
+    fn misspelled_key(&self) -> Option<&'static SettingKey> {
+        let name = self.normalized.as_str();
+        let distance = |known: &SettingKeySpelling| {
+            let known_name = known.normalized.as_str();
+            let distance = match known_name.len().abs_diff(name.len()) {
+                _ if known_name.strip_prefix("zeebe") == Some(name) => 0,
+                ..=TYPO_DISTANCE_MAX => strsim::osa_distance(name, known_name),
+                _ => return None,
+            };
+            (distance <= TYPO_DISTANCE_MAX).then_some((distance, known.key))
+        };
+        let close = schema::names().iter().filter_map(distance);
+        let (_, key) = close.min_by_key(|(distance, _)| *distance)?;
+        Some(key)
+    }
 }
 
-/// Returns the key that `word` probably means.
-fn misspelled(word: &str) -> Option<&'static SettingKey> {
-    let distance = |known: &str| match known.len().abs_diff(word.len()) {
-        _ if known.strip_prefix("zeebe") == Some(word) => 0,
-        ..=EDIT_DISTANCE_MAX => strsim::osa_distance(word, known),
-        _ => usize::MAX,
-    };
-    let nearest = schema::names()
+/// Strips all leading section words from a normalized name.
+fn strip_sections(mut name: &str) -> &str {
+    while let Some(rest) = SECTION_WORDS
         .iter()
-        .min_by_key(|name| distance(&name.normalized))?;
-    (distance(&nearest.normalized) <= EDIT_DISTANCE_MAX).then_some(nearest.key)
+        .find_map(|word| name.strip_prefix(word))
+    {
+        name = rest;
+    }
+    name
 }

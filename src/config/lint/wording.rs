@@ -1,6 +1,6 @@
 //! Spells the names of settings in diagnostics as the user spelled them.
 
-use crate::schema::{self, SettingKey};
+use crate::schema::SettingKey;
 use crate::source::origin::SettingSource;
 
 /// Returns the name as the prefix of a message, unless the source already shows it.
@@ -11,19 +11,10 @@ pub(crate) fn name_prefix(source: &SettingSource, name: &str) -> String {
     }
 }
 
-/// Spells `key` in the style of `name`: as a variable or as a path, and with Zeebe's or Camunda's
-/// name.
-pub(crate) fn suggestion(source: &SettingSource, name: &str, key: &SettingKey) -> String {
-    let is_camundas = name.to_ascii_lowercase().starts_with("camunda");
-    let path = key
-        .aliases
-        .first()
-        .filter(|_| is_camundas)
-        .unwrap_or(&key.path);
+/// Spells `key` as a variable or as a path, whichever the user wrote at `source`.
+pub(crate) fn suggestion<'k>(source: &SettingSource, key: &'k SettingKey) -> &'k str {
     match source {
-        SettingSource::Environment { variable } if !variable.contains('.') => {
-            schema::variable(path)
-        }
-        _ => path.clone(),
+        SettingSource::Environment { variable } if !variable.contains('.') => &key.variable,
+        _ => &key.path,
     }
 }

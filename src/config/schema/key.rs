@@ -24,9 +24,6 @@ pub struct SettingKey {
     pub section: Option<Role>,
     /// Its row.
     pub spec: &'static SettingSpec,
-    /// Its other names as paths, most of them Camunda's since 8.8. The first one overrides the
-    /// others, and each overrides `path`.
-    pub aliases: Vec<String>,
 }
 
 /// The properties of a key, without its prefix.
@@ -40,8 +37,6 @@ pub struct SettingSpec {
     pub is_list: bool,
     /// The default. An empty text means none, or the empty list.
     pub default: &'static str,
-    /// True if it belongs to Zeebe, and Phalanx ignores it and everything below it.
-    pub is_foreign: bool,
     /// True if the value is never printed.
     pub is_secret: bool,
     /// The meaning, in one line.
@@ -103,9 +98,14 @@ impl SettingKey {
         matches!(self.spec.kind, ValueKind::IdentityRule(_))
     }
 
+    /// Returns whether the key is a security setting or a token, for which an empty string is an
+    /// error. Templates and compose files render a missing secret that way.
+    pub(crate) fn is_security_setting(&self) -> bool {
+        self.security_name().is_some() || self.spec.name.starts_with("ssl.") || self.guards_access()
+    }
+
     /// Returns whether a node may be less secure if the value of the key is lost. Such a value must
-    /// not get lost silently, through an empty text, a wrong section or the section of the other
-    /// kind of node.
+    /// not get lost silently, whether through a bare key or by being set only for the other role.
     ///
     /// All settings for TLS count, so that a new one does too. The exceptions cannot get lost
     /// silently: the switch has its own checks, and a node does not start without its credentials.
@@ -127,6 +127,15 @@ impl SettingKey {
         name.is_some_and(|name| !without_tls.contains(&name))
     }
 
+    /// Returns the remedy for an empty value, including how to remove the setting on purpose.
+    pub(crate) const fn empty_value_remedy(&self) -> &'static str {
+        if self.is_identity_rule() {
+            "give it a value, or write [] for no rules"
+        } else {
+            "give it a value, or remove it entirely"
+        }
+    }
+
     /// Returns whether `text` means the same as the default of the key.
     pub(crate) fn is_default(&self, text: &str) -> bool {
         let SettingSpec { kind, default, .. } = self.spec;
@@ -134,12 +143,13 @@ impl SettingKey {
     }
 
     /// Returns the path below `security`, if the key is in that section.
-    fn security_name(&self) -> Option<&str> {
+    pub(crate) fn security_name(&self) -> Option<&str> {
         Some(self.path.split_once(".security.")?.1)
     }
 
-    /// Returns whether a node must not start with the default because a placeholder is empty.
-    pub(crate) fn requires_placeholder_value(&self) -> bool {
+    /// Returns whether falling back to the default by accident deserves a warning: TLS would be
+    /// off, or every broker would be node 0.
+    pub(crate) fn has_risky_default(&self) -> bool {
         self.is_tls_switch() || self.path == "zeebe.broker.cluster.nodeId"
     }
 }

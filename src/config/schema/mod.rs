@@ -1,5 +1,4 @@
-//! The table of settings, with every name that Phalanx reads, and every name of Zeebe that it
-//! ignores.
+//! The table of settings, with every name that Phalanx reads.
 //!
 //! Variables, suggestions, `phalanx config env`, the options of a node and the tables of the
 //! reference come from it. A row can belong to several sections. Names and defaults are Zeebe's.
@@ -15,22 +14,18 @@ pub use crate::spelling::variable;
 pub use key::{Setting, SettingKey, SettingSpec};
 
 use phalanx_gossip::member::Role;
-use table::{ALIASES, GROUPS, SettingGroup};
+use table::{GROUPS, OLD_NAMES, SettingGroup};
 
 /// One normalized spelling of a key.
 pub(super) struct SettingKeySpelling {
     pub(super) normalized: String,
     pub(super) key: &'static SettingKey,
-    /// The rank. Aliases come before the path, and the lowest rank wins.
-    pub(super) rank: usize,
 }
 
 /// The key that a name resolves to.
 #[derive(Clone, Copy)]
 pub(super) struct SettingKeyMatch {
     pub(super) key: &'static SettingKey,
-    /// See [`SettingKeySpelling::rank`].
-    pub(super) rank: usize,
     /// The number of an element of a list.
     pub(super) index: Option<usize>,
 }
@@ -47,51 +42,52 @@ pub fn keys() -> &'static [SettingKey] {
     &KEYS
 }
 
-/// Returns the keys that a node of this section reads, without those that Phalanx ignores.
+/// Returns the keys that a node of this section reads.
 pub fn keys_of(section: Role) -> impl Iterator<Item = &'static SettingKey> {
-    let is_read = move |key: &&SettingKey| key.is_read_by(section) && !key.spec.is_foreign;
-    keys().iter().filter(is_read)
+    keys().iter().filter(move |key| key.is_read_by(section))
+}
+
+/// Returns the key that a path or variable refers to, in any spelling.
+#[must_use]
+pub fn find_key(name: &str) -> Option<&'static SettingKey> {
+    find(name).map(|found| found.key)
 }
 
 /// Returns the names of all keys.
 pub(super) fn names() -> &'static [SettingKeySpelling] {
     static NAMES: LazyLock<Vec<SettingKeySpelling>> = LazyLock::new(|| {
-        let of_key = |key: &'static SettingKey| {
-            key.aliases
-                .iter()
-                .chain([&key.path])
-                .enumerate()
-                .map(move |(rank, path)| SettingKeySpelling {
-                    normalized: normalize(path),
-                    key,
-                    rank,
-                })
+        let current = keys().iter().map(|key| (key.path.as_str(), key));
+        let old = OLD_NAMES.map(|(name, path)| (name, key(path)));
+        let spelling = |(name, key)| SettingKeySpelling {
+            normalized: normalize(name),
+            key,
         };
-        keys().iter().flat_map(of_key).collect()
+        current.chain(old).map(spelling).collect()
     });
     &NAMES
 }
 
-/// Returns the key of a path or a variable for a node of `section`, in any spelling. The element of
-/// a list is `list[0]`, `LIST_0` or `LIST_0_`.
-pub(super) fn find(name: &str, section: Role) -> Option<SettingKeyMatch> {
+/// Looks up a path or a variable in any spelling. A list element is written as `list[0]`, `LIST_0`
+/// or `LIST_0_`.
+pub(super) fn find(name: &str) -> Option<SettingKeyMatch> {
     let normalized = normalize(name);
     let list = normalized.trim_end_matches(|c: char| c.is_ascii_digit());
     let index: Option<usize> = normalized[list.len()..].parse().ok();
-    let found = |name: &SettingKeySpelling| {
-        let spec = name.key.spec;
-        let is_element = spec.is_list && index.is_some() && name.normalized == list;
-        let is_same = name.normalized == normalized
-            || (spec.is_foreign && normalized.starts_with(&name.normalized));
-        (is_same || is_element).then_some(SettingKeyMatch {
+    names().iter().find_map(|name| {
+        let is_element = name.key.spec.is_list && index.is_some() && name.normalized == list;
+        (is_element || name.normalized == normalized).then_some(SettingKeyMatch {
             key: name.key,
-            rank: name.rank,
-            index: index.filter(|_| is_element),
+            index,
         })
-    };
-    let found = names().iter().filter_map(found);
-    // Both kinds of nodes have many of Camunda's names.
-    found.min_by_key(|found| !found.key.is_read_by(section))
+    })
+}
+
+/// Returns the keys nested anywhere below `path`.
+pub(super) fn keys_below(path: &str) -> impl Iterator<Item = &'static SettingKey> + use<> {
+    let prefix = variable(path) + "_";
+    keys()
+        .iter()
+        .filter(move |key| key.variable.starts_with(&prefix))
 }
 
 /// Returns the key at `path`, which must have the spelling of the table.
@@ -119,20 +115,10 @@ pub(super) const fn security(section: Role) -> &'static str {
 
 fn build_key(group: &SettingGroup, spec: &'static SettingSpec) -> SettingKey {
     let path = format!("{}.{}", group.prefix, spec.name);
-    let alias = |alias: &table::SettingAlias| {
-        let target = match group.section? {
-            Role::Broker => alias.broker?,
-            Role::Gateway => alias.gateway?,
-        };
-        let below = path.strip_prefix(target)?;
-        let is_below = below.is_empty() || below.starts_with('.');
-        is_below.then(|| format!("{}{below}", alias.name))
-    };
     SettingKey {
         variable: variable(&path),
         section: group.section,
         spec,
-        aliases: ALIASES.iter().filter_map(alias).collect(),
         path,
     }
 }
@@ -148,8 +134,7 @@ mod tests {
     fn setting_names_are_unique() {
         let mut words = BTreeMap::new();
         for name in names() {
-            let owner = (&name.normalized, name.key.section);
-            let earlier = words.insert(owner, &name.key.path);
+            let earlier = words.insert(&name.normalized, &name.key.path);
             assert_eq!(earlier, None, "{}", name.key.path);
             // `a_1` would be element 1 of the list `a`.
             assert!(!name.normalized.ends_with(|c: char| c.is_ascii_digit()));
@@ -183,7 +168,7 @@ mod tests {
             let is_valid = spec.default.is_empty() || spec.kind.parse(spec.default).is_ok();
             assert!(is_valid, "{}", key.path);
             let is_documented = spec.help.ends_with('.') && spec.help.len() < 100;
-            assert!(is_documented || spec.is_foreign, "{}", key.path);
+            assert!(is_documented, "{}", key.path);
         }
     }
 

@@ -1,11 +1,7 @@
-//! Flattens a YAML tree into paths and scalars. As in Spring, keys may be nested or have dots.
+//! Flattens a YAML tree into paths and scalars. Keys may be nested or have dots.
 
 use super::origin::FilePosition;
 use super::yaml::{YamlContent, YamlNode};
-use crate::schema::{self, SettingKey};
-
-/// The maximum number of keys of an unknown file in an error.
-const NAMES_SHOWN: usize = 3;
 
 /// A scalar of a YAML tree, with its path. The path of a list's element ends with its number in
 /// brackets.
@@ -66,55 +62,4 @@ fn add<'n>(
         at,
         name_at,
     });
-}
-
-/// Returns the first names of a file that has settings, but none of Phalanx, Zeebe or Camunda.
-pub(crate) fn names_if_unknown(leaves: &[YamlLeaf<'_>]) -> Option<String> {
-    let sections = [
-        "zeebebroker",
-        "zeebegateway",
-        "camunda",
-        "management",
-        "springconfig",
-    ];
-    let names: Vec<&str> = leaves
-        .iter()
-        .filter(|leaf| !leaf.text.is_empty())
-        .map(|leaf| leaf.path.as_str())
-        .collect();
-    let is_known = |name: &&str| {
-        let word = schema::normalize(name);
-        sections.iter().any(|section| word.starts_with(section))
-    };
-    let is_unknown = !names.is_empty() && !names.iter().any(is_known);
-    is_unknown.then(|| names[..names.len().min(NAMES_SHOWN)].join(", "))
-}
-
-/// Returns whether the file is a manifest for Kubernetes, or has the values of a chart, which have
-/// a section for each program.
-pub(crate) fn is_helm_or_manifest(leaves: &[YamlLeaf<'_>]) -> bool {
-    let names = [
-        "apiVersion",
-        "env",
-        "envFrom",
-        "configuration",
-        "extraConfiguration",
-    ];
-    leaves.iter().any(|leaf| {
-        leaf.path
-            .split(['.', '['])
-            .take(2)
-            .any(|part| names.contains(&part))
-    })
-}
-
-/// Returns whether `path` has further keys, so that it has no value.
-pub(crate) fn is_section(path: &str) -> bool {
-    let below = schema::variable(path) + "_";
-    let is_below = |key: &SettingKey| {
-        let mut aliases = key.aliases.iter();
-        key.variable.starts_with(&below)
-            || aliases.any(|alias| schema::variable(alias).starts_with(&below))
-    };
-    path.is_empty() || schema::keys().iter().any(is_below)
 }

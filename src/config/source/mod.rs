@@ -1,12 +1,8 @@
-//! Reads raw settings from YAML files and the environment by Spring's rules, and records the origin
-//! of each value.
+//! Reads raw settings from YAML files and the environment, and records each value's origin.
 
 pub(crate) mod flatten;
 pub(crate) mod origin;
-pub(crate) mod placeholder;
 pub(crate) mod reader;
-pub(crate) mod spring;
-pub(crate) mod spring_json;
 pub mod yaml;
 
 use std::fs::File;

@@ -1,36 +1,33 @@
 //! [`ConfigSourceReader`]: finds the keys of a section in a file or in an environment.
 //!
-//! It follows Spring's relaxed binding. Case, dots, dashes and underscores are ignored. Numbered
-//! names are the elements of a list.
+//! Case, dots, dashes and underscores in names are ignored. Numbered names are list elements.
 
 use std::collections::BTreeMap;
 
 use super::flatten;
 use super::origin::{FilePosition, SettingSource};
-use super::placeholder::{EnvVars, PlaceholderResolver};
 use super::yaml::YamlNode;
-use crate::diagnostic::{Diagnostic, Diagnostics, UnreadTlsRequest};
-use crate::lint::unknown_keys::check_java_options;
-use crate::lint::wording::name_prefix;
-use crate::schema::{self, SettingKey};
+use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::lint::unknown_keys::UnknownName;
+use crate::schema::{self, SettingKey, SettingKeyMatch};
 use crate::value::kind::ValueKind;
-use crate::value::parse;
 use phalanx_gossip::member::Role;
 use phalanx_trust::is_inline_pem_or_der;
+
+/// Environment variables by name.
+pub(crate) type EnvVars = BTreeMap<String, String>;
+
+/// The daemon's logger reads this variable, so it isn't unknown.
+pub const LOG_LEVEL_VARIABLE: &str = "ZEEBE_LOG_LEVEL";
 
 /// The unparsed value of a key in one source.
 #[derive(Clone, Debug)]
 pub(crate) struct RawSettingValue {
     pub(crate) key: &'static SettingKey,
-    /// See [`schema::SettingKeySpelling::rank`].
-    rank: usize,
     pub(crate) source: SettingSource,
     /// The whole text under `None`, or the elements of a list by their numbers, each with its
     /// source.
     texts: BTreeMap<Option<usize>, (String, SettingSource)>,
-    /// The error for a value that is missing, such as an empty placeholder. It is only reported if
-    /// no other source overrides the value.
-    pub(crate) unset: Option<String>,
     pub(crate) syntax: ValueSyntax,
 }
 
@@ -39,44 +36,30 @@ pub(crate) struct RawSettingValue {
 pub(crate) enum ValueSyntax {
     /// `[]`.
     EmptyList,
-    /// A key of YAML or JSON without a value.
+    /// A YAML key without a value.
     Null,
-    /// A scalar of YAML or JSON.
+    /// The key isn't written at all, but a section containing it is a bare YAML key.
+    NullSection,
+    /// A YAML scalar.
     Scalar,
     /// An environment variable.
     Variable,
 }
 
 impl RawSettingValue {
-    /// Returns whether the value is empty. An empty list is a value, but for identity rules it must
-    /// be written as `[]`.
+    /// Returns whether the value leaves its setting unset. An empty list counts as a value.
     pub(crate) fn is_blank(&self) -> bool {
-        let can_be_blank = if self.key.is_identity_rule() {
-            self.syntax != ValueSyntax::EmptyList
-        } else {
-            !self.key.spec.is_list
-        };
-        can_be_blank && !self.has_value()
+        !self.has_value() && (self.is_bare() || !self.key.spec.is_list)
     }
 
-    /// Returns whether there is a text, or a placeholder that should have had one.
+    /// Returns whether the key, or a section containing it, is a YAML key without a value.
+    pub(crate) fn is_bare(&self) -> bool {
+        matches!(self.syntax, ValueSyntax::Null | ValueSyntax::NullSection)
+    }
+
+    /// Returns whether there is any text besides whitespace.
     pub(crate) fn has_value(&self) -> bool {
-        self.unset.is_some() || self.texts().iter().any(|(text, _)| !text.trim().is_empty())
-    }
-
-    /// Returns the source of an empty value, or of the first empty element of a list.
-    pub(crate) fn first_empty(&self) -> Option<&SettingSource> {
-        if self.syntax == ValueSyntax::EmptyList || self.unset.is_some() {
-            return None;
-        }
-        if !self.has_value() {
-            return Some(&self.source);
-        }
-        let (_, source) = self
-            .texts
-            .values()
-            .find(|(text, _)| text.trim().is_empty())?;
-        Some(source)
+        self.texts().iter().any(|(text, _)| !text.trim().is_empty())
     }
 
     /// Returns the text of a scalar, or the elements of a list. The list may be one text.
@@ -140,11 +123,11 @@ pub(crate) fn read_variables(
     section: Role,
     diagnostics: &mut Diagnostics,
 ) -> Vec<RawSettingValue> {
-    check_java_options(variables, section, diagnostics);
-    let mut reader = ConfigSourceReader::new(section, None, diagnostics);
+    check_java_options(variables, diagnostics);
+    let mut reader = ConfigSourceReader::new(section, diagnostics);
     let mut variables: Vec<_> = variables
         .iter()
-        .filter(|(name, _)| !is_service_link(name))
+        .filter(|(name, _)| !is_service_link(name) && *name != LOG_LEVEL_VARIABLE)
         .collect();
     // Of several spellings, the one with the fewest underscores wins.
     variables.sort_by_key(|(name, _)| name.len());
@@ -153,6 +136,20 @@ pub(crate) fn read_variables(
         reader.read_entry(name, value, ValueSyntax::Variable, source.clone(), &source);
     }
     reader.finish()
+}
+
+/// Treats `-Dname=value` in `JAVA_OPTS` and the like as unknown names, since one of them may be a
+/// security setting that Phalanx would otherwise miss.
+fn check_java_options(variables: &EnvVars, diagnostics: &mut Diagnostics) {
+    for (variable, options) in variables.iter().filter(|(name, _)| name.contains("JAVA_")) {
+        let source = SettingSource::environment(variable);
+        let names = options.split_whitespace().filter_map(|option| {
+            let property = option.trim_start_matches(['"', '\'']).strip_prefix("-D")?;
+            Some(property.split_once('=')?.0)
+        });
+        let unknown = names.filter_map(|name| UnknownName::new(name, &source));
+        diagnostics.unknown.extend(unknown);
+    }
 }
 
 /// A setting from a flag of the command line.
@@ -172,7 +169,7 @@ pub(crate) fn read_flags(
     section: Role,
     diagnostics: &mut Diagnostics,
 ) -> Vec<RawSettingValue> {
-    let mut reader = ConfigSourceReader::new(section, None, diagnostics);
+    let mut reader = ConfigSourceReader::new(section, diagnostics);
     for FlagValue { flag, key, value } in flags {
         let source = SettingSource::Flag { flag };
         reader.read_entry(key, value, ValueSyntax::Variable, source.clone(), &source);
@@ -195,26 +192,16 @@ fn is_service_link(name: &str) -> bool {
 
 pub(crate) struct ConfigSourceReader<'a> {
     section: Role,
-    /// The values for placeholders, or `None` for variables.
-    placeholders: Option<&'a PlaceholderResolver<'a>>,
     diagnostics: &'a mut Diagnostics,
     values: Vec<RawSettingValue>,
-    /// See [`Diagnostics::tls_switches`].
-    tls_switches: BTreeMap<usize, (bool, SettingSource)>,
 }
 
 impl<'a> ConfigSourceReader<'a> {
-    pub(crate) fn new(
-        section: Role,
-        placeholders: Option<&'a PlaceholderResolver<'a>>,
-        diagnostics: &'a mut Diagnostics,
-    ) -> Self {
+    pub(crate) fn new(section: Role, diagnostics: &'a mut Diagnostics) -> Self {
         Self {
             section,
-            placeholders,
             diagnostics,
             values: Vec::new(),
-            tls_switches: BTreeMap::new(),
         }
     }
 
@@ -226,8 +213,9 @@ impl<'a> ConfigSourceReader<'a> {
     ) -> Vec<RawSettingValue> {
         for leaf in flatten::leaves(root) {
             let path = &leaf.path;
-            let value_source = source_at(leaf.at);
-            if !flatten::is_section(path) {
+            let source = source_at(leaf.at);
+            let is_section = path.is_empty() || schema::keys_below(path).next().is_some();
+            if !is_section {
                 let syntax = if leaf.is_empty_list {
                     ValueSyntax::EmptyList
                 } else if leaf.is_null {
@@ -235,17 +223,20 @@ impl<'a> ConfigSourceReader<'a> {
                 } else {
                     ValueSyntax::Scalar
                 };
-                self.read_entry(
-                    path,
-                    leaf.text,
-                    syntax,
-                    value_source,
-                    &source_at(leaf.name_at),
-                );
+                self.read_entry(path, leaf.text, syntax, source, &source_at(leaf.name_at));
+            } else if leaf.is_null {
+                for key in schema::keys_below(path) {
+                    self.add(RawSettingValue {
+                        key,
+                        source: source.clone(),
+                        texts: BTreeMap::from([(None, (String::new(), source.clone()))]),
+                        syntax: ValueSyntax::NullSection,
+                    });
+                }
             } else if !leaf.text.is_empty() {
                 let name = if path.is_empty() { "the file" } else { path };
                 let text = format!("{name} needs further keys, not a value");
-                let error = Diagnostic::new(None, &value_source, text, "write key: value");
+                let error = Diagnostic::new(None, &source, text, "write key: value");
                 self.diagnostics.errors.push(error);
             }
         }
@@ -256,99 +247,72 @@ impl<'a> ConfigSourceReader<'a> {
     fn read_entry(
         &mut self,
         name: &str,
-        text: &str,
+        mut text: &str,
         mut syntax: ValueSyntax,
         source: SettingSource,
         name_source: &SettingSource,
     ) {
-        let found = schema::find(name, self.section);
-        let guards_access = found.is_some_and(|found| found.key.guards_access());
-        let expanded = match self.placeholders {
-            Some(placeholders) if guards_access => placeholders.expand_non_empty(text),
-            Some(placeholders) => placeholders.expand(text),
-            None => Ok(text.to_owned()),
+        let Some(SettingKeyMatch { key, index }) = schema::find(name) else {
+            return self.read_unknown(name, text, name_source);
         };
-        let Some(found) = found.filter(|found| found.key.is_read_by(self.section)) else {
-            // Without its variables, it is unknown whether the value asks for something.
-            let value = expanded.unwrap_or_else(|placeholder| placeholder);
-            if let Some(other) = found {
-                let typo = UnreadTlsRequest::detect(name, &value, name_source, self.section);
-                self.diagnostics.tls_requests.extend(typo);
-                self.diagnostics.other_section.get_or_insert(source);
-                self.diagnostics.check_other_role_key(
-                    other.key,
-                    name,
-                    &value,
-                    name_source,
-                    self.section,
-                );
-            } else {
-                self.diagnostics
-                    .check_unknown_key(name, &value, name_source, self.section);
-            }
+        if !key.is_read_by(self.section) {
+            self.diagnostics.other_section.get_or_insert(source);
+            self.diagnostics
+                .check_other_role_key(key, name, text, name_source, self.section);
             return;
-        };
-        let key = found.key;
-        self.diagnostics.has_own_section |= key.section.is_some();
-        if key.spec.is_foreign {
-            let name = name_prefix(&source, name);
-            let text = format!("{name}belongs to Zeebe, and Phalanx ignores it");
-            let warning = Diagnostic::new(None, &source, text, "");
-            return self.diagnostics.warnings.push(warning);
         }
-        if key.spec.kind == ValueKind::ContactPoint
-            && expanded.as_deref().unwrap_or(text).contains('@')
-        {
+        self.diagnostics.has_own_section |= key.section.is_some();
+        if key.spec.kind == ValueKind::ContactPoint && text.contains('@') {
             self.diagnostics.contact_token = Some(source.clone());
         }
-        let (mut text, mut unset) = match expanded {
-            // Otherwise, all brokers would be node 0, and TLS would be off.
-            Ok(blank)
-                if blank.trim().is_empty()
-                    && text.contains("${")
-                    && key.requires_placeholder_value() =>
-            {
-                (blank, Some(text.to_owned()))
-            }
-            Ok(text) => (text, None),
-            Err(placeholder) => (String::new(), Some(placeholder)),
-        };
-        if key.is_identity_rule() && unset.is_none() {
-            match found.index {
-                None if syntax == ValueSyntax::Variable && text.trim() == "[]" => {
-                    text.clear();
-                    syntax = ValueSyntax::EmptyList;
-                }
-                Some(index) if syntax != ValueSyntax::Variable && text.trim().is_empty() => {
-                    unset = Some(format!("element {index}"));
-                }
-                _ => {}
-            }
+        if key.is_identity_rule() && syntax == ValueSyntax::Variable && text.trim() == "[]" {
+            text = "";
+            syntax = ValueSyntax::EmptyList;
         }
-        let mut unset = unset.map(|missing| format!("{missing} has no value"));
-        let is_intended =
-            syntax == ValueSyntax::Null || (syntax == ValueSyntax::EmptyList && key.spec.is_list);
-        if guards_access && source.is_file() && !is_intended && text.trim().is_empty() {
-            unset.get_or_insert_with(|| "is empty".to_owned());
-        }
-        if key.is_tls_switch()
-            && let Some(is_on) = parse::boolean(text.trim())
-        {
-            let switch = (is_on, source.clone());
-            self.tls_switches.entry(found.rank).or_insert(switch);
-        }
-        self.add(RawSettingValue {
+        let raw = RawSettingValue {
             key,
-            rank: found.rank,
-            texts: BTreeMap::from([(found.index, (text, source.clone()))]),
-            unset,
+            texts: BTreeMap::from([(index, (text.to_owned(), source.clone()))]),
             syntax,
             source,
-        });
+        };
+        let is_explicitly_unset = index.is_none()
+            && (syntax == ValueSyntax::Null
+                || (syntax == ValueSyntax::EmptyList && key.spec.is_list));
+        if has_placeholder(text) {
+            let text = "contains a ${…} placeholder, which Phalanx does not expand";
+            let remedy = format!("write the value itself, or pass it in {}", key.variable);
+            self.error(&raw, text, &remedy);
+        } else if key.is_security_setting() && !raw.has_value() && !is_explicitly_unset {
+            self.error(&raw, "is empty", key.empty_value_remedy());
+        } else {
+            self.add(raw);
+        }
     }
 
-    /// Adds an element to its list, or a value. Of two names for one key, the one with the lower
-    /// rank wins, unless its value is empty.
+    fn read_unknown(&mut self, name: &str, text: &str, source: &SettingSource) {
+        // Kubernetes sets such a variable for every service.
+        if name.ends_with("_PORT") && text.contains("://") {
+            return;
+        }
+        let list_name = name.split_once('[').map(|(list, _)| list);
+        if let Some(key) = list_name.and_then(schema::find_key) {
+            let remedy = format!("expected: {}", key.accepted_values());
+            let error = Diagnostic::new(Some(key), source, "has the wrong structure", remedy);
+            self.diagnostics.errors.push(error);
+        } else {
+            self.diagnostics
+                .unknown
+                .extend(UnknownName::new(name, source));
+        }
+    }
+
+    fn error(&mut self, raw: &RawSettingValue, text: &str, remedy: &str) {
+        let error = Diagnostic::new(Some(raw.key), &raw.source, text, remedy);
+        self.diagnostics.errors.push(error);
+    }
+
+    /// Adds a value, or an element to its list. If a key is given under two spellings, the first
+    /// one that isn't blank wins.
     fn add(&mut self, raw: RawSettingValue) {
         let key = raw.key;
         let Some(existing) = self
@@ -359,39 +323,30 @@ impl<'a> ConfigSourceReader<'a> {
             return self.values.push(raw);
         };
         let is_new = |index: &Option<usize>| index.is_some() && !existing.texts.contains_key(index);
-        let is_next = existing.rank == raw.rank
-            && !existing.texts.contains_key(&None)
-            && raw.texts.keys().all(is_new);
-        if is_next {
-            existing.texts.extend(raw.texts);
-            existing.unset = existing.unset.take().or(raw.unset);
+        if !existing.texts.contains_key(&None) && raw.texts.keys().all(is_new) {
+            return existing.texts.extend(raw.texts);
+        }
+        if raw.is_blank() {
             return;
         }
-        let rank = |raw: &RawSettingValue| (raw.is_blank(), raw.rank);
-        let mut loser = raw;
-        if rank(&loser) < rank(existing) {
-            std::mem::swap(existing, &mut loser);
-        }
-        let is_reported = key.guards_access() && loser.syntax == ValueSyntax::Variable;
-        if loser.is_blank() && !is_reported {
+        if existing.is_blank() {
+            *existing = raw;
             return;
         }
         let winner = &existing.source;
-        // Two spellings of the same name in one file are a mistake.
-        if loser.rank == existing.rank && winner.is_file() {
-            let text = format!("{} also sets it", loser.source);
+        if winner.is_file() {
+            let text = format!("{} also sets it", raw.source);
             let error = Diagnostic::new(Some(key), winner, text, "remove one of them");
             self.diagnostics.errors.push(error);
         } else {
             let text = format!("is ignored, because {winner} sets the same key");
-            let warning = Diagnostic::new(Some(key), &loser.source, text, "");
+            let warning = Diagnostic::new(Some(key), &raw.source, text, "");
             self.diagnostics.warnings.push(warning);
         }
     }
 
     /// Returns the value of each key in the source.
     pub(crate) fn finish(self) -> Vec<RawSettingValue> {
-        self.diagnostics.tls_switches.extend(self.tls_switches);
         for raw in &self.values {
             if let Some(gap) = raw.gap() {
                 let remedy = format!(
@@ -405,4 +360,9 @@ impl<'a> ConfigSourceReader<'a> {
         }
         self.values
     }
+}
+
+fn has_placeholder(text: &str) -> bool {
+    text.split_once("${")
+        .is_some_and(|(_, rest)| rest.contains('}'))
 }

@@ -5,7 +5,7 @@
 use std::fs;
 use std::path::Path;
 
-use super::camunda::load_values;
+use super::{load_values, load_yaml};
 use crate::schema::SettingKey;
 use crate::source::yaml;
 use crate::*;
@@ -16,8 +16,8 @@ use phalanx_trust::IdentityRuleKind;
 const RULES: &str = "zeebe.broker.network.security.peerIdentity.commonName";
 const BLANKS: [&str; 3] = ["", "  ", "\n"];
 
-/// Returns each name of each key that must reject empty texts, with the kind of node that reads it.
-fn names() -> Vec<(Role, &'static SettingKey, &'static str)> {
+/// Returns each key that guards access, with the kind of node that reads it.
+fn guards() -> Vec<(Role, &'static SettingKey)> {
     let parts = [
         ".token",
         ".peerIdentity.",
@@ -39,17 +39,16 @@ fn names() -> Vec<(Role, &'static SettingKey, &'static str)> {
         ".handshakeTimeout",
         ".reloadInterval",
     ];
-    let mut names = Vec::new();
+    let mut keys = Vec::new();
     for section in [Role::Broker, Role::Gateway] {
         for key in schema::keys_of(section) {
             if parts.iter().any(|part| key.path.contains(part)) && !key.path.ends_with("Password") {
-                let paths = key.aliases.iter().chain([&key.path]);
-                names.extend(paths.map(|path| (section, key, path.as_str())));
+                keys.push((section, key));
             }
         }
     }
-    assert!(names.len() >= 30, "{}", names.len());
-    names
+    assert!(keys.len() >= 30, "{}", keys.len());
+    keys
 }
 
 fn valid_value(key: &SettingKey) -> &'static str {
@@ -77,86 +76,10 @@ fn rules(yaml: &str, variables: &[(&str, &str)]) -> Vec<String> {
 }
 
 #[test]
-fn empty_placeholder_in_security_setting_is_rejected() {
-    for (section, key, name) in names() {
-        let mut texts = vec!["'${X}'", "'${X:}'", "'${Y:${X}}'", "'${X}.*'", "'${other}'"];
-        if key.spec.is_list {
-            texts.extend(["['${X}']", "[a, '${X:}']"]);
-        }
-        for text in texts {
-            let yaml = format!("{name}: {text}\nother: 'a${{X}}'");
-            let environments = BLANKS.map(|blank| vec![("X", blank)]);
-            for variables in environments.into_iter().chain([Vec::new()]) {
-                let error = load_values(section, &yaml, &variables).unwrap_err();
-                for words in [&key.path, "${X} has no value", "delete the key"] {
-                    assert!(error.contains(words), "{yaml} {variables:?}: {error}");
-                }
-            }
-        }
-    }
-}
-
-#[test]
-fn empty_env_var_cannot_override_security_setting() {
-    for (section, key, name) in names() {
-        let yaml = format!("{}: '{}'", key.path, valid_value(key));
-        let variable = schema::variable(name);
-        let mut variables = BLANKS
-            .map(|blank| (variable.clone(), blank.to_owned()))
-            .to_vec();
-        variables.push((
-            "SPRING_APPLICATION_JSON".to_owned(),
-            format!("{{\"{name}\": \"\"}}"),
-        ));
-        if key.spec.is_list {
-            variables.push((format!("{variable}_0_"), String::new()));
-            variables.push((variable, " , ".to_owned()));
-        }
-        for (variable, value) in variables {
-            let error = load_values(section, &yaml, &[(&variable, &value)]).unwrap_err();
-            for words in [&variable, "is empty, but overrides the value at c.yaml:1"] {
-                assert!(error.contains(words), "{variable}={value:?}: {error}");
-            }
-        }
-    }
-}
-
-#[test]
-fn empty_env_var_for_unset_security_setting_warns() {
-    for (section, key, name) in names() {
-        let variable = schema::variable(name);
-        let default = if key.spec.is_list {
-            "[]"
-        } else {
-            key.spec.default
-        };
-        for yaml in [
-            "",
-            &format!("{}:", key.path),
-            &format!("{}: {default}", key.path),
-        ] {
-            let (_, warnings) = load_values(section, yaml, &[(&variable, "")]).unwrap();
-            assert_eq!(warnings.lines().count(), 1, "{variable}: {warnings}");
-            assert!(warnings.contains("is empty"), "{variable}: {warnings}");
-        }
-    }
-}
-
-#[test]
-fn empty_alias_keeps_value_set_under_main_name() {
-    let alias = "camunda.security.transport-layer-security.cluster.peer-identity.common-name";
-    assert_eq!(rules(&format!("{alias}:\n{RULES}: [a]"), &[]), ["a"]);
-    let variables = [(alias, ""), (RULES, "a")];
-    assert_eq!(rules("", &variables), ["a"]);
-    let (_, warnings) = load_values(Role::Broker, "", &variables).unwrap();
-    assert!(warnings.contains(alias), "{warnings}");
-}
-
-#[test]
 fn empty_identity_rule_in_file_is_rejected() {
     for list in ["['']", "[~]", "[a, ' ']", "[[]]"] {
         let error = load_values(Role::Broker, &format!("{RULES}: {list}"), &[]).unwrap_err();
-        assert!(error.contains("has no value"), "{list}: {error}");
+        assert!(error.contains("is empty"), "{list}: {error}");
     }
 }
 
@@ -180,41 +103,21 @@ fn identity_rule_in_file_is_not_split_at_commas() {
         rules(&format!("{RULES}: 'n[0-9]{{1,3}}'"), &[]),
         ["n[0-9]{1,3}"]
     );
-    assert_eq!(
-        rules(&format!("{RULES}: ${{X}}"), &[("X", ".*,prod")]),
-        [".*,prod"]
-    );
-    let json = format!("{{\"{RULES}\": \".*,prod\"}}");
-    assert_eq!(
-        rules("", &[("SPRING_APPLICATION_JSON", &json)]),
-        [".*,prod"]
-    );
     assert_eq!(rules("", &[(RULES, "a,b")]), ["a", "b"]);
 }
 
 #[test]
 fn empty_env_var_cannot_remove_join_token() {
     let contacts = "zeebe.broker.cluster.initialContactPoints";
-    let yaml = format!("{contacts}: ['${{X}}@a:1']");
-    load_values(Role::Broker, &yaml, &[("X", "8d6bff1b2c0e4a7f93")]).unwrap();
-    load_values(Role::Broker, &yaml, &[("X", "")]).unwrap_err();
-    let variables = [("X", "8d6bff1b2c0e4a7f93"), (contacts, "")];
-    let error = load_values(Role::Broker, &yaml, &variables).unwrap_err();
+    let yaml = format!("{contacts}: [8d6bff1b2c0e4a7f93@a:1]");
+    load_values(Role::Broker, &yaml, &[]).unwrap();
+    let error = load_values(Role::Broker, &yaml, &[(contacts, "")]).unwrap_err();
     assert!(error.contains("is empty, but overrides"), "{error}");
 }
 
 #[test]
-fn empty_placeholder_cannot_reset_security_duration() {
-    for end in ["security.trustOverlap"] {
-        let yaml = format!("zeebe.broker.network.{end}: ${{X:}}");
-        let error = load_values(Role::Broker, &yaml, &[]).unwrap_err();
-        assert!(error.contains("has no value"), "{end}: {error}");
-    }
-}
-
-#[test]
 fn security_setting_of_other_role_warns() {
-    for (section, key, _) in names().into_iter().filter(|it| it.1.section.is_some()) {
+    for (section, key) in guards().into_iter().filter(|it| it.1.section.is_some()) {
         let other = match section {
             Role::Broker => Role::Gateway,
             Role::Gateway => Role::Broker,
@@ -231,7 +134,8 @@ fn security_setting_of_other_role_warns() {
 #[test]
 fn tls_setting_warns_while_tls_is_off() {
     let work_without_tls = ["dialBack", "handshakeTimeout", "reloadInterval"];
-    for (section, key, name) in names() {
+    for (section, key) in guards() {
+        let name = key.path.as_str();
         if !key.path.contains(".security.") {
             continue;
         }
@@ -241,29 +145,42 @@ fn tls_setting_warns_while_tls_is_off() {
         };
         let needs_tls = !work_without_tls.contains(&key.spec.name);
         assert_eq!(warns(valid_value(key)), needs_tls, "{name}");
-        assert!(!warns(key.spec.default), "{name}");
+        assert!(
+            key.spec.default.is_empty() || !warns(key.spec.default),
+            "{name}"
+        );
     }
 }
 
 #[test]
-fn empty_security_setting_in_file_is_rejected() {
-    for (section, key, name) in names() {
-        let mut texts = vec!["\"\"", "''", "'  '", "\"\\n\"", "|\n", "!!str", "{}"];
-        if !key.spec.is_list {
-            texts.push("[]");
-        }
-        for text in texts {
-            let error = load_values(section, &format!("{name}: {text}"), &[]).unwrap_err();
-            for words in [&key.path, "c.yaml:", "is empty", "delete the key"] {
-                assert!(error.contains(words), "{name}: {text}: {error}");
+fn empty_security_setting_is_rejected() {
+    let parts = [".security.", ".ssl.", ".token", ".udpEnabled"];
+    for section in [Role::Broker, Role::Gateway] {
+        let is_security = |key: &&SettingKey| parts.iter().any(|part| key.path.contains(part));
+        for key in schema::keys_of(section).filter(is_security) {
+            let mut texts = vec!["''", "'  '", "|\n", "!!str", "{}"];
+            let mut variables = BLANKS.map(|blank| (key.variable.clone(), blank)).to_vec();
+            if key.spec.is_list {
+                variables.push((format!("{}_0_", key.variable), ""));
+                variables.push((key.variable.clone(), " , "));
+            } else {
+                texts.push("[]");
+            }
+            let in_file = |text| load_values(section, &format!("{}: {text}", key.path), &[]);
+            let in_variable =
+                |(name, text): &(String, &str)| load_values(section, "", &[(name, text)]);
+            for result in texts
+                .into_iter()
+                .map(in_file)
+                .chain(variables.iter().map(in_variable))
+            {
+                let error = result.expect_err(&key.path);
+                assert!(
+                    error.contains(&key.path) && error.contains("is empty"),
+                    "{error}"
+                );
             }
         }
-        let (_, warnings) = load_values(section, &format!("{name}:"), &[]).unwrap();
-        assert!(
-            warnings.contains("is empty, so it has no effect"),
-            "{name}: {warnings}"
-        );
-        assert_eq!(warnings.lines().count(), 1, "{name}");
     }
 }
 
@@ -275,11 +192,6 @@ fn required_client_certificate_needs_ca() {
         assert!(error.contains("is need, but"), "{error}");
         assert!(error.contains("ssl.trustCertificate"), "{error}");
     }
-}
-
-#[test]
-fn env_var_overrides_empty_value_in_file() {
-    assert_eq!(rules(&format!("{RULES}: ''"), &[(RULES, "a")]), ["a"]);
 }
 
 #[test]
@@ -298,31 +210,6 @@ fn ineffective_admin_client_ca_causes_error_or_warning() {
         assert!(warnings.contains("has no effect"), "{variables:?}");
     }
     assert_eq!(load_values(Role::Broker, yaml, &[]).unwrap().1, "");
-}
-
-#[test]
-fn security_setting_in_wrong_section_causes_warning() {
-    for (name, meant) in [
-        ("camunda.cluster.token", "zeebe.broker.cluster.token?"),
-        ("camunda.cluster.token-file", "cluster.tokenFile?"),
-        ("camunda.cluster.udp-enabled", "network.udp-enabled?"),
-        ("zeebe.broker.token", "zeebe.broker.cluster.token?"),
-        ("management.token", "management.server.token?"),
-        ("management.tokenFile", "management.server.tokenFile?"),
-        ("zeebe.gateway.security.token", "cluster.token?"),
-        ("zeebe.peerIdentity.dns", "peerIdentity.dns?"),
-        ("camunda.cluster.peer-identity.common-name", "commonName?"),
-        ("management.revokedCertificatesPath", "CertificatesPath?"),
-    ] {
-        let switch = "zeebe.broker.network.security.enabled: false";
-        let yaml = format!("{switch}\n{name}: s3cret");
-        let (_, warnings) = load_values(Role::Broker, &yaml, &[]).unwrap();
-        assert!(warnings.contains(meant), "{name}: {warnings}");
-        assert!(!warnings.contains("s3cret"), "{warnings}");
-        let variable = schema::variable(name);
-        let (_, warnings) = load_values(Role::Broker, switch, &[(&variable, "s3cret")]).unwrap();
-        assert!(warnings.contains("is not read"), "{variable}: {warnings}");
-    }
 }
 
 #[test]
@@ -384,31 +271,6 @@ fn other_role_warning_depends_on_value() {
 }
 
 #[test]
-fn misplaced_udp_switch_names_right_key() {
-    for section in ["network.security", "cluster"] {
-        let yaml = format!("zeebe.broker.{section}.udpEnabled: false");
-        let error = load_values(Role::Broker, &yaml, &[]).unwrap_err();
-        assert!(
-            error.contains("mean zeebe.broker.network.udpEnabled?"),
-            "{error}"
-        );
-    }
-}
-
-#[test]
-fn unrelated_token_settings_cause_no_config_warning() {
-    for name in [
-        "zeebe.broker.data.backup.azure.sasToken",
-        "zeebe.broker.exporters.a.args.token",
-        "management.dynatrace.metrics.export.api-token",
-        "camunda.client.auth.token",
-    ] {
-        let (_, warnings) = load_values(Role::Broker, &format!("{name}: a"), &[]).unwrap();
-        assert_eq!(warnings, "", "{name}");
-    }
-}
-
-#[test]
 fn overriding_contact_points_warns_about_lost_join_token() {
     let contacts = "zeebe.broker.cluster.initialContactPoints";
     let yaml = format!("{contacts}: [8d6bff1b2c0e4a7f93@a:1]");
@@ -420,6 +282,37 @@ fn overriding_contact_points_warns_about_lost_join_token() {
         &[(contacts, "a:1"), ("ZEEBE_BROKER_CLUSTER_TOKENFILE", "/a")],
     ] {
         assert_eq!(load_values(Role::Broker, &yaml, variables).unwrap().1, "");
+    }
+}
+
+#[test]
+fn bare_key_cannot_clear_value_on_reload() {
+    let settings = |yaml: &str| load_yaml(Role::Broker, yaml, &[]).unwrap().settings;
+    for (path, value, bare) in [
+        (
+            "cluster.initialContactPoints",
+            "a:1",
+            "cluster.initialContactPoints",
+        ),
+        (
+            "network.security.privateKeyPassword",
+            "a",
+            "network.security.privateKeyPassword",
+        ),
+        (
+            "network.security.peerIdentity.dns",
+            "a",
+            "network.security.peerIdentity",
+        ),
+        ("network.security.clientAuth", "required", "network"),
+    ] {
+        let running = settings(&format!("zeebe.broker.{path}: {value}"));
+        let problems = running.validate_reload(&settings(&format!("zeebe.broker.{bare}:")));
+        let [problem] = &problems[..] else {
+            panic!("{bare}: {problems:?}");
+        };
+        assert!(problem.to_string().contains(path), "{problem}");
+        assert!(running.validate_reload(&settings("")).is_empty(), "{path}");
     }
 }
 
@@ -435,7 +328,7 @@ async fn reload_rejects_emptied_security_setting() {
     let (node, _events) = Node::start_with_events(builder.config().unwrap())
         .await
         .unwrap();
-    for empty in ["['${NO_SUCH_VARIABLE:}']", "''", "", "~"] {
+    for empty in ["['']", "''", "", "~"] {
         fs::write(&file, format!("{RULES}: {empty}")).unwrap();
         let result = configuration.reload(&node, true).await;
         assert!(

@@ -2,8 +2,8 @@
 //! are the example and the table of variables.
 
 mod access_control;
-mod camunda;
-mod tls_typos;
+mod syntax;
+mod unknown_names;
 
 use std::fmt::Write;
 use std::fs;
@@ -37,15 +37,43 @@ fn load_with(section: Role, variables: &str) -> Result<LoadedConfig, ConfigError
 }
 
 /// Returns the warnings, one per line.
-pub(crate) fn specific_warnings(loaded: &LoadedConfig) -> String {
+fn warning_lines(loaded: &LoadedConfig) -> String {
     let lines: Vec<_> = loaded.warnings.iter().map(ToString::to_string).collect();
     lines.join("\n")
 }
 
-/// Returns the specific warnings or the errors, one per line.
+/// Loads a file and variables. Returns the non-default values as `path=value`, and the warnings.
+fn load_values(
+    section: Role,
+    yaml: &str,
+    variables: &[(&str, &str)],
+) -> Result<(Vec<String>, String), String> {
+    let loaded = load_yaml(section, yaml, variables).map_err(|error| error.to_string())?;
+    let is_set = |entry: &SettingEntry| !entry.source.is_default();
+    let shown = |entry: SettingEntry| match entry.value {
+        DisplayValue::Value(value) => format!("{}={value}", entry.key),
+        other => format!("{}={other:?}", entry.key),
+    };
+    let set = loaded.settings.entries().filter(is_set).map(shown);
+    Ok((set.collect(), warning_lines(&loaded)))
+}
+
+fn load_yaml(
+    section: Role,
+    yaml: &str,
+    variables: &[(&str, &str)],
+) -> Result<LoadedConfig, ConfigError> {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("c.yaml");
+    fs::write(&file, yaml).unwrap();
+    let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
+    load(section, Some(&file), variables.iter().map(owned))
+}
+
+/// Returns the warnings or the errors, one per line.
 fn diagnostics_for(variables: &str) -> String {
     let problems = match load_with(Role::Broker, variables) {
-        Ok(loaded) => return specific_warnings(&loaded),
+        Ok(loaded) => return warning_lines(&loaded),
         Err(ConfigError::Settings { problems, .. }) => problems,
         Err(error) => panic!("{error}"),
     };
@@ -329,63 +357,6 @@ fn list_settings_accept_commas_or_indices() {
     }
 }
 
-/// In the checked sections of either kind of node, an unknown name is an error. In other sections,
-/// a name causes a warning if it is nearly a known one.
-#[test]
-fn misspelled_setting_gets_suggestion() {
-    for (name, expected) in [
-        ("zeebe.broker.network.hots", "broker.network.host?"),
-        ("zeebe.broker.network.port", "network.internalApi.port?"),
-        ("zeebe.broker.network.enabled", "network.security.enabled?"),
-        ("zeebe.broker.cluster.memberId", "cluster.nodeId?"),
-        ("zeebe.broker.cluster.partitionCount", ".partitionsCount?"),
-        ("ZEEBE_BROKER_NETWORK_SECURITY_DISABLED", "_ENABLED?"),
-        ("ZEEBE_BROKER_NETWORK_SECURITY", "SECURITY_ENABLED?"),
-        (
-            "CAMUNDA_SECURITY_TRANSPORTLAYERSECURITY_CLUSTER",
-            "CLUSTER_ENABLED?",
-        ),
-        ("ZEEBE_GATEWAY_CLUSTER_PROT", "ZEEBE_GATEWAY_CLUSTER_PORT?"),
-        ("MANAGEMENT_SERVER_PROT", "MANAGEMENT_SERVER_PORT?"),
-        ("ZEEBE_BROKER_NETWROK_HOST", "ZEEBE_BROKER_NETWORK_HOST?"),
-        ("broker.cluster.nodeId", "zeebe.broker.cluster.nodeId?"),
-        ("CAMUNDA_CLUSTER_NODE_IDS", "CAMUNDA_CLUSTER_NODEID?"),
-        ("HOME", ""),
-        ("server.port", ""),
-        ("ZEEBE_CLIENT_ID", ""),
-        ("ZEEBE_GATEWAY_NETWORK_HOST", ""),
-        ("camunda.cluster.partition-count", ""),
-    ] {
-        let output = diagnostics_for(&format!("{name}=1"));
-        assert!(output.ends_with(expected), "{name}: {output}");
-        assert_eq!(output.is_empty(), expected.is_empty(), "{name}: {output}");
-    }
-}
-
-#[test]
-fn other_products_tls_settings_get_equivalent_suggested() {
-    let sections = [
-        schema::security(Role::Broker),
-        schema::security(Role::Gateway),
-        "camunda.security.transport-layer-security.cluster",
-    ];
-    for (name, expected) in [
-        ("certPath", ".certificateChainPath?"),
-        ("caPath", ".trustedCertificatesPath?"),
-        ("requestCert", ".clientAuth?"),
-        ("commonNameRegex", ".peerIdentity.commonName?"),
-        ("passphrase", ".privateKeyPassword?"),
-        ("keystore.location", ".keyStore.filePath?"),
-        ("minVersion", "Phalanx always uses TLS 1.3"),
-        ("insecureSkipVerify", "you cannot switch verification off"),
-    ] {
-        for section in sections {
-            let output = diagnostics_for(&format!("{section}.{name}=1"));
-            assert!(output.contains(expected), "{section}.{name}: {output}");
-        }
-    }
-}
-
 /// Each row has the settings of a broker, and the host and port that it binds and advertises.
 #[test]
 fn host_and_port_settings_determine_advertised_address() {
@@ -534,7 +505,6 @@ fn each_setting_affects_loaded_node_config() {
         ".security.enabled",
         ".portOffset",
         ".nodeId",
-        ".nodeIdProvider.type",
         ".zone",
         ".cluster.metadata",
         ".ssl.enabled",
@@ -602,39 +572,9 @@ proptest::proptest! {
 const BEGIN: &str = "<!-- variables: written by a test -->\n";
 const END: &str = "<!-- end of variables -->\n";
 
-/// The prefixes of variables, and of most of Camunda's names for them.
-const PREFIXES: [[&str; 2]; 3] = [
-    [
-        "ZEEBE_BROKER_NETWORK_SECURITY_",
-        "CAMUNDA_SECURITY_TRANSPORTLAYERSECURITY_CLUSTER_",
-    ],
-    ["ZEEBE_BROKER_NETWORK_", "CAMUNDA_CLUSTER_NETWORK_"],
-    ["ZEEBE_BROKER_CLUSTER_", "CAMUNDA_CLUSTER_"],
-];
-
-/// Returns Camunda's name for a variable, or `yes` if only its prefix differs.
-fn camunda(key: &SettingKey) -> String {
-    let Some(alias) = key.aliases.first() else {
-        return String::new();
-    };
-    let alias = schema::variable(alias);
-    let mut ends = PREFIXES
-        .iter()
-        .filter_map(|[ours, theirs]| Some((theirs, key.variable.strip_prefix(ours)?)));
-    match ends.next() {
-        Some((theirs, end)) if alias == format!("{theirs}{end}") => "yes".to_owned(),
-        _ => format!("`{alias}`"),
-    }
-}
-
 fn tables() -> String {
     const GATEWAY: &str = "ZEEBE_GATEWAY_CLUSTER_";
-    let mut text =
-        "\n`yes` means that Phalanx also reads the name with Camunda's newer prefix, even if Camunda itself lacks the setting:\n\n".to_owned();
-    for [ours, theirs] in PREFIXES {
-        writeln!(text, "* `{theirs}` for `{ours}`").unwrap();
-    }
-    let ours = |key: &&SettingKey| !key.spec.is_foreign;
+    let mut text = String::new();
     for (title, section) in [
         ("Broker", Some(Role::Broker)),
         ("Gateway", Some(Role::Gateway)),
@@ -643,14 +583,10 @@ fn tables() -> String {
         let mut shared = Vec::new();
         write!(
             text,
-            "\n### {title}\n\n| variable | Camunda | default | takes | meaning |\n|---|---|---|---|---|\n"
+            "\n### {title}\n\n| variable | default | takes | meaning |\n|---|---|---|---|\n"
         )
         .unwrap();
-        for key in schema::keys()
-            .iter()
-            .filter(ours)
-            .filter(|key| key.section == section)
-        {
+        for key in schema::keys().iter().filter(|key| key.section == section) {
             let is_alike = |other: &&SettingKey| {
                 let one = key.spec;
                 let other = other.spec;
@@ -671,9 +607,8 @@ fn tables() -> String {
             let meaning = key.spec.help;
             writeln!(
                 text,
-                "| `{}` | {} | {default} | {takes} | {meaning} |",
-                key.variable,
-                camunda(key)
+                "| `{}` | {default} | {takes} | {meaning} |",
+                key.variable
             )
             .unwrap();
         }

@@ -97,18 +97,6 @@ impl ValueKind {
     ///
     /// [`ValueError`] if the text has another type or is out of range.
     pub fn parse(self, text: &str) -> Result<SettingValue, ValueError> {
-        let is_numeric = matches!(
-            self,
-            Self::Duration { .. } | Self::Int { .. } | Self::Size { .. }
-        );
-        if is_numeric
-            && text.contains(['e', 'E'])
-            && let Ok(number) = text.parse::<f64>()
-        {
-            return Err(ValueError(format!(
-                "a number cannot have an exponent. Write {number}. Helm prints large numbers like this, unless the template has `| int64`"
-            )));
-        }
         let value = match self {
             Self::Bool => parse::boolean(text).map(SettingValue::Bool),
             Self::Choice(choices) => {
@@ -176,7 +164,7 @@ impl ValueKind {
     pub(crate) const fn hint(self) -> &'static str {
         match self {
             Self::ContactPoint => ", with or without tls:// or tcp:// before it",
-            Self::Duration { .. } => ", such as 250ms, 10s, 5m or PT1.5S",
+            Self::Duration { .. } => ", such as 250ms, 10s or 5m",
             Self::Int { .. } => ", a whole number",
             Self::KeyValue => {
                 ", such as role=api. A value with a comma needs a list element of its own"
@@ -308,7 +296,7 @@ mod tests {
             (duration, "301s", Err("not allowed")),
             (size, "1KB", Ok(SettingValue::Size(1_024))),
             (size, "1GB", Ok(SettingValue::Size(1 << 30))),
-            (size, "4.194304e+06", Err("`| int64`")),
+            (size, "4.194304e+06", Err("not allowed")),
             (size, "1023", Err("not allowed")),
             (size, "-1", Err("not allowed")),
             (size, "4mb", Err("not allowed")),

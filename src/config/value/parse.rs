@@ -1,8 +1,7 @@
 //! Parses and formats numbers, durations and booleans.
 //!
-//! The rules are Spring Boot's, so that values for Zeebe work here. A duration without a unit is in
-//! milliseconds. `PT1.5S` is right, and `1.5s` is wrong. `4MB` is 4 × 1,048,576 bytes, and `4mb` is
-//! wrong.
+//! The formats are Zeebe's. A duration is a whole number with a unit, or milliseconds without one.
+//! Size units are upper case and binary, so `4MB` is 4 × 1,048,576 bytes.
 
 use std::time::Duration;
 
@@ -17,10 +16,10 @@ pub(crate) fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// Parses a duration: `250ms`, `10s`, `PT1.5S`, or milliseconds without a unit.
+/// Parses a duration: `250ms`, `10s`, or milliseconds without a unit.
 #[must_use]
 pub fn duration(text: &str) -> Option<Duration> {
-    let nanos = simple_duration(text).or_else(|| iso_duration(text))?;
+    let nanos = duration_nanos(text)?;
     u64::try_from(nanos).ok().map(Duration::from_nanos)
 }
 
@@ -74,57 +73,13 @@ const SIZE_UNITS: [(&str, i128); 6] = [
     ("TB", 1 << 40),
 ];
 
-fn simple_duration(text: &str) -> Option<i128> {
+fn duration_nanos(text: &str) -> Option<i128> {
     let (number, unit) = split_unit(text)?;
     let unit = if unit.is_empty() { "ms" } else { unit };
     let (_, factor) = DURATION_UNITS
         .iter()
         .find(|(name, _)| name.eq_ignore_ascii_case(unit))?;
     number.checked_mul(*factor)
-}
-
-/// Reads ISO 8601 as Java does: `PnDTnHnMn.nS`, with an optional sign before the whole and before
-/// each number.
-fn iso_duration(text: &str) -> Option<i128> {
-    let (sign, unsigned) = split_sign(text);
-    let body = unsigned.strip_prefix(['p', 'P'])?.to_ascii_uppercase();
-    let (days, time) = match body.split_once('T') {
-        Some((_, "")) => return None,
-        Some((days, time)) => (days, time),
-        None => (body.as_str(), ""),
-    };
-    let (days, rest) = iso_field(days, 'D')?;
-    if !rest.is_empty() {
-        return None;
-    }
-    let (hours, time) = iso_field(time, 'H')?;
-    let (minutes, time) = iso_field(time, 'M')?;
-    let seconds = match time.strip_suffix('S') {
-        Some(number) => decimal_seconds(number)?,
-        None if time.is_empty() => 0,
-        None => return None,
-    };
-    let whole_minutes = (days * 24 + hours) * 60 + minutes;
-    (!body.is_empty()).then_some(sign * (whole_minutes * 60 * SECOND + seconds))
-}
-
-/// Returns the number before `unit` at the start of `text`, or 0 if there is none, and the rest.
-fn iso_field(text: &str, unit: char) -> Option<(i128, &str)> {
-    match text.split_once(unit) {
-        Some((number, rest)) => Some((factor(number)?, rest)),
-        None => Some((0, text)),
-    }
-}
-
-/// Returns the nanoseconds of `3`, `-3.25` or `3.`, with at most nine decimals.
-fn decimal_seconds(text: &str) -> Option<i128> {
-    let (sign, unsigned) = split_sign(text);
-    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
-    if fraction.len() > 9 || !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
-        return None;
-    }
-    let nanos: i128 = format!("{fraction:0<9}").parse().ok()?;
-    (!whole.starts_with(['+', '-'])).then_some(sign * (factor(whole)? * SECOND + nanos))
 }
 
 /// Splits `+12ab` into 12 and `ab`.
@@ -134,13 +89,6 @@ fn split_unit(text: &str) -> Option<(i128, &str)> {
         .len();
     let (number, unit) = text.split_at(unit_at);
     Some((factor(number)?, unit))
-}
-
-fn split_sign(text: &str) -> (i128, &str) {
-    match text.strip_prefix('-') {
-        Some(rest) => (-1, rest),
-        None => (1, text.strip_prefix('+').unwrap_or(text)),
-    }
 }
 
 pub(crate) fn integer(text: &str) -> Option<i64> {
@@ -171,7 +119,7 @@ mod tests {
     const MS: i128 = 1_000_000;
 
     #[test]
-    fn durations_parse_like_spring_boot() {
+    fn durations_are_whole_numbers_with_optional_unit() {
         for (text, expected) in [
             ("250ms", Some(250 * MS)),
             ("250", Some(250 * MS)),
@@ -184,13 +132,7 @@ mod tests {
             ("7ns", Some(7)),
             ("-1s", None),
             ("0", Some(0)),
-            ("PT1.5S", Some(1_500 * MS)),
-            ("pt0.25s", Some(250 * MS)),
-            ("P1D", Some(86_400 * SECOND)),
-            ("P1DT1H1M1S", Some((86_400 + 3_661) * SECOND)),
-            ("PT6H-3M", Some((6 * 3_600 - 180) * SECOND)),
-            ("-PT-6H", Some(6 * 3_600 * SECOND)),
-            ("PT-0.5S", None),
+            ("PT1S", None),
             ("1.5s", None),
             ("1 s", None),
             ("10sec", None),
@@ -199,14 +141,6 @@ mod tests {
             ("s", None),
             ("", None),
             ("-", None),
-            ("P", None),
-            ("PT", None),
-            ("P1", None),
-            ("P1W", None),
-            ("PT1S1M", None),
-            ("PT1.5M", None),
-            ("PT--1S", None),
-            ("PT0.1234567890S", None),
             ("99999999999999999999s", None),
         ] {
             let nanos = duration(text).map(|duration| duration.as_nanos().cast_signed());

@@ -256,7 +256,6 @@ fn admin_server_needs_token_beyond_loopback() {
     for named in ["management.server.address", "management.server.token"] {
         assert!(err.contains(named), "{named}: {err}");
     }
-    // The configurations of Camunda's charts have no certificate for the management port.
     variables.push(("MANAGEMENT_SERVER_TOKEN", TOKEN.to_owned()));
     let broker = fixture.start_with_env(0, &variables);
     wait_until("it warns", TIMEOUT, || {

@@ -8,7 +8,7 @@ use std::process::{Command, Output};
 use serde_json::{Value, json};
 
 /// A part of the warning about plaintext that nobody has chosen.
-pub(crate) const PLAINTEXT: &str = "without TLS, and anybody who reaches it can join";
+const PLAINTEXT: &str = "without TLS, and anybody who reaches it can join";
 
 /// Like `run`, but without the warning about plaintext, because every node with default settings
 /// gets it.
@@ -193,7 +193,7 @@ fn invalid_env_var_exits_with_2() {
             "BROKER_CLUSTER_CLUSTERNAME=$(NAMESPACE)-zeebe",
             "variable was not replaced",
         ),
-        ("BROKER_CLUSTER_MEMBERSHIP_PROBETIMEOUT=1.5s", "PT1.5S"),
+        ("BROKER_CLUSTER_MEMBERSHIP_PROBETIMEOUT=1.5s", "250ms"),
         (
             "BROKER_CLUSTER_TOKEN=hush",
             "bytes at least 8 openssl rand -hex 32",
@@ -213,8 +213,8 @@ fn invalid_env_var_exits_with_2() {
             "the host alone",
         ),
         (
-            "BROKER_NETWORK_HOTS=x",
-            "unknown ZEEBE_BROKER_NETWORK_HOST?",
+            "BROKER_CLUSTER_TOKNE=hush",
+            "unknown ZEEBE_BROKER_CLUSTER_TOKEN?",
         ),
         (
             "BROKER_NETWORK_TRANSPORT=quic",
@@ -253,9 +253,9 @@ fn invalid_config_file_error_has_position() {
             "ZEEBE_BROKER_CLUSTER_NODEID \"a\"",
         ),
         (
-            "zeebe.broker:\n  network:\n    hots: x\n",
+            "zeebe.broker.network:\n  security:\n    enable: x\n",
             "3:5",
-            "unknown zeebe.broker.network.host?",
+            "unknown zeebe.broker.network.security.enabled?",
         ),
         (
             "zeebe:\n  broker:\n    network: yes\n",
@@ -265,7 +265,7 @@ fn invalid_config_file_error_has_position() {
         (
             "zeebe.broker.network.host: [a]\n",
             "1:29",
-            "unknown zeebe.broker.network.host?",
+            "zeebe.broker.network.host wrong structure",
         ),
         (
             "zeebe.broker.cluster.initialContactPoints:\n  - a:1\n  - b\n",
@@ -278,14 +278,9 @@ fn invalid_config_file_error_has_position() {
             "3:12 remove one",
         ),
         (
-            "distributed:\n  mode: worker\n  master: {host: h}\n",
-            "1:1",
-            "distributed.mode right file?",
-        ),
-        (
             "zeebe:\n  broker:\n    security: {enabled: true}\n",
             "3:16",
-            "asks for TLS",
+            "unknown enable TLS",
         ),
         (
             "zeebe:\n  broker: {}\n  broker: {}\n",
@@ -306,7 +301,7 @@ fn config_check_reports_all_errors() {
         &["check", "--format", "json"],
         &[
             "ZEEBE_BROKER_CLUSTER_NODEID=a",
-            "ZEEBE_BROKER_NETWORK_HOTS=x",
+            "ZEEBE_BROKER_CLUSTER_TOKNE=x",
             "ZEEBE_BROKER_NETWORK_SECURITY_ENABLED=true",
         ],
     );
@@ -314,7 +309,7 @@ fn config_check_reports_all_errors() {
     let verdict: Value = serde_json::from_str(&run.stdout).unwrap();
     assert_eq!(verdict["ok"], false);
     assert_eq!(verdict["errors"].as_array().unwrap().len(), 4);
-    for name in ["CERTIFICATECHAINPATH", "PRIVATEKEYPATH", "NODEID", "HOTS"] {
+    for name in ["CERTIFICATECHAINPATH", "PRIVATEKEYPATH", "NODEID", "TOKNE"] {
         assert!(run.stderr.contains(name), "{name}: {}", run.stderr);
     }
 }
@@ -335,6 +330,7 @@ fn config_check_succeeds_despite_warnings() {
             "ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH=a.key",
             "no effect security.enabled",
         ),
+        ("ZEEBE_BROKER_NODEID=2", "ZEEBE_BROKER_CLUSTER_NODEID?"),
         ("ZEEBE_BROKER_NETWROK_HOST=x", "ZEEBE_BROKER_NETWORK_HOST?"),
         (
             "ZEEBE_GATEWAY_CLUSTER_PORT=1",
@@ -342,7 +338,7 @@ fn config_check_succeeds_despite_warnings() {
         ),
         (
             "ZEEBE_GATEWAY_SECURITY_ENABLED=true",
-            "not read ZEEBE_GATEWAY_CLUSTER_SECURITY_ENABLED",
+            "unknown ZEEBE_GATEWAY_CLUSTER_SECURITY_ENABLED",
         ),
         ("ZEEBE_BROKER_CLUSTER_NODEID=", "empty nodeId default"),
         (
@@ -371,11 +367,8 @@ fn config_check_succeeds_despite_warnings() {
     };
     for variable in [
         "ZEEBE_LOG_LEVEL=debug",
-        "ZEEBE_BROKER_EXPORTERS_ES_CLASSNAME=x",
-        "ZEEBE_CLIENT_ID=x",
         loopback,
         "ZEEBE_BROKER_CLUSTER_MESSAGECOMPRESSION=gzip",
-        "ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH=",
     ] {
         let run = phalanx(&["check"], &[variable]);
         assert_eq!((run.code, run.stderr.as_str()), (0, ""), "{variable}");
@@ -398,37 +391,30 @@ fn config_check_warns_of_unintended_plaintext() {
 
 #[test]
 fn empty_env_var_unsets_file_value() {
-    let yaml = "zeebe.broker.network.security:\n  enabled: true\n  certificateChainPath: a.pem\n  privateKeyPath: a.key\n";
-    let (_directory, path) = file(yaml);
-    let run = phalanx(
-        &["check", "--config", path.to_str().unwrap()],
-        &["ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH="],
-    );
-    assert_eq!(run.code, 2);
-    let lines: Vec<&str> = run.stderr.lines().collect();
-    let [warning, error] = lines[..] else {
-        panic!("{run:?}")
-    };
-    assert!(warning.contains("privateKeyPath: is empty, so the setting has no value"));
-    assert!(error.contains("privateKeyPath") && error.contains("is not set"));
+    let (_directory, path) = file("zeebe.broker.cluster.clusterId: a");
+    let run = show_file(&path, &["ZEEBE_BROKER_CLUSTER_CLUSTERID="]);
+    let entries = run.entries("zeebe.broker.cluster.clusterId");
+    assert_eq!(entries[0]["value"], Value::Null);
+    run.expect_line(0, "warning: ", "clusterId empty no value");
 }
 
 #[test]
-fn all_listed_env_vars_are_accepted() {
+fn all_listed_env_vars_are_known() {
     let run = phalanx(&["env", "--format", "json"], &[]);
     assert_eq!(run.code, 0);
     let variables: Vec<Value> = serde_json::from_str(&run.stdout).unwrap();
     assert!(variables.len() > 100);
     let spelled: Vec<String> = variables
         .iter()
-        .flat_map(|info| [&info["variable"], &info["also"], &info["alias"]])
+        .flat_map(|info| [&info["variable"], &info["also"]])
         .filter_map(|name| Some(format!("{}=", name.as_str()?)))
         .collect();
     let all: Vec<&str> = spelled.iter().map(String::as_str).collect();
     for section in ["broker", "gateway"] {
+        // Some settings reject the empty value, but none may be unknown.
         let run = phalanx(&["check", "--section", section], &all);
-        assert_eq!(run.code, 0, "{run:?}");
-        assert!(!run.stderr.contains("not read"), "{run:?}");
+        assert!(run.stderr.contains("is empty"), "{run:?}");
+        assert!(!run.stderr.contains("unknown"), "{run:?}");
     }
     let human = phalanx(&["env", "--section", "gateway"], &[]);
     assert!(human.stdout.contains("ZEEBE_GATEWAY_CLUSTER_MEMBERID"));

@@ -165,6 +165,8 @@ fn refusal_has_same_correlation_id_at_both_ends() {
                 variables.retain(|(known, _)| *known != name);
                 variables.push((name, value.replace("UNUSED_PORT", &unused_port)));
             }
+            // An empty value in a row stands for removing the variable.
+            variables.retain(|(_, value)| !value.is_empty());
             // The last line of a node that gives up is in no span, but its debug lines are.
             let with_spans =
                 "info,phalanx_node::driver::log_spans=debug,phalanx_node::telemetry=debug";

@@ -1,7 +1,7 @@
 //! Tests of broker processes: their configuration, startup, logs, restarts and networks.
 
-mod camunda_config;
 mod correlation_id;
+mod gateways;
 pub(super) mod log_flood;
 mod log_output;
 #[cfg(target_os = "linux")]

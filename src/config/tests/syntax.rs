@@ -1,0 +1,144 @@
+//! The ways to spell names and values, including bare keys and placeholders.
+
+use super::{load_values, load_yaml};
+use crate::{ValueKind, schema};
+use phalanx_gossip::member::Role;
+
+#[test]
+fn upper_case_env_var_overrides_dotted_one() {
+    let variables = [
+        ("zeebe.broker.cluster.node-id", "1"),
+        ("ZEEBE_BROKER_CLUSTER_NODEID", "2"),
+    ];
+    let (set, warnings) = load_values(Role::Broker, "", &variables).unwrap();
+    assert_eq!(set, ["zeebe.broker.cluster.nodeId=2"]);
+    assert_eq!(
+        warnings,
+        "environment variable zeebe.broker.cluster.node-id: zeebe.broker.cluster.nodeId: is ignored, \
+         because environment variable ZEEBE_BROKER_CLUSTER_NODEID sets the same key"
+    );
+}
+
+#[test]
+fn gateway_accepts_old_name_for_contact_points() {
+    let variables = [("ZEEBE_GATEWAY_CLUSTER_CONTACTPOINT", "broker-0:26502")];
+    let (set, warnings) = load_values(Role::Gateway, "", &variables).unwrap();
+    let expected = "zeebe.gateway.cluster.initialContactPoints[0]=broker-0:26502";
+    assert_eq!(set, [expected]);
+    assert_eq!(warnings, "");
+}
+
+#[test]
+fn configured_zone_becomes_member_id_prefix() {
+    let zone = "ZEEBE_BROKER_CLUSTER_ZONE";
+    let variables = [(zone, "east"), ("ZEEBE_BROKER_CLUSTER_NODEID", "2")];
+    let loaded = load_yaml(Role::Broker, "", &variables).unwrap();
+    assert_eq!(loaded.node.member_id.unwrap().as_str(), "east_2");
+    let error = load_values(Role::Broker, "", &[(zone, &"x".repeat(64))]).unwrap_err();
+    assert!(error.contains("zeebe.broker.cluster.zone"), "{error}");
+}
+
+#[test]
+fn contact_points_accept_all_list_syntaxes() {
+    let list = "zeebe.broker.cluster.initialContactPoints";
+    for value in [
+        format!("{list}: {{0: a:1, 1: b:2}}"),
+        format!("{list}[1]: b:2\n{list}[0]: a:1"),
+        format!("{list}: |\n  a:1\n  b:2\n"),
+        format!("{list}: ['a:1,b:2']"),
+    ] {
+        let (set, warnings) = load_values(Role::Broker, &value, &[]).unwrap();
+        assert_eq!(set, [format!("{list}[0]=a:1"), format!("{list}[1]=b:2")]);
+        assert_eq!(warnings, "", "{value}");
+    }
+    let error = load_values(Role::Broker, &format!("{list}[1]: a:1"), &[]).unwrap_err();
+    assert!(error.contains("element 0 is missing"), "{error}");
+}
+
+#[test]
+fn placeholder_is_rejected_in_every_setting() {
+    for section in [Role::Broker, Role::Gateway] {
+        for key in schema::keys_of(section) {
+            let value = "hush${NAME:1}";
+            let name = ("NAME", "1");
+            let in_file = load_values(section, &format!("{}: '{value}'", key.path), &[name]);
+            let in_variable = load_values(section, "", &[(&key.variable, value), name]);
+            for error in [in_file.unwrap_err(), in_variable.unwrap_err()] {
+                assert!(error.contains(&key.path), "{error}");
+                assert!(error.contains("placeholder"), "{error}");
+                assert!(!error.contains("hush"), "{error}");
+            }
+        }
+    }
+}
+
+#[test]
+fn bare_key_means_unset() {
+    for section in [Role::Broker, Role::Gateway] {
+        for key in schema::keys_of(section) {
+            let (set, warnings) = load_values(section, &format!("{}:", key.path), &[]).unwrap();
+            assert_eq!(set, [""; 0], "{}", key.path);
+            if key.guards_access() || key.is_tls_switch() {
+                assert!(warnings.contains("is empty, so"), "{}", key.path);
+            } else if key.spec.kind == ValueKind::Path {
+                assert_eq!(warnings, "");
+            }
+        }
+    }
+}
+
+/// Zeebe's documentation shows the section like this, to be filled in by variables.
+#[test]
+fn variables_fill_in_bare_keys() {
+    let yaml = "zeebe.broker.network.security:\n  enabled: false\n  certificateChainPath:\n  privateKeyPath:\n";
+    let (_, warnings) = load_values(Role::Broker, yaml, &[]).unwrap();
+    assert_eq!(warnings, "");
+    let variables = [
+        ("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED", "true"),
+        ("ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH", "a"),
+        ("ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH", "b"),
+    ];
+    let loaded = load_yaml(Role::Broker, yaml, &variables).unwrap();
+    assert!(loaded.node.tls.is_some() && loaded.warnings.is_empty());
+}
+
+#[test]
+fn wildcard_advertised_host_is_ignored() {
+    for host in ["0.0.0.0", "'[::]'"] {
+        let yaml = format!("zeebe.broker.network.advertisedHost: {host}");
+        let (set, warnings) = load_values(Role::Broker, &yaml, &[]).unwrap();
+        assert_eq!(set, [""; 0]);
+        assert!(warnings.contains("is ignored, because"), "{warnings}");
+    }
+}
+
+/// Kubernetes makes some of these for a service with the name `zeebe-gateway`, and the others for
+/// `management-server`.
+#[test]
+fn kubernetes_service_env_vars_are_not_mistaken_for_settings() {
+    let variables = [
+        ("ZEEBE_GATEWAY_SERVICE_HOST", "10.96.0.1"),
+        ("ZEEBE_GATEWAY_PORT", "tcp://10.96.0.1:26500"),
+        ("ZEEBE_GATEWAY_PORT_26500_TCP_ADDR", "10.96.0.1"),
+        ("ZEEBE_GATEWAY_CLUSTER_SERVICE_HOST", "10.96.0.1"),
+        ("ZEEBE_GATEWAY_CLUSTER_SERVICE_PORT_GRPC", "26500"),
+        (
+            "ZEEBE_GATEWAY_CLUSTER_PORT_26500_TCP",
+            "tcp://10.96.0.1:26500",
+        ),
+        ("ZEEBE_GATEWAY_CLUSTER_PORT_26500_TCP_PROTO", "tcp"),
+        ("ZEEBE_BROKER_NETWORK_PORT", "tcp://10.96.0.1:26500"),
+        ("MANAGEMENT_SERVER_SERVICE_PORT", "80"),
+    ];
+    assert_eq!(
+        load_values(Role::Broker, "", &variables),
+        Ok((Vec::new(), String::new()))
+    );
+    for (section, name) in [
+        (Role::Broker, "MANAGEMENT_SERVER_PORT"),
+        (Role::Gateway, "ZEEBE_GATEWAY_CLUSTER_PORT"),
+    ] {
+        let error = load_values(section, "", &[(name, "tcp://10.96.0.1:80")]).unwrap_err();
+        assert!(error.contains("enableServiceLinks: false"), "{error}");
+    }
+}

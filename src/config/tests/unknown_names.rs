@@ -1,0 +1,236 @@
+//! Unknown names cause warnings, unless they concern security.
+
+use super::load_values;
+use crate::schema;
+use phalanx_gossip::member::Role;
+
+const SWITCH: &str = "ZEEBE_BROKER_NETWORK_SECURITY_ENABLED";
+const VALUE: &str = "s3cret";
+
+/// Loads `path` as a key in a file and as a variable. Returns the warnings or errors for each.
+fn outcomes(path: &str, switch: Option<&str>) -> [Result<String, String>; 2] {
+    let variable = schema::variable(path);
+    let mut variables = Vec::from_iter(switch.map(|value| (SWITCH, value)));
+    let in_file = load_values(Role::Broker, &format!("{path}: {VALUE}"), &variables);
+    variables.push((&variable, VALUE));
+    let in_variable = load_values(Role::Broker, "", &variables);
+    [(path, in_file), (&variable, in_variable)].map(|(name, result)| {
+        let result = result.map(|(_, warnings)| warnings);
+        let (Ok(text) | Err(text)) = &result;
+        assert!(
+            text.contains(name) && !text.contains(VALUE),
+            "{name}: {text}"
+        );
+        result
+    })
+}
+
+/// Checks that `text` suggests `key`, spelled as a path or as a variable.
+#[track_caller]
+fn assert_suggests(text: &str, key: &str) {
+    let mut spellings = [key.to_owned(), schema::variable(key)].into_iter();
+    let is_suggested = spellings.any(|name| text.ends_with(&format!("did you mean {name}?")));
+    assert!(is_suggested, "{key}: {text}");
+}
+
+#[test]
+fn unknown_setting_warns_with_close_suggestion() {
+    for (path, intended) in [
+        ("zeebe.broker.nodeId", "zeebe.broker.cluster.nodeId"),
+        ("broker.cluster.nodeId", "zeebe.broker.cluster.nodeId"),
+        ("camunda.cluster.node-id", "zeebe.broker.cluster.nodeId"),
+        (
+            "zeebe.broker.cluster.name",
+            "zeebe.broker.cluster.clusterName",
+        ),
+        ("zeebe.broker.network.hots", "zeebe.broker.network.host"),
+        ("zebee.broker.network.host", "zeebe.broker.network.host"),
+        (
+            "zeebe.broker.network.port",
+            "zeebe.broker.network.internalApi.port",
+        ),
+        (
+            "zeebe.broker.cluster.udpEnabled",
+            "zeebe.broker.network.udpEnabled",
+        ),
+        (
+            "zeebe.peerIdentity.dns",
+            "zeebe.broker.network.security.peerIdentity.dns",
+        ),
+        ("zeebe.gateway.cluster.prot", "zeebe.gateway.cluster.port"),
+        ("management.server.prot", "management.server.port"),
+    ] {
+        for outcome in outcomes(path, None) {
+            assert_suggests(&outcome.unwrap(), intended);
+        }
+    }
+}
+
+#[test]
+fn unused_zeebe_setting_warns_without_suggestion() {
+    for path in [
+        "zeebe.broker.cluster.partitionsCount",
+        "zeebe.broker.cluster.replicationFactor",
+        "zeebe.broker.cluster.nodeIdProvider.type",
+        "zeebe.broker.network.commandApi.port",
+        "zeebe.broker.gateway.enable",
+        "zeebe.broker.processLimit",
+        "zeebe.broker.data.backup.azure.sasToken",
+        "zeebe.broker.exporters.a.args.token",
+        "zeebe.gateway.network.host",
+        "zeebe.token.audience",
+        "zeebe.insecure.connection",
+        "spring.profiles.active",
+    ] {
+        for outcome in outcomes(path, None) {
+            let warning = outcome.unwrap();
+            assert!(warning.ends_with("Phalanx ignores it"), "{warning}");
+        }
+    }
+}
+
+#[test]
+fn unrelated_variables_are_ignored() {
+    let variables = [
+        ("HOME", "/"),
+        ("TOKEN", "a"),
+        ("SSL_CERT_FILE", "a"),
+        ("ZEEBE_LOG_LEVEL", "debug"),
+        ("JAVA_OPTS", "-Xmx1g -Djavax.net.ssl.trustStore=/a"),
+    ];
+    let (_, warnings) = load_values(Role::Broker, "", &variables).unwrap();
+    assert_eq!(warnings, "");
+}
+
+#[test]
+fn unknown_key_of_other_program_in_file_only_warns() {
+    let (_, warnings) = load_values(Role::Broker, "server.ssl.enabled: true", &[]).unwrap();
+    assert!(warnings.contains("unknown key server.ssl"), "{warnings}");
+}
+
+#[test]
+fn unknown_key_in_security_section_is_always_rejected() {
+    for path in [
+        "zeebe.broker.network.security.enable",
+        "zeebe.broker.network.security.trustAgeMax",
+        "zeebe.broker.network.security.peerIdentity.cn",
+        "zeebe.gateway.cluster.security.caPath",
+        "management.server.ssl.bundle",
+    ] {
+        for switch in [None, Some("false")] {
+            for outcome in outcomes(path, switch) {
+                assert!(outcome.unwrap_err().contains("unknown"), "{path}");
+            }
+        }
+    }
+}
+
+#[test]
+fn near_miss_of_token_is_always_rejected() {
+    for (path, intended) in [
+        ("zeebe.broker.cluster.tokne", "zeebe.broker.cluster.token"),
+        ("zeebe.broker.clutser.token", "zeebe.broker.cluster.token"),
+        (
+            "zeebe.broker.cluster.authToken",
+            "zeebe.broker.cluster.token",
+        ),
+        (
+            "zeebe.broker.cluster.tokenPath",
+            "zeebe.broker.cluster.tokenFile",
+        ),
+        ("zeebe.broker.token", "zeebe.broker.cluster.token"),
+        ("zeebe.broker.joinToken", "zeebe.broker.cluster.token"),
+        (
+            "camunda.cluster.token-file",
+            "zeebe.broker.cluster.tokenFile",
+        ),
+        (
+            "zeebe.gateway.security.token",
+            "zeebe.gateway.cluster.token",
+        ),
+        ("management.token", "management.server.token"),
+        ("management.server.tokenFiel", "management.server.tokenFile"),
+    ] {
+        for switch in [None, Some("false")] {
+            for outcome in outcomes(path, switch) {
+                assert_suggests(&outcome.unwrap_err(), intended);
+            }
+        }
+    }
+}
+
+#[test]
+fn possible_request_for_tls_is_rejected_until_switch_is_set() {
+    for path in [
+        "zeebe.security.enabled",
+        "zeebe.broker.tls",
+        "zeebe.broker.useSsl",
+        "zeebe.broker.cluster.security.enabled",
+        "zeebe.broker.netwrok.security.enabled",
+        "zebee.broker.network.security.enabled",
+        "zeebe.broker.exporters.a.args.sslMode",
+        "camunda.security.transport-layer-security.cluster.enabled",
+        "spring.ssl.bundle.pem.a.keystore.certificate",
+        "spring.application.json",
+        "spring.config.import",
+        "spring.config.location",
+        "spring.config.additional-location",
+        "spring.config.name",
+    ] {
+        for outcome in outcomes(path, None) {
+            assert!(outcome.unwrap_err().contains("to true or false"), "{path}");
+        }
+        for outcome in outcomes(path, Some("false")) {
+            outcome.unwrap();
+        }
+    }
+}
+
+#[test]
+fn misplaced_tls_setting_is_rejected_with_suggestion() {
+    let section = schema::security(Role::Broker);
+    for (yaml, name) in [
+        ("security: {enabled: true}", "enabled"),
+        ("network.security: {enabled: true}", "enabled"),
+        (
+            "zeebe.broker.cluster.security.privateKeyPath: a",
+            "privateKeyPath",
+        ),
+    ] {
+        // A bare switch is still unset.
+        let yaml = format!("{section}.enabled:\n{yaml}");
+        let error = load_values(Role::Broker, &yaml, &[]).unwrap_err();
+        assert_suggests(&error, &format!("{section}.{name}"));
+    }
+}
+
+#[test]
+fn tls_switch_in_java_options_is_rejected() {
+    let options = "-Xmx1g \"-Dzeebe.broker.network.security.enabled=true\"";
+    let error = load_values(Role::Broker, "", &[("JAVA_TOOL_OPTIONS", options)]).unwrap_err();
+    assert_suggests(&error, SWITCH);
+}
+
+#[test]
+fn tls_switch_of_other_role_is_rejected_until_own_is_set() {
+    let own = "ZEEBE_GATEWAY_CLUSTER_SECURITY_ENABLED";
+    let error = load_values(Role::Gateway, "", &[(SWITCH, "true")]).unwrap_err();
+    assert!(error.contains(own), "{error}");
+    load_values(Role::Gateway, "", &[(SWITCH, "false")]).unwrap();
+    load_values(Role::Gateway, "", &[(SWITCH, "true"), (own, "false")]).unwrap();
+}
+
+#[test]
+fn client_facing_gateway_security_only_warns() {
+    for path in [
+        "zeebe.gateway.security.enabled",
+        "zeebe.gateway.security.authentication.mode",
+        "zeebe.broker.gateway.security.certificateChainPath",
+    ] {
+        for switch in [None, Some("false")] {
+            for outcome in outcomes(path, switch) {
+                assert!(outcome.unwrap().contains("TLS between nodes"), "{path}");
+            }
+        }
+    }
+}
