@@ -74,6 +74,7 @@
 //! |---|---|
 //! | `admin` | [`admin`]: the management port and its dashboard |
 //! | `compression` | messages and streams compressed with gzip or Snappy |
+//! | `config` | `config::load`: the daemon's YAML file and `ZEEBE_…` variables |
 //! | `http` | [HTTP and gRPC by member id](http) |
 //! | `metrics` | [`metrics`]: metrics as values, as text, and in the registry of your program |
 //! | `pkcs12` | PKCS#12 files and encrypted private keys |
@@ -133,6 +134,13 @@ pub mod admin {
     pub use phalanx_config::{
         AdminConfig, AdminTlsConfig, ClientCertConfig, MetricsPort, ReloadableConfig,
     };
+}
+
+/// Loading the daemon's YAML file and `ZEEBE_…` environment variables.
+#[cfg(feature = "config")]
+pub mod config {
+    #[doc(inline)]
+    pub use phalanx_config::{ConfigError, load_builder as load};
 }
 
 /// Errors of settings, files, texts and streams.

@@ -8,12 +8,14 @@ use super::schema::SettingKey;
 use crate::lint::unknown_keys::UnknownName;
 use crate::source::origin::{FilePosition, SettingSource};
 
-/// The reason why there is no configuration. Nothing was started.
-#[derive(Debug, thiserror::Error)]
+/// Error returned when the configuration can't be read or is invalid. Its message lists every
+/// problem, one per line.
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
     /// The file could not be read.
     #[error("cannot read the configuration file {}", file.display())]
+    #[doc(hidden)]
     Read {
         /// The file, as an absolute path.
         file: PathBuf,
@@ -23,6 +25,7 @@ pub enum ConfigError {
     },
     /// The file is not YAML.
     #[error("{}:{at}: not valid YAML: {message}", file.display())]
+    #[doc(hidden)]
     Syntax {
         /// The path of the file.
         file: PathBuf,
@@ -33,12 +36,17 @@ pub enum ConfigError {
     },
     /// One or more settings are wrong; all of them are listed.
     #[error("{}", lines(problems))]
+    #[doc(hidden)]
     Settings {
         /// The problems, at least one.
         problems: Vec<Diagnostic>,
         /// Warnings that may explain them.
         warnings: Vec<Diagnostic>,
     },
+}
+
+phalanx_time::debug_as_text! {
+    ConfigError;
 }
 
 /// An error or a warning about a setting.

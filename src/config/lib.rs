@@ -14,7 +14,7 @@
 //! | [`source`] | raw values from YAML and the environment |
 //! | `settings` | precedence between sources, and the parsed values |
 //! | `validate` | checks that involve several settings |
-//! | `load`, `reload` | the entry points; start here |
+//! | `load`, `embed`, `reload` | the entry points; start here |
 //!
 //! As an invariant, [`load()`] returns no value outside its documented range.
 //!
@@ -23,6 +23,7 @@
 mod admin;
 mod diagnostic;
 mod draft;
+mod embed;
 mod lint;
 mod load;
 mod reload;
@@ -37,6 +38,7 @@ mod value;
 
 pub use admin::{AdminConfig, AdminTlsConfig, ClientCertConfig, MetricsPort};
 pub use diagnostic::{ConfigError, Diagnostic};
+pub use embed::load_builder;
 pub use load::{LoadedConfig, environment, load, load_mappings, load_with_flags};
 pub use phalanx_gossip::member::{ContactPoint, ContactPointError, HostError};
 pub use reload::{ConfigReloadError, ConfigReloadOutcome, ReloadableConfig};

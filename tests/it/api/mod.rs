@@ -3,6 +3,7 @@
 mod cache_example;
 mod cert_rotation;
 mod cluster;
+mod config;
 mod embedded;
 mod events;
 mod live_view;

@@ -23,6 +23,10 @@ const FEATURES: &[(&str, &str)] = &[
         "compression",
         "messages and streams compressed with gzip or Snappy",
     ),
+    (
+        "config",
+        "[the daemon's file and variables](#the-daemons-settings)",
+    ),
     ("http", "[HTTP and gRPC by member id](http-and-grpc.md)"),
     ("metrics", "[metrics](#metrics) for Prometheus and others"),
     (

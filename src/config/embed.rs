@@ -1,0 +1,47 @@
+//! [`load_builder`]: the daemon's configuration for an embedding application.
+
+use std::path::Path;
+
+use crate::diagnostic::ConfigError;
+use crate::load::{environment, load};
+use phalanx_gossip::member::Role;
+use phalanx_node::NodeBuilder;
+
+/// Loads the settings that `phalanx broker` or `phalanx gateway` would use, and returns a builder
+/// to continue with.
+///
+/// `ZEEBE_…` environment variables override the YAML `file`, and later calls on the builder
+/// override both, except that contact points and metadata are added to the loaded ones. Warnings,
+/// such as unknown settings, are logged with `tracing`.
+///
+/// The daemon's defaults apply, so a broker has the member id `0` unless you set another one. The
+/// `management.server` settings are validated, but no management port is opened.
+///
+/// # Errors
+///
+/// Fails if the file can't be read or any setting is invalid. The error lists every problem.
+///
+/// # Examples
+///
+/// ```
+/// # mod phalanx { pub mod config { pub use phalanx_config::load_builder as load; } pub mod members { pub use phalanx_gossip::member::Role; } }
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use phalanx::members::Role;
+///
+/// let node = phalanx::config::load(Role::Broker, None)?
+///     .bind("127.0.0.1:0")
+///     .metadata("service", "api")
+///     .start()
+///     .await?;
+/// # node.abort().await;
+/// # Ok(())
+/// # }
+/// ```
+pub fn load_builder(role: Role, file: Option<&Path>) -> Result<NodeBuilder, ConfigError> {
+    let loaded = load(role, file, environment())?;
+    for warning in &loaded.warnings {
+        tracing::warn!("{warning}");
+    }
+    Ok(loaded.node.into())
+}

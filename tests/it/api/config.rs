@@ -1,0 +1,62 @@
+//! An embedding application loads the daemon's settings and continues with the builder.
+
+use std::fs;
+use std::process::Command;
+
+use phalanx::members::Role;
+use phalanx::{NodeBuilder, config};
+
+fn load(role: Role, yaml: &str) -> Result<NodeBuilder, config::ConfigError> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, yaml).unwrap();
+    config::load(role, Some(file.path()))
+}
+
+#[test]
+fn builder_overrides_loaded_settings() {
+    let yaml = "zeebe.broker:\n  network.host: 10.0.0.1\n  \
+        cluster: {nodeId: 2, clusterSize: 3, clusterName: shop, initialContactPoints: a:1}";
+    let config = load(Role::Broker, yaml)
+        .unwrap()
+        .bind("10.0.0.2:1")
+        .voters(["a"])
+        .contact_point("b:2")
+        .config()
+        .unwrap();
+    assert_eq!(config.member_id.unwrap().as_str(), "2");
+    assert_eq!(config.cluster_name, "shop");
+    assert_eq!(config.advertised_host, None, "it would be the old host");
+    assert_eq!(config.voters, ["a".parse::<phalanx::MemberId>().unwrap()]);
+    assert_eq!(config.contact_points.len(), 2);
+}
+
+#[test]
+fn loaded_gateway_needs_no_member_id() {
+    let config = load(Role::Gateway, "").unwrap().config().unwrap();
+    assert_eq!((config.role, config.member_id), (Role::Gateway, None));
+}
+
+#[test]
+fn load_error_is_readable_when_returned_from_main() {
+    let error = load(Role::Broker, "zeebe.broker.cluster.token: ''").unwrap_err();
+    assert_eq!(format!("{error:?}"), error.to_string());
+    assert!(error.to_string().contains("ZEEBE_BROKER_CLUSTER_TOKEN"));
+}
+
+/// Setting a variable in this process would affect other tests, so the test reruns itself.
+#[test]
+fn load_reads_process_environment() {
+    const NAME: &str = "ZEEBE_BROKER_CLUSTER_CLUSTERNAME";
+    if let Ok(name) = std::env::var(NAME) {
+        let builder = load(Role::Broker, "zeebe.broker.cluster.clusterName: in-file").unwrap();
+        assert_eq!(builder.config().unwrap().cluster_name, name);
+        return;
+    }
+    let output = Command::new(std::env::current_exe().unwrap())
+        .arg("config::load_reads_process_environment")
+        .env(NAME, "in-variable")
+        .output()
+        .unwrap();
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(text.contains("ok. 1 passed"), "{text}");
+}
