@@ -3,12 +3,14 @@
 //!
 //! | module | owns |
 //! |---|---|
+//! | `overrides` | which of the user's `ZEEBE_…` variables reach the nodes |
 //! | `plan` | ports, certificates, environment and log of each node |
 //! | `view_matrix` | how the nodes see each other |
 //!
 //! Nodes never outlive this process, because each leaves the cluster when its standard input ends.
 //! This process has the other end.
 
+mod overrides;
 mod plan;
 mod view_matrix;
 
@@ -24,7 +26,7 @@ use crate::daemon::nonblocking::NonBlockingWriter;
 use crate::daemon::signals::SignalListener;
 use crate::term::exit::CommandError;
 use crate::term::exit::ExitStatus;
-use crate::term::output::{OutputFormat, columns, stdout_closed};
+use crate::term::output::{OutputFormat, columns, error_lines, stdout_closed};
 use crate::term::terminal::CLEAR;
 use plan::LocalClusterPlan;
 use view_matrix::MemberStateMatrix;
@@ -84,9 +86,24 @@ async fn run_cluster(
 ) -> Result<ExitStatus, CommandError> {
     let signals = SignalListener::new()?;
     let plan = LocalClusterPlan::new(args.nodes, args.base_port, args.tls)?;
-    let nodes = plan.nodes.iter();
+    match plan.check_settings() {
+        Ok(warnings) => {
+            for warning in warnings {
+                err.write_line(format_args!("warning: {warning}"));
+            }
+        }
+        Err(error) => {
+            for line in error_lines(&error) {
+                err.write_line(format_args!("error: {line}"));
+            }
+            // No node has started, so there are no logs worth keeping.
+            let _ = plan.remove_logs();
+            return Ok(ExitStatus::Usage);
+        }
+    }
+    let children = plan.nodes.iter().map(|node| node.start(&plan.overrides));
     let mut cluster = LocalCluster {
-        children: nodes.map(|node| node.start()).collect::<Result<_, _>>()?,
+        children: children.collect::<Result<_, _>>()?,
         plan,
         last_start: Instant::now(),
         signals,
@@ -275,8 +292,9 @@ impl LocalCluster<'_> {
             "The logs are kept only after an error, or with --keep.\n".to_owned()
         };
         format!(
-            "{}\n\n{hint}Logs: {}\n",
+            "{}\n\n{}{hint}Logs: {}\n",
             columns(["node", "pid", "address", "dashboard"], rows),
+            self.plan.overrides,
             self.plan.directory.display()
         )
     }
@@ -297,7 +315,7 @@ impl LocalCluster<'_> {
                     "log": node.log,
                 })
             });
-        json!({ "nodes": nodes.collect::<Vec<_>>() })
+        json!({ "nodes": nodes.collect::<Vec<_>>(), "variables": self.plan.overrides })
     }
 }
 

@@ -11,9 +11,13 @@ use std::{env, fs, process};
 use tokio::net::TcpSocket;
 use tokio::process::{Child, Command};
 
+use super::overrides::Overrides;
 use crate::term::exit::CommandError;
 use crate::term::exit::ExitStatus;
 use crate::term::output::one_line;
+use phalanx_config::schema::SettingKey;
+use phalanx_config::{ConfigError, Diagnostic, environment};
+use phalanx_gossip::member::Role;
 use phalanx_node::wall_clock;
 use phalanx_trust::DevCertificates;
 
@@ -24,6 +28,7 @@ const TAIL_LINES_MAX: usize = 20;
 pub(super) struct LocalClusterPlan {
     pub(super) nodes: Vec<LocalNodePlan>,
     pub(super) directory: PathBuf,
+    pub(super) overrides: Overrides,
     /// Keeps the ports reserved while the cluster runs. Otherwise, a running node could use the
     /// port of one that has not started yet.
     _reserved_ports: Vec<TcpSocket>,
@@ -36,7 +41,7 @@ pub(super) struct LocalNodePlan {
     pub(super) addr: SocketAddr,
     /// The address of its management port.
     pub(super) admin: SocketAddr,
-    /// All its settings.
+    /// The settings that `local` chooses for it.
     variables: Vec<(&'static str, String)>,
 }
 
@@ -76,6 +81,7 @@ impl LocalClusterPlan {
                 ("ZEEBE_BROKER_CLUSTER_NODEID", id.to_string()),
                 ("ZEEBE_BROKER_NETWORK_HOST", "127.0.0.1".to_owned()),
                 ("ZEEBE_BROKER_NETWORK_INTERNALAPI_PORT", port.to_string()),
+                ("ZEEBE_BROKER_NETWORK_QUIC_PORT", "0".to_owned()),
                 ("MANAGEMENT_SERVER_PORT", admin_port.to_string()),
             ];
             variables.extend(files.next().into_iter().flatten());
@@ -87,11 +93,28 @@ impl LocalClusterPlan {
                 variables,
             }
         });
+        let nodes: Vec<LocalNodePlan> = nodes.collect();
+        let is_chosen = |key: &SettingKey, value: &str| {
+            let variable = (key.variable.as_str(), value.to_owned());
+            nodes.iter().all(|node| node.variables.contains(&variable))
+        };
+        let overrides = Overrides::new(environment(), tls, is_chosen);
         Ok(Self {
-            nodes: nodes.collect(),
+            nodes,
             directory,
+            overrides,
             _reserved_ports: reserved,
         })
+    }
+
+    /// Validates the first node's settings and returns the warnings, so that mistakes in the user's
+    /// variables are reported once instead of in every node's log.
+    pub(super) fn check_settings(&self) -> Result<Vec<Diagnostic>, ConfigError> {
+        let withheld = self.overrides.withheld();
+        let inherited = environment().filter(|(name, _)| !withheld.contains(name));
+        let chosen = self.nodes[0].variables.iter();
+        let chosen = chosen.map(|(name, value)| ((*name).to_owned(), value.clone()));
+        Ok(phalanx_config::load(Role::Broker, None, inherited.chain(chosen))?.warnings)
     }
 
     /// Removes the logs and their directory.
@@ -112,7 +135,7 @@ impl Drop for LocalClusterPlan {
 impl LocalNodePlan {
     /// Starts the node as a process that reads only its environment. It leaves when its standard
     /// input is closed, and is killed when the value is dropped.
-    pub(super) fn start(&self) -> Result<Child, CommandError> {
+    pub(super) fn start(&self, overrides: &Overrides) -> Result<Child, CommandError> {
         let log = File::create_new(&self.log).and_then(|log| Ok((log.try_clone()?, log)));
         let (out, err) = log.map_err(|error| {
             cannot_start(format!(
@@ -131,7 +154,7 @@ impl LocalNodePlan {
         // Otherwise, Ctrl-C in the terminal would also reach the nodes.
         #[cfg(unix)]
         command.process_group(0);
-        for (name, _) in env::vars_os().filter(|(name, _)| is_setting(&name.to_string_lossy())) {
+        for name in overrides.withheld() {
             command.env_remove(name);
         }
         let variables = self.variables.iter().cloned();
@@ -156,13 +179,6 @@ fn loopback(port: u16) -> SocketAddr {
 
 fn certificates(directory: &Path) -> PathBuf {
     directory.join("certificates")
-}
-
-/// Returns whether a variable of this process could change the nodes.
-fn is_setting(name: &str) -> bool {
-    let name = name.to_ascii_uppercase();
-    let prefixes = ["CAMUNDA", "MANAGEMENT", "SPRING", "ZEEBE"];
-    prefixes.iter().any(|prefix| name.starts_with(prefix))
 }
 
 fn cannot_start(text: String) -> CommandError {

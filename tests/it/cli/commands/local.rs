@@ -53,6 +53,41 @@ fn local_check_reports_join_and_leave_times() {
     }
 }
 
+#[test]
+fn local_applies_variables_and_reports_conflicts() {
+    let [name, host, id, offset, unknown] = [
+        ("ZEEBE_BROKER_CLUSTER_CLUSTERNAME", "mine"),
+        ("ZEEBE_BROKER_NETWORK_HOST", "127.0.0.1"),
+        ("ZEEBE_BROKER_CLUSTER_NODE_ID", "7"),
+        ("ZEEBE_BROKER_NETWORK_PORTOFFSET", "1"),
+        ("ZEEBE_BROKER_CLUSTER_PARTITIONSCOUNT", "3"),
+    ];
+    let variables = [name, host, id, offset, unknown].map(|(name, value)| (name, value.to_owned()));
+    let args = ["local", "--check", "--keep", "--nodes", "2"];
+    let (code, text, errors) = run(phalanx(&variables).args(args));
+    assert_eq!(code, Some(0), "{text}{errors}");
+    for expected in [
+        format!("Applied to all nodes:\n  {}\n  {}\n\n", name.0, host.0),
+        format!("chooses itself:\n  {}\n  {}\n\n", id.0, offset.0),
+        format!("no such setting:\n  {}\n\n", unknown.0),
+    ] {
+        assert!(text.contains(&expected), "{expected}: {text}");
+    }
+    for log in logs(&text) {
+        let log = std::fs::read_to_string(log).unwrap();
+        assert!(log.contains("cluster=mine"), "{log}");
+    }
+    std::fs::remove_dir_all(log_directory(&text)).unwrap();
+}
+
+#[test]
+fn local_rejects_invalid_variable_before_starting_nodes() {
+    let variables = [("ZEEBE_BROKER_CLUSTER_TOKEN", String::new())];
+    let (code, text, errors) = run(phalanx(&variables).args(["local", "--check"]));
+    assert_eq!((code, text.as_str()), (Some(2), ""), "{errors}");
+    assert_eq!(errors.matches(variables[0].0).count(), 1, "{errors}");
+}
+
 /// Returns the directory of the logs that this output names.
 fn log_directory(text: &str) -> &Path {
     let line = text.lines().find_map(|line| line.strip_prefix("Logs: "));

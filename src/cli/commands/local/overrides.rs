@@ -1,0 +1,116 @@
+//! [`Overrides`]: the settings in the user's environment, sorted by what happens to them.
+
+use std::fmt;
+
+use serde::Serialize;
+
+use phalanx_config::LOG_LEVEL_VARIABLE;
+use phalanx_config::schema::{self, SettingKey};
+use phalanx_gossip::member::Role;
+
+/// Prefixes of the settings that identify, locate or connect the nodes.
+const TOPOLOGY: [&str; 10] = [
+    "management.server.",
+    "zeebe.broker.cluster.clusterSize",
+    "zeebe.broker.cluster.initialContactPoints",
+    "zeebe.broker.cluster.nodeId",
+    "zeebe.broker.cluster.zone",
+    "zeebe.broker.network.advertisedHost",
+    "zeebe.broker.network.host",
+    "zeebe.broker.network.internalApi.",
+    "zeebe.broker.network.portOffset",
+    "zeebe.broker.network.quic.port",
+];
+/// Prefixes of the settings that `--tls` replaces.
+const CREDENTIALS: [&str; 4] = [
+    "zeebe.broker.network.security.certificateChain",
+    "zeebe.broker.network.security.enabled",
+    "zeebe.broker.network.security.keyStore.",
+    "zeebe.broker.network.security.privateKey",
+];
+
+/// The names of the user's variables. Their values aren't shown, as they may be secrets.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Overrides {
+    /// Variables that take effect on every node.
+    applied: Vec<String>,
+    /// Variables that are withheld, because `local` must choose these settings itself.
+    conflicting: Vec<String>,
+    /// Variables that brokers don't read. They are passed on anyway, so that a misspelled security
+    /// setting is rejected as usual.
+    unused: Vec<String>,
+}
+
+impl Overrides {
+    /// Sorts the variables in `environment`. `is_chosen` tells whether `local` gives a key this
+    /// same value on every node, in which case there is no conflict.
+    pub(super) fn new(
+        environment: impl Iterator<Item = (String, String)>,
+        tls: bool,
+        is_chosen: impl Fn(&SettingKey, &str) -> bool,
+    ) -> Self {
+        let mut overrides = Self::default();
+        let mut environment: Vec<_> = environment.collect();
+        environment.sort();
+        for (name, value) in environment {
+            let list = match schema::find_key(&name) {
+                Some(key) if key.section == Some(Role::Gateway) => &mut overrides.unused,
+                Some(key) if is_reserved(key, tls) && !is_chosen(key, &value) => {
+                    &mut overrides.conflicting
+                }
+                Some(_) => &mut overrides.applied,
+                None if name == LOG_LEVEL_VARIABLE => &mut overrides.applied,
+                None if name.to_ascii_uppercase().starts_with("ZEEBE") => &mut overrides.unused,
+                None => continue,
+            };
+            list.push(name);
+        }
+        overrides
+    }
+
+    /// Returns the variables that the nodes must not inherit.
+    pub(super) fn withheld(&self) -> &[String] {
+        &self.conflicting
+    }
+}
+
+impl fmt::Display for Overrides {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (heading, names) in [
+            ("Applied to all nodes", &self.applied),
+            (
+                "Ignored, since they conflict with what `local` chooses itself",
+                &self.conflicting,
+            ),
+            ("Ignored, since brokers have no such setting", &self.unused),
+        ] {
+            if !names.is_empty() {
+                writeln!(f, "{heading}:\n  {}\n", names.join("\n  "))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_reserved(key: &SettingKey, tls: bool) -> bool {
+    let is_in = |prefixes: &[&str]| prefixes.iter().any(|prefix| key.path.starts_with(prefix));
+    is_in(&TOPOLOGY) || (tls && is_in(&CREDENTIALS))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn credentials_conflict_only_with_tls_flag() {
+        let key = "ZEEBE_BROKER_NETWORK_SECURITY_PRIVATE_KEY_PATH";
+        let policy = "ZEEBE_BROKER_NETWORK_SECURITY_CLIENTAUTH";
+        let sort = |tls| {
+            let environment = [key, policy].map(|name| (name.to_owned(), "a".to_owned()));
+            Overrides::new(environment.into_iter(), tls, |_, _| false)
+        };
+        assert_eq!(sort(false).applied, [policy, key]);
+        assert_eq!(sort(true).applied, [policy]);
+        assert_eq!(sort(true).conflicting, [key]);
+    }
+}
