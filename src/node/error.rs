@@ -134,7 +134,7 @@ pub enum ConfigFieldError {
     },
     /// The address is IPv4 and the node listens only on IPv6, or the reverse.
     #[error(
-        "others cannot reach {ip}, because the node listens on {bound}. Set host to `::`, which is for both IPv4 and IPv6"
+        "others cannot reach {ip}, because the node listens on {bound}. Set host to `::` (Rust: bind_host), which is for both IPv4 and IPv6"
     )]
     AddressFamilyMismatch {
         /// The address on whose family the node does not listen.
@@ -353,7 +353,7 @@ impl fmt::Display for StopReason {
             return match self {
                 Self::BindAddrChanged { ip } => write!(
                     f,
-                    "the host name on which the node listens has the new address {ip}. Restart the node, or set host to 0.0.0.0 and advertisedHost to the name"
+                    "the host name on which the node listens has the new address {ip}. Restart the node, or set host to 0.0.0.0 and advertisedHost to the name (Rust: bind_host, advertised_host)"
                 ),
                 Self::LeaveTimedOut { .. } => f.write_str(
                     "it has left the cluster, but the leave timed out and cut unfinished work off",
@@ -405,7 +405,7 @@ pub enum ReloadError {
     /// probably wrong, or the other nodes do not have theirs yet. To use them anyway, restart the
     /// node.
     #[error(
-        "the node would no longer trust any of the {members} members, so nothing has changed. Do not use --no-overlap, and keep the old rules of peerIdentity with the new ones, until all nodes have the new files"
+        "the node would no longer trust any of the {members} members, so nothing has changed. Until all nodes have the new files, keep the old peerIdentity (Rust: peer_identity) rules alongside the new ones, and avoid --no-overlap (Rust: reload_tls_without_overlap)"
     )]
     WouldDistrustAllMembers {
         /// The number of members.

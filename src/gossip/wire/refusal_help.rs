@@ -71,12 +71,12 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         ),
         RefusalCode::ClusterNameMismatch => (
             "the two nodes belong to clusters of different names",
-            "set the same clusterName on every node, or the contact points of the right cluster",
+            "set the same clusterName (Rust: cluster_name) on every node, or the contact points of the right cluster",
             CONFIG,
         ),
         RefusalCode::ClusterIdMismatch => (
             "the two nodes are configured with different cluster ids",
-            "set the same clusterId on every node, or the contact points of the right cluster",
+            "set the same clusterId (Rust: cluster_id) on every node, or the contact points of the right cluster",
             CONFIG,
         ),
         RefusalCode::MemberIdInUse => (
@@ -86,8 +86,8 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         ),
         RefusalCode::DialBackFailed => (
             "the contact point cannot reach the joining node at its advertised address",
-            "set the joining node's advertisedHost to an address that the contact point can reach. If a service mesh prevents \
-             the dial-back, set security.dialBack to off on every node",
+            "set the joining node's advertisedHost (Rust: advertised_host) to an address that the contact point can reach. If a service mesh prevents \
+             the dial-back, set security.dialBack (Rust: dial_back) to off on every node",
             CONFIG,
         ),
         RefusalCode::ConnectionNotBound => (
@@ -108,8 +108,8 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         ),
         RefusalCode::UnknownIssuer => (
             "one of the two nodes does not trust the certificate of the other",
-            "if you have just replaced the CA, install the new files on all nodes. Otherwise, list the CA in the certificateChainPath \
-             file of both nodes. For a public CA, set systemRoots to true on both",
+            "if you have just replaced the CA, install the new files on all nodes. Otherwise, list the CA in the certificateChainPath (Rust: certificate_chain) \
+             file of both nodes. For a public CA, set systemRoots to true (Rust: SystemRoots::On) on both",
             CHAIN,
         ),
         RefusalCode::BadSignature => (
@@ -135,13 +135,13 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         ),
         RefusalCode::NameMismatch => (
             "a certificate does not have the name that the other node expects",
-            "if a public CA has issued it, list the names of all nodes in peerIdentity.dns. Otherwise, issue it with the host that \
-             the other node connects to, or set advertisedHost to a name that it has",
+            "if a public CA has issued it, list the names of all nodes in peerIdentity.dns (Rust: peer_identity.dns). Otherwise, issue it with the host that \
+             the other node connects to, or set advertisedHost (Rust: advertised_host) to a name that it has",
             CHAIN,
         ),
         RefusalCode::CertificateRejected => (
             "one of the two nodes does not accept the other's certificate",
-            "read the log of the node that refused, which gives the exact reason. A common one is a name that matches no peerIdentity rule",
+            "read the log of the node that refused, which gives the exact reason. A common one is a name that matches no peerIdentity (Rust: peer_identity) rule",
             CHAIN,
         ),
         RefusalCode::HandshakeFailed => (
@@ -213,7 +213,7 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         RefusalCode::BadCertificate => ("a certificate cannot be read", "issue it again", CHAIN),
         RefusalCode::CertificateRequired => (
             "a node connected without a certificate",
-            "check the certificateChainPath file of that node",
+            "check the certificateChainPath (Rust: certificate_chain) file of that node",
             None,
         ),
         RefusalCode::NameConstraint => (
@@ -242,29 +242,29 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
             None,
         ),
         RefusalCode::IdentityMismatch => (
-            "a certificate fits no rule of peerIdentity",
+            "a certificate fits no rule of peerIdentity (Rust: peer_identity)",
             "add a rule for it, or issue it with a name that fits a rule. The log of the node that refused has both",
             CHAIN,
         ),
         RefusalCode::TokenMismatch => (
             "the two nodes have different join tokens",
-            "set the same cluster.token or cluster.tokenFile on every node (ZEEBE_BROKER_CLUSTER_TOKENFILE, ZEEBE_GATEWAY_CLUSTER_TOKENFILE)",
+            "set the same cluster.token or cluster.tokenFile (Rust: token) on every node (ZEEBE_BROKER_CLUSTER_TOKENFILE, ZEEBE_GATEWAY_CLUSTER_TOKENFILE)",
             None,
         ),
         RefusalCode::TokenRequired => (
             "one of the two nodes has a join token and the other has none",
-            "set the same cluster.token or cluster.tokenFile on every node, or on none (ZEEBE_BROKER_CLUSTER_TOKENFILE, ZEEBE_GATEWAY_CLUSTER_TOKENFILE)",
+            "set the same cluster.token or cluster.tokenFile (Rust: token) on every node, or on none (ZEEBE_BROKER_CLUSTER_TOKENFILE, ZEEBE_GATEWAY_CLUSTER_TOKENFILE)",
             None,
         ),
         RefusalCode::PostQuantumRequired => (
             "one of the two nodes requires a post-quantum key exchange (requirePostQuantum), and the other does not support it",
-            "let every node offer X25519MLKEM768, or set security.requirePostQuantum to false",
+            "let every node offer X25519MLKEM768, or set security.requirePostQuantum (Rust: require_post_quantum) to false",
             None,
         ),
         RefusalCode::IdNotFreeYet => (
             "the member id is held by a member with another key that is still considered live",
             "the node will retry, and can join once that member is declared dead. To avoid the wait, stop nodes gracefully, keep \
-             the private key across restarts, or add a peerIdentity rule with {memberId}",
+             the private key across restarts, or add a peerIdentity (Rust: peer_identity) rule with {memberId}",
             None,
         ),
         RefusalCode::CertificateRevoked => (

@@ -345,7 +345,9 @@ async fn load_tls(
         tracing::warn!("{warning}");
     }
     if !files.peer_identity.binds_ids() {
-        tracing::info!("any trusted certificate can take any free member id; see peerIdentity");
+        tracing::info!(
+            "any trusted certificate can take any free member id; see peerIdentity (Rust: peer_identity)"
+        );
     }
     Ok((Some(clock.with_runtime(&tls)), Some(contents)))
 }
@@ -363,11 +365,11 @@ fn warn_if_identity_mismatch(tls: &TlsContext, config: &NodeConfig, advertised: 
         Ok(()) => return,
         Err(error @ VerifyError::HostMismatch { .. }) => (
             error,
-            "set advertisedHost to a name in the certificate, or issue a new certificate",
+            "set advertisedHost (Rust: advertised_host) to a name in the certificate, or issue a new certificate",
         ),
         Err(error) => (
             error,
-            "add a rule for it to peerIdentity, or issue a new certificate",
+            "add a rule for it to peerIdentity (Rust: peer_identity), or issue a new certificate",
         ),
     };
     let (error, remedy) = remedy;

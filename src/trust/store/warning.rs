@@ -56,13 +56,13 @@ pub enum TlsWarning {
     },
     /// Some identity rules bind certificates to member ids, and others do not.
     #[error(
-        "some rules of peerIdentity do not have {{memberId}}, so a certificate that matches them can take any free \
+        "some rules of peerIdentity (Rust: peer_identity) do not have {{memberId}}, so a certificate that matches them can take any free \
          member id. Add {{memberId}} to all of them"
     )]
     IdsPartiallyBound,
     /// A pattern with a dot that matches any character.
     #[error(
-        "the pattern `{pattern}` in peerIdentity.commonName has a dot that matches any character. Write \\. for a dot"
+        "the pattern `{pattern}` in peerIdentity.commonName (Rust: peer_identity.common_name) has a dot that matches any character. Write \\. for a dot"
     )]
     UnescapedDot {
         /// The regular expression as it was configured.
@@ -85,7 +85,7 @@ pub enum TlsWarning {
     /// to a node.
     #[error(
         "the node's own certificate ({subject}) comes from a public CA and has the host of no contact point, so nodes \
-         with the same settings refuse it. List the names of all nodes in peerIdentity.dns"
+         with the same settings refuse it. List the names of all nodes in peerIdentity.dns (Rust: peer_identity.dns)"
     )]
     OwnCertificatePubliclyTrusted {
         /// The subject of the certificate.
@@ -102,7 +102,7 @@ pub enum TlsWarning {
     },
     /// Public CAs have signed CAs that the node trusts.
     #[error(
-        "public CAs of this system have signed {}{}, so others than your nodes may have certificates of {}. List the names of your nodes in peerIdentity",
+        "public CAs of this system have signed {}{}, so others than your nodes may have certificates of {}. List the names of your nodes in peerIdentity (Rust: peer_identity)",
         authorities.join(" and "),
         AndMoreSuffix(*.more),
         if authorities.len() + *.more > 1 { "them" } else { "it" }

@@ -189,7 +189,7 @@ fn trusting_publicly_signed_ca_warns_with_its_name() {
     assert_eq!(
         text,
         "public CAs of this system have signed CN=R12 (chain file), so others than your nodes may have certificates of it. \
-         List the names of your nodes in peerIdentity"
+         List the names of your nodes in peerIdentity (Rust: peer_identity)"
     );
     let text = warned(&[&own, &root, &below, &int]).unwrap();
     assert!(

@@ -88,7 +88,7 @@ pub enum VerifyError {
     /// Anybody can get such a certificate from a public CA, and it has the host of no contact
     /// point.
     #[error(
-        "anybody can get a certificate like {subject}, because {root} is a public CA. It is accepted only if peerIdentity has a rule for it, or if its subjectAltName is the host of a contact point"
+        "anybody can get a certificate like {subject}, because {root} is a public CA. It is accepted only if peerIdentity (Rust: peer_identity) has a rule for it, or if its subjectAltName is the host of a contact point"
     )]
     NameMismatch {
         /// The subject of the certificate.
@@ -264,7 +264,7 @@ pub(super) mod unsupported {
     pub(crate) const ANY_USAGE: &str = "relies on anyExtendedKeyUsage, which is not supported. \
         Reissue it with serverAuth and clientAuth";
     pub(crate) const CONSTRAINED_COMMON_NAME: &str = "matches peerIdentity only by its common \
-        name, which its CA's name constraints don't cover. Use a peerIdentity.dns rule, or reissue \
+        name, which its CA's name constraints don't cover. Use a peerIdentity.dns (Rust: peer_identity.dns) rule, or reissue \
         it with the common name as a DNS name in its subjectAltName";
     pub(crate) const CRITICAL_POLICIES: &str = "has a critical policy extension, which is only \
         supported in listed certificates. Reissue it with the extension non-critical or, if it is \

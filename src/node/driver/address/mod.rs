@@ -438,7 +438,7 @@ impl ProblemLog {
                 tracing::warn!(
                     %ip,
                     %rule,
-                    "the advertised address is still in doubt: {text}. Check advertisedHost, the DNS and the network interfaces"
+                    "the advertised address is still in doubt: {text}. Check advertisedHost (Rust: advertised_host), the DNS and the network interfaces"
                 );
                 self.has_warned = true;
             }

@@ -117,7 +117,7 @@ impl NodeLog {
             let remedy = if addr.is_ipv6() && advertised.is_ipv4() {
                 "set host to `::`"
             } else {
-                "set advertisedHost to an address of this machine, and also host if it is loopback"
+                "set advertisedHost to an address of this machine, and also host if it is loopback (Rust: advertised_host, bind_host)"
             };
             tracing::warn!(
                 %advertised,

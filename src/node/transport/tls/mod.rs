@@ -239,7 +239,9 @@ struct OutdatedCertError(#[source] VerifyError);
 
 /// The key exchange is not safe against quantum computers, but the settings require that.
 #[derive(Debug, thiserror::Error)]
-#[error("security.requirePostQuantum is true, but the key exchange {0} is not post-quantum")]
+#[error(
+    "security.requirePostQuantum (Rust: require_post_quantum) is true, but the key exchange {0} is not post-quantum"
+)]
 struct NotPostQuantumError(&'static str);
 
 /// The server does not respond as a node does, with TLS or without.
