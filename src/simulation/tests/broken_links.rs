@@ -38,6 +38,20 @@ expect:
 }
 
 #[test]
+fn reconnected_member_learns_of_death_during_its_partition() {
+    let scenario = "
+duration: 40s
+nodes: {count: 30}
+timeline:
+  - {id: cut, at: 10s, isolate: n5, for: 10s}
+  - {at: 10s, vanish: n4}
+expect:
+  eventually: [{within: 15s, of: cut.end, seen: {who: n4, as: gone}}]
+";
+    assert_passes(scenario, seeds(1..=20));
+}
+
+#[test]
 fn member_without_datagrams_publishes_metadata() {
     let scenario = "
 duration: 40s

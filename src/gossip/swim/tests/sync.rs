@@ -174,15 +174,10 @@ fn accusation_learned_by_sync_is_forwarded_only_to_accused() {
         a.handle_timeout(START);
         let actions = drain(&mut a);
         let accused = accusation("c", (1, 0), AccusationKind::Suspect, "b");
-        let (to, first) = sends(&actions)[0];
-        assert!(to == "c" && first.windows(accused.len()).any(|part| part == accused));
-        let others = sends(&actions[1..]).into_iter();
-        for (to, body) in others {
-            assert!(
-                !body.windows(accused.len()).any(|part| part == accused),
-                "{to}"
-            );
-        }
+        let mut accusing = sends(&actions);
+        accusing.retain(|(_, body)| body.windows(accused.len()).any(|part| part == accused));
+        assert!(!accusing.is_empty());
+        assert!(accusing.iter().all(|(to, _)| *to == "c"), "{accusing:?}");
         assert_eq!(state(&a, "c"), Some(MemberState::Alive));
     }
 }
@@ -194,20 +189,10 @@ fn with_members(count: usize) -> (Swim, Vec<MemberRecord>) {
 }
 
 #[test]
-fn large_cluster_probes_member_of_synced_tombstone() {
+fn synced_tombstone_triggers_one_probe() {
     use WireAccusationKind::{Dead, Suspect};
-    let rows = [
-        (BROADCAST_MEMBERS_MAX + 1, Dead, 1, 1),
-        (BROADCAST_MEMBERS_MAX + 1, Dead, 0, 0),
-        (BROADCAST_MEMBERS_MAX + 1, Suspect, 1, 0),
-        (BROADCAST_MEMBERS_MAX, Dead, 1, 0),
-    ];
-    for (count, kind, incarnation, probes) in rows {
-        let (mut a, members) = with_members(count);
-        // The cluster still counts as large after most of its members have died.
-        for member in &members[10..] {
-            declare_dead(&mut a, member.id.as_str());
-        }
+    for (kind, incarnation, probes) in [(Dead, 1, 1), (Dead, 0, 0), (Suspect, 1, 0)] {
+        let (mut a, _) = with_members(3);
         let accused = entry(&record("m0", 1, incarnation), Some(kind));
         for _ in 0..2 {
             a.merge(START, &id("m1"), &accused).unwrap();
@@ -215,7 +200,7 @@ fn large_cluster_probes_member_of_synced_tombstone() {
         assert_eq!(
             a.stats().probes_started,
             probes,
-            "{count}, {kind:?}, {incarnation}"
+            "{kind:?}, {incarnation}"
         );
         assert_eq!(state(&a, "m0"), Some(MemberState::Alive));
         assert_eq!(port_check(&drain(&mut a), "m0"), None);
