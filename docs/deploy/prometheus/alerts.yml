@@ -101,7 +101,7 @@ groups:
           severity: warning
         annotations:
           summary: "datagrams between {{ $labels.instance }} and {{ $value }} members are lost"
-          description: "The members respond over TCP, but not over UDP. So failures are found later."
+          description: "The members respond over TCP but not over UDP, so gossip has moved to TCP connections."
           action: "Allow UDP on the cluster port in both directions. phalanx members shows which members are affected."
       - alert: PhalanxProbesFail
         expr: >-

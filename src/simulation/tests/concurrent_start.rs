@@ -147,13 +147,16 @@ fn rolling_update_enables_and_disables_tls() {
 
 /// Members drop datagrams from nodes they haven't heard of yet, which must not look like a firewall.
 #[test]
-fn forming_cluster_blames_no_firewall() {
+fn forming_cluster_keeps_using_udp() {
     for seed in 1..=5 {
         let (mut network, nodes) = formed(30, NetworkOptions::default(), seed);
         network.run_for(secs(3)).unwrap();
         for node in nodes {
-            let mut members = network.membership(node).unwrap().members();
-            assert!(!members.any(|it| it.is_udp_unreachable()), "seed {seed}");
+            let swim = network.membership(node).unwrap().swim();
+            assert!(
+                swim.members().all(|it| swim.exchanges_datagrams(it)),
+                "seed {seed}"
+            );
         }
     }
 }

@@ -3,6 +3,7 @@
 mod advertised_address;
 mod all_faults;
 mod backpressure;
+mod blocked_udp;
 mod broken_links;
 mod chaos;
 mod cluster_origin;

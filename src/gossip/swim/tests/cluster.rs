@@ -17,6 +17,7 @@ enum NetworkEvent {
         from: usize,
         generation: Generation,
         to: usize,
+        channel: Channel,
         body: Vec<u8>,
     },
     FallbackProbe {
@@ -278,10 +279,11 @@ impl SwimCluster {
                 from,
                 generation,
                 to,
+                channel,
                 body,
             } => self.with(to, |swim| {
                 let body = GossipBody::decode(&body).unwrap();
-                let result = swim.handle_body(now, &name(from), generation, &body);
+                let result = swim.handle_body(now, &name(from), generation, channel, &body);
                 assert!(!matches!(result, Err(GossipBodyError::Malformed(_))));
             }),
             NetworkEvent::FallbackProbe { from, to, probe } => {
@@ -371,6 +373,7 @@ impl SwimCluster {
                             from,
                             generation,
                             to,
+                            channel: Channel::Connection,
                             body,
                         };
                         self.schedule(self.latency * 2, arrival);
@@ -399,6 +402,7 @@ impl SwimCluster {
                     from,
                     generation,
                     to,
+                    channel: Channel::Datagram,
                     body,
                 },
             );

@@ -277,7 +277,7 @@ fn relay_nacks_unknown_target_immediately() {
 }
 
 #[test]
-fn tcp_only_ack_marks_member_udp_unreachable() {
+fn one_way_udp_block_is_reported_at_both_ends_until_it_opens() {
     let mut cluster = SwimCluster::new(2, &SwimConfig::lan(), 5);
     cluster.cut(0, 1, true, false);
     cluster.run(10 * SECOND);
@@ -292,6 +292,49 @@ fn tcp_only_ack_marks_member_udp_unreachable() {
     assert!(!flagged(&cluster, 0) && !flagged(&cluster, 1));
     let about = |event: &&Event| matches!(event, Event::UdpReachable(_) | Event::UdpUnreachable(_));
     assert_eq!(cluster.events_about(1).into_iter().filter(about).count(), 2);
+}
+
+#[test]
+fn brief_udp_outages_switch_to_tcp_without_a_warning() {
+    let mut cluster = SwimCluster::new(2, &SwimConfig::lan(), 5);
+    let uses_datagrams = |cluster: &SwimCluster| {
+        let swim = cluster.swim(0);
+        swim.exchanges_datagrams(swim.members().next().unwrap())
+    };
+    for _ in 0..5 {
+        cluster.cut(0, 1, true, false);
+        cluster.run(3 * SECOND);
+        assert!(!uses_datagrams(&cluster));
+        cluster.cut(0, 1, false, false);
+        cluster.run(2 * SECOND);
+        assert!(uses_datagrams(&cluster));
+    }
+    assert!(cluster.events.iter().all(|(at, ..)| *at == START));
+}
+
+#[test]
+fn ack_and_nack_return_on_the_channel_of_the_request() {
+    let ping = GossipMessage::Ping { probe: 1, view: 0 };
+    let ping_req = GossipMessage::PingReq {
+        probe: 2,
+        target: "unknown",
+        suspected: None,
+    };
+    for request in [ping, ping_req] {
+        for channel in [Channel::Datagram, Channel::Connection] {
+            let mut swim = swim_with_members(SwimConfig::lan(), &[record("a", 1, 0)]);
+            let bytes = body(&request, &[]);
+            let body = GossipBody::decode(&bytes).unwrap();
+            swim.handle_body(START, "a", Generation::new(1), channel, &body)
+                .unwrap();
+            let answered_on = match drain(&mut swim)[..] {
+                [SwimAction::Send { .. }] => Channel::Datagram,
+                [SwimAction::SendFrame { .. }] => Channel::Connection,
+                ref actions => panic!("expected one answer, got {actions:?}"),
+            };
+            assert_eq!(answered_on, channel, "{request:?}");
+        }
+    }
 }
 
 #[test]
@@ -477,7 +520,10 @@ fn unknown_sender_or_generation_is_ignored() {
         } else {
             Err(GossipBodyError::UnknownSender)
         };
-        assert_eq!(swim.handle_body(START, from, got, &body), expected);
+        assert_eq!(
+            swim.handle_body(START, from, got, Channel::Datagram, &body),
+            expected
+        );
     }
     assert_eq!((drain(&mut swim), swim.stats().bodies_unknown), (vec![], 4));
     assert!(swim.member("b").is_none());
@@ -524,6 +570,7 @@ fn ping_is_acked_despite_malformed_update() {
         START,
         "a",
         Generation::new(1),
+        Channel::Datagram,
         &GossipBody::decode(&bytes).unwrap(),
     );
     assert!(matches!(outcome, Err(GossipBodyError::Malformed(_))));

@@ -167,7 +167,7 @@ fn unknown_fields_make_no_record_newer() {
 }
 
 #[test]
-fn udp_unreachable_member_gets_gossip_over_tcp() {
+fn tcp_only_member_gets_datagrams_only_for_pings_and_accusations() {
     let config = SwimConfig {
         // This keeps suspicions from ending during the test.
         suspicion_confirmations: 0,
@@ -175,7 +175,9 @@ fn udp_unreachable_member_gets_gossip_over_tcp() {
     };
     let mut swim = swim_with_members(config, &records(1));
     let index = swim.view.members.find("m0").unwrap();
-    swim.view.members.set_udp_unreachable(index, true);
+    swim.view
+        .members
+        .record_ack_channel(index, Channel::Connection);
     let actions = run_until(&mut swim, START + Duration::from_secs(5));
     for action in &actions {
         let (bytes, by_frame) = match action {
@@ -184,12 +186,12 @@ fn udp_unreachable_member_gets_gossip_over_tcp() {
             _ => continue,
         };
         let body = GossipBody::decode(bytes).unwrap();
-        let is_gossip = body.message == GossipMessage::Gossip;
+        let is_ping = matches!(body.message, GossipMessage::Ping { .. });
         // An accusation is sent as a datagram and as a frame, because one of them may be slow.
         let accuses = body
             .updates()
             .any(|update| matches!(update.unwrap(), UpdateRef::Accusation(_)));
-        assert!(is_gossip == by_frame || accuses, "{action:?}");
+        assert!(by_frame || is_ping || accuses, "{action:?}");
     }
     assert!(
         actions

@@ -132,7 +132,7 @@ fn receive(
 ) {
     let bytes = body(message, updates);
     let body = GossipBody::decode(&bytes).unwrap();
-    swim.handle_body(now, from, Generation::new(1), &body)
+    swim.handle_body(now, from, Generation::new(1), Channel::Datagram, &body)
         .unwrap();
 }
 

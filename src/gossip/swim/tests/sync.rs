@@ -197,11 +197,7 @@ fn synced_tombstone_triggers_one_probe() {
         for _ in 0..2 {
             a.merge(START, &id("m1"), &accused).unwrap();
         }
-        assert_eq!(
-            a.stats().probes_started,
-            probes,
-            "{kind:?}, {incarnation}"
-        );
+        assert_eq!(a.stats().probes_started, probes, "{kind:?}, {incarnation}");
         assert_eq!(state(&a, "m0"), Some(MemberState::Alive));
         assert_eq!(port_check(&drain(&mut a), "m0"), None);
     }
