@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use super::history::Life;
 use super::initial_cut::InitialCut;
+use super::setup::Setup;
 use crate::scenario::{FaultAction, PlanStep};
-use crate::{FaultRule, NodeId};
+use crate::{FaultEffect, FaultRule, NodeId};
 
 /// A time span, counted from the start of the run.
 pub(super) type Window = RangeInclusive<Duration>;
@@ -28,6 +30,9 @@ pub(super) fn covers(outer: &Window, inner: &Window) -> bool {
 #[derive(Default)]
 pub(super) struct Faults {
     rules: Vec<(Window, FaultRule)>,
+    /// The rule that blocks UDP, which leaves links clean except during `warm_ups`.
+    firewall: Option<(Window, FaultRule)>,
+    warm_ups: Vec<(Window, NodeId)>,
     pauses: Vec<(Window, NodeId)>,
     blackholes: Vec<(Window, NodeId)>,
     /// The times in which a member may have no address that others reach.
@@ -37,14 +42,14 @@ pub(super) struct Faults {
 }
 
 impl Faults {
-    pub(super) fn new(
-        steps: Vec<PlanStep>,
-        initial_cut: Option<&InitialCut>,
-        outages: Vec<(Window, NodeId)>,
-    ) -> Self {
+    pub(super) fn new(steps: Vec<PlanStep>, setup: &Setup, lives: &[Life]) -> Self {
+        let initial_cut = setup.initial_cut.as_ref().map(InitialCut::rule);
+        let lost_host = setup.lasting.lost_host_rule(setup.members);
         let mut faults = Self {
-            rules: initial_cut.map(InitialCut::rule).into_iter().collect(),
-            outages,
+            rules: initial_cut.into_iter().chain(lost_host).collect(),
+            firewall: setup.lasting.firewall_rule(),
+            warm_ups: setup.lasting.warm_ups(setup.members, lives),
+            outages: setup.addresses.outages(lives),
             ..Self::default()
         };
         let (mut rules, mut pauses) = (BTreeMap::new(), BTreeMap::new());
@@ -79,13 +84,31 @@ impl Faults {
             .pauses
             .iter()
             .chain(&self.blackholes)
-            .chain(&self.outages);
+            .chain(&self.outages)
+            .chain(&self.warm_ups);
         let of_members = of_members.filter(|(_, node)| [one, other].contains(node));
         let mut spans = on_link.map(|it| &it.0).chain(of_members.map(|it| &it.0));
         let mut conflicts = self.key_conflicts.iter();
         let is_pair = |members: &[NodeId; 2]| [[one, other], [other, one]].contains(members);
         !spans.any(|span| overlaps(span, window))
             && !conflicts.any(|(span, members)| is_pair(members) && overlaps(span, window))
+    }
+
+    /// Returns whether datagrams between two members could be lost in the window while their
+    /// connection kept working.
+    pub(super) fn loses_only_datagrams(&self, one: NodeId, other: NodeId, window: &Window) -> bool {
+        let is_lossy =
+            |(_, rule): &&(Window, FaultRule)| matches!(rule.effect, FaultEffect::Lose(_));
+        let rules = self.rules.iter().filter(is_lossy).chain(&self.firewall);
+        let on_link = rules
+            .filter(|(_, rule)| rule.links.contains(one, other) || rule.links.contains(other, one));
+        // A member with an unreachable address can still dial out.
+        let outages = self
+            .outages
+            .iter()
+            .filter(|(_, node)| [one, other].contains(node));
+        let mut spans = on_link.map(|it| &it.0).chain(outages.map(|it| &it.0));
+        spans.any(|span| overlaps(span, window))
     }
 
     /// Returns whether a firewall has forgotten the connections of a member in the window.

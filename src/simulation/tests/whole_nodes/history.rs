@@ -96,6 +96,8 @@ pub(super) struct Life {
     pub(super) records: Vec<(Duration, BTreeSet<LifeId>)>,
     /// Each time at which a member has left its live view because it was dead.
     pub(super) deaths: Vec<(Duration, LifeId)>,
+    /// Each time that it blamed a firewall, and for which member.
+    pub(super) firewall_warnings: Vec<(Duration, NodeId)>,
     /// Its quorum status at each poll.
     pub(super) quorum: Vec<(Duration, QuorumStatus)>,
     /// The newest version of its own metadata.
@@ -164,6 +166,7 @@ impl Life {
             views: Vec::new(),
             records: Vec::new(),
             deaths: Vec::new(),
+            firewall_warnings: Vec::new(),
             quorum: Vec::new(),
             metadata_version: 0,
             metadata_seen: BTreeMap::new(),

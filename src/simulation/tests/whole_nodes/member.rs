@@ -179,7 +179,7 @@ impl Member {
             tokio::join!(
                 biased;
                 self.record_views(),
-                self.record_metadata(),
+                self.record_events(),
                 self.record_quorum(),
                 self.start_operations(),
                 self.change_metadata_fast(),
@@ -328,9 +328,13 @@ impl Member {
         }
     }
 
-    async fn record_metadata(&self) {
+    async fn record_events(&self) {
         let mut events = self.node.events();
         while let Some(item) = events.next().await {
+            if let StreamItem::Event(Event::UdpUnreachable(id)) = &item {
+                let now = self.cluster.network.elapsed();
+                self.record(|life| life.firewall_warnings.push((now, number(id))));
+            }
             if let StreamItem::Event(Event::MetadataChanged { id, version, .. }) = item
                 && let Some(member) = self.node.member(&id)
             {

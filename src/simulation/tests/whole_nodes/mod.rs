@@ -11,6 +11,7 @@
 //! | `history` | what the members have done and seen |
 //! | `addresses` | the faults of addresses and of DNS |
 //! | `initial_cut` | a link that is broken from the start |
+//! | `lasting` | a host that never comes back, and a firewall that blocks UDP |
 //! | `faults` | the true state of the network |
 //! | `promises` | the checks of the history |
 //! | `recovery` | the check that the cluster is whole after the faults |
@@ -24,6 +25,7 @@ mod certificates;
 mod faults;
 mod history;
 mod initial_cut;
+mod lasting;
 mod member;
 mod payload;
 mod promises;
@@ -53,7 +55,7 @@ use phalanx_gossip::member::MemberId;
 use phalanx_node::Node;
 use phalanx_node::transport::Transport;
 use phalanx_test_support::{repository, seeds};
-use promises::{Promise, Run, Verdicts};
+use promises::{DETECTION_TIME, Promise, Run, Verdicts};
 use setup::Setup;
 
 type TestResult<T> = Result<T, Box<dyn Error + Send + Sync>>;
@@ -95,12 +97,13 @@ impl Cluster {
         *self.phase.lock()
     }
 
-    /// Returns the time at which the last fault ends.
+    /// Returns when the last fault ends, or a host is lost for good if that is later.
     fn healed_at(&self) -> Duration {
         let addresses = self.setup.addresses.healed_at();
         let cut = self.setup.initial_cut.as_ref().map(|cut| cut.until);
         let chaos = self.network.chaos_healed_at();
-        chaos.max(addresses).max(cut.unwrap_or_default())
+        let loss = self.setup.lasting.lost_host.map(|(_, at)| at);
+        chaos.max(addresses).max(cut.max(loss).unwrap_or_default())
     }
 
     fn count(&self, work: Work) {
@@ -184,24 +187,27 @@ async fn run(network: Testbed, setup: Setup, faults: Option<&str>) -> TestResult
     let address_faults = addresses.run(&network, cluster.setup.members);
     let initial_cut = cluster.setup.initial_cut.as_ref();
     let cut = initial_cut.map(|cut| cut.run(&network, cluster.setup.members));
-    tokio::join!(biased; address_faults, OptionFuture::from(cut), chaos).2?;
+    let lasting = &cluster.setup.lasting;
+    let lasting_faults = lasting.run(&network, cluster.setup.members);
+    tokio::join!(biased; address_faults, OptionFuture::from(cut), lasting_faults, chaos).3?;
 
     let mut verdicts = Verdicts::default();
     let violation = |checked: TestResult<()>| checked.err().map(|error| error.to_string());
     let recovered = recovery::check(&cluster).await;
     verdicts.record(Promise::ClusterRecovers, violation(recovered));
     *cluster.phase.lock() = Phase::Completion;
+    if lasting.lost_host.is_some() {
+        // Members that a fault kept from noticing the loss get their full time to catch up.
+        let due = cluster.healed_at() + DETECTION_TIME + secs(1);
+        sleep(due.saturating_sub(network.elapsed())).await;
+    }
     let completed = cluster.complete().await;
     verdicts.record(Promise::NothingIsLeftOver, violation(completed));
     let history = cluster.history.lock();
     let mut run = Run {
         setup: &cluster.setup,
         history: &history,
-        faults: Faults::new(
-            network.chaos_steps(),
-            initial_cut,
-            addresses.outages(&history.lives),
-        ),
+        faults: Faults::new(network.chaos_steps(), &cluster.setup, &history.lives),
         transcript: network.transcript(),
         ended_at: network.elapsed(),
     };

@@ -42,6 +42,7 @@ pub(super) enum Promise {
     DeafMemberIsRemoved,
     ReachableMemberStaysAlive,
     RelayedMemberStaysAlive,
+    FirewallWarningIsTrue,
     OutcomeIsTrue,
     RequestSucceeds,
     RequestSucceedsSoonAfterFault,
@@ -56,11 +57,12 @@ pub(super) enum Promise {
 }
 
 impl Promise {
-    pub(super) const ALL: [Self; 15] = [
+    pub(super) const ALL: [Self; 16] = [
         Self::SilentMemberIsRemoved,
         Self::DeafMemberIsRemoved,
         Self::ReachableMemberStaysAlive,
         Self::RelayedMemberStaysAlive,
+        Self::FirewallWarningIsTrue,
         Self::OutcomeIsTrue,
         Self::RequestSucceeds,
         Self::RequestSucceedsSoonAfterFault,
@@ -112,6 +114,7 @@ impl Run<'_> {
             self.check_removal(life, verdicts);
             self.check_returns(life, verdicts);
             self.check_deaths(life, verdicts);
+            self.check_firewall_warnings(life, verdicts);
             self.check_minorities(life, verdicts);
         }
         for (index, life) in self.history.lives.iter().enumerate() {
@@ -219,6 +222,19 @@ impl Run<'_> {
                 direct.is_none() && self.setup.nodes().all(|to| has_path(subject, to))
             });
             verdicts.record(Promise::RelayedMemberStaysAlive, relayed.map(violation));
+        }
+    }
+
+    /// Checks that a node only blames a firewall if something has just dropped its datagrams.
+    fn check_firewall_warnings(&self, life: &Life, verdicts: &mut Verdicts) {
+        for (at, peer) in &life.firewall_warnings {
+            let window = before(*at, PATH_TIME);
+            let has_cause = self
+                .faults
+                .loses_only_datagrams(life.id.member, *peer, &window);
+            let violation = (!has_cause)
+                .then(|| format!("{life} blames a firewall for {} at {at:?}", name(*peer)));
+            verdicts.record(Promise::FirewallWarningIsTrue, violation);
         }
     }
 }

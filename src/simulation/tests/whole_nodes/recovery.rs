@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use super::promises::DETECTION_TIME;
-use super::{Cluster, POLL_INTERVAL, TestResult};
+use super::{Cluster, POLL_INTERVAL, TestResult, name};
 use crate::Testbed;
 use phalanx_gossip::member::MemberId;
 use phalanx_node::{IncomingStream, Messenger, Node};
@@ -50,7 +50,10 @@ pub(super) async fn check(cluster: &Cluster) -> TestResult<()> {
         is_missing.then(|| "a member still restarts".to_owned())
     };
     wait_until_none(cluster, deadline, has_all).await?;
-    let nodes = cluster.nodes.lock().clone();
+    let mut nodes = cluster.nodes.lock().clone();
+    if let Some((lost, _)) = cluster.setup.lasting.lost_host {
+        nodes.remove(&name(lost));
+    }
     let mut pings = Vec::new();
     for (from, node) in &nodes {
         for to in nodes.keys() {

@@ -8,6 +8,7 @@ use super::addresses::Kind::{
     ExtraAddress, LostAddress, MissingAnswer, StaleAnswer, WildcardAnswer,
 };
 use super::faults::Window;
+use super::lasting::LastingFaults;
 use super::setup::Activity::{
     Broadcast, ContactPoints, DrainAndLeave, FastMetadata, Leave, Metadata, OneWayMessage, Renewal,
     Request, SlowRequests, Stream,
@@ -48,6 +49,7 @@ fn base() -> Setup {
         faults_at_once: 1,
         addresses: AddressFaults::default(),
         initial_cut: None,
+        lasting: LastingFaults::default(),
         has_two_releases: false,
     }
 }

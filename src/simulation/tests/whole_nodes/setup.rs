@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::addresses::AddressFaults;
 use super::initial_cut::InitialCut;
+use super::lasting::LastingFaults;
 use super::{name, secs};
 use crate::model::rng::SimRng;
 use crate::scenario::{FaultKind, FaultMix};
@@ -51,6 +52,7 @@ pub(super) struct Setup {
     pub(super) faults_at_once: u32,
     pub(super) addresses: AddressFaults,
     pub(super) initial_cut: Option<InitialCut>,
+    pub(super) lasting: LastingFaults,
     /// True if each node that starts draws whether it is one of the next release.
     pub(super) has_two_releases: bool,
 }
@@ -139,6 +141,7 @@ impl Setup {
             faults_at_once: pick(rng, &[1, 2, 2, 3]),
             addresses: AddressFaults::default(),
             initial_cut: None,
+            lasting: LastingFaults::default(),
             has_two_releases: rng.below(2) == 0,
         };
         setup.addresses = AddressFaults::draw(seed, members, setup.has_names);
@@ -150,6 +153,7 @@ impl Setup {
             setup.restarts_with_new_key = rng.below(2) == 0;
         }
         setup.initial_cut = (rng.below(4) == 0).then(|| InitialCut::draw(rng, members));
+        setup.lasting = LastingFaults::draw(seed, &setup);
         setup
     }
 
