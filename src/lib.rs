@@ -107,7 +107,7 @@ pub use phalanx_messages::{DeliveryStatus, MessageError};
 pub use phalanx_node::transport::messages::ByteStream;
 #[doc(inline)]
 pub use phalanx_node::{
-    EventStream, HandlerError, HandlerGuard, IncomingStream, IntoReply, LiveViewReceiver,
+    EventStream, HandlerError, HandlerGuard, IncomingStream, IntoReply, MemberChange,
     MessagingConfig, Messenger, Node, NodeBuilder, NodeConfig, NodeStopped, Request, StartError,
     StopReason, StreamItem, wall_clock,
 };
@@ -176,7 +176,7 @@ pub mod errors {
     use crate::{HandlerError, MessageError, NodeStopped, StartError};
 }
 
-/// Members, connections to them, and the receiver of the quorum status.
+/// Details of members and connections, and receivers for changes in the cluster.
 pub mod members {
     #[doc(inline)]
     pub use phalanx_gossip::event::{EventDetails, Severity};
@@ -189,7 +189,9 @@ pub mod members {
     #[doc(inline)]
     pub use phalanx_gossip::wire::correlation_id::CorrelationId;
     #[doc(inline)]
-    pub use phalanx_node::{ConnectionInfo, DrainResult, QuorumReceiver};
+    pub use phalanx_node::{
+        ConnectionInfo, DrainResult, LiveViewReceiver, MemberChanges, QuorumReceiver,
+    };
     #[doc(inline)]
     pub use phalanx_protocol::membership::{LiveChange, MemberMetadata, RefusalStats};
 }

@@ -148,6 +148,7 @@ fn public_enums_are_non_exhaustive() {
         "NotCaReason",
         "Lifecycle",
         "LiveChange",
+        "MemberChange",
         "PeerRole",
         "IpProtocol",
         "Role",

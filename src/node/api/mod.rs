@@ -3,6 +3,7 @@
 pub(crate) mod admin;
 pub(crate) mod events;
 pub(crate) mod live_view;
+pub(crate) mod member_changes;
 pub(crate) mod node;
 pub(crate) mod quorum;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use phalanx::members::Metadata;
 use phalanx::options::SwimConfig;
-use phalanx::{Event, LiveView, Node, NodeStopped, StopReason, StreamItem};
+use phalanx::{Event, LiveView, MemberChange, Node, NodeStopped, StopReason, StreamItem};
 use phalanx_test_support::quick_or_full;
 use tokio::task::yield_now;
 
@@ -15,6 +15,7 @@ use crate::support::{NodeFixture, node_tests};
 node_tests!(Simulated, [plaintext]:
     live_view_reflects_each_event,
     view_receiver_wakes_on_change_and_stop,
+    member_changes_alternate_between_up_and_down,
     join_refusal_reason_reaches_every_waiting_caller,
     view_wait_predicate_can_call_node_without_deadlock,
     all_members_have_metadata_once_propagation_wait_returns,
@@ -98,6 +99,35 @@ async fn view_receiver_wakes_on_change_and_stop(fixture: NodeFixture) {
 }
 
 /// The second process with the same id is refused.
+async fn member_changes_alternate_between_up_and_down(fixture: NodeFixture) {
+    let nodes = fixture.cluster(1..=2).await;
+    let mut changes = nodes[0].member_changes();
+    let mut expect = async |expected: &[&str]| {
+        for expected in expected {
+            let change = match changes.next().await {
+                Some(MemberChange::Up(member)) => format!("up {}", member.id()),
+                Some(MemberChange::Down(member)) => format!("down {}", member.id()),
+                None => "end".to_owned(),
+            };
+            assert_eq!(change, *expected);
+        }
+    };
+    expect(&["up 1", "up 2"]).await;
+
+    // The reader sleeps through a metadata update and a restart, and is only told of the restart.
+    nodes[0].set_metadata("role", "api").await.unwrap();
+    nodes[1].leave(TEST_TIMEOUT).await;
+    let restarted = fixture.start("2", Some(&nodes[0])).await;
+    restarted.joined().await.unwrap();
+    nodes[0].wait_until(|live| live.len() == 2).await.unwrap();
+    expect(&["down 2", "up 2"]).await;
+
+    restarted.abort().await;
+    expect(&["down 2"]).await;
+    nodes[0].leave(TEST_TIMEOUT).await;
+    expect(&["down 1", "end", "end"]).await;
+}
+
 async fn join_refusal_reason_reaches_every_waiting_caller(fixture: NodeFixture) {
     let nodes = fixture.cluster(1..=2).await;
     let refused = fixture
