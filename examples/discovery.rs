@@ -1,5 +1,5 @@
-//! Four members in two zones find each other through a registry of the application. One of them
-//! places copies of a key in both zones, changes its metadata, and broadcasts a message.
+//! Four members in two zones discover each other through an application's own registry. They then
+//! use the live view to find members by role, place a key, broadcast a message and drain a member.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -7,6 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use phalanx::{LiveView, MemberId, Node, Request};
+
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Stands in for a database table, or for the API of a cloud.
 type AddressRegistry = Arc<Mutex<Vec<String>>>;
@@ -22,9 +24,15 @@ async fn main() -> Result<(), Box<dyn Error>> {
 pub(crate) async fn run() -> Result<Vec<String>, Box<dyn Error>> {
     let registry = AddressRegistry::default();
     let mut nodes = Vec::new();
-    for (id, zone) in [("1", "east"), ("2", "east"), ("3", "west"), ("4", "west")] {
+    for (id, zone, role) in [
+        ("1", "east", "store"),
+        ("2", "east", "store"),
+        ("3", "west", "store"),
+        ("4", "west", "api"),
+    ] {
         let builder = Node::builder().member_id(id).bind("127.0.0.1:0");
-        let node = builder.metadata("zone", zone).start().await?;
+        let builder = builder.metadata("zone", zone).metadata("role", role);
+        let node = builder.start().await?;
         let invalidate = async |_: Request| {};
         node.messenger().handle("invalidate", invalidate).forever();
         let addr = node.addr().to_string();
@@ -39,13 +47,19 @@ pub(crate) async fn run() -> Result<Vec<String>, Box<dyn Error>> {
     let node = &nodes[0];
     let live = node.live();
     let mut lines = Vec::new();
-    for member in replicas(&live, "apple", 2) {
+    for member in live.with("role", "store") {
+        lines.push(format!("{} stores keys", member.id()));
+    }
+    let stores = live.filter(|member| member.get("role") == Some("store"));
+    let owner = stores.owner("apple").ok_or("no store is live")?;
+    lines.push(format!("{} owns the apple", owner.id()));
+    for member in replicas(&stores, "apple", 2) {
         lines.push(format!("{member} has a copy of the apple"));
     }
 
-    let changes = [("role", Some("leader")), ("follows", None)];
+    let changes = [("state", Some("leader")), ("follows", None)];
     node.update_metadata(changes).await?;
-    let has_leader = |live: &LiveView| live.with("role", "leader").count() == 1;
+    let has_leader = |live: &LiveView| live.with("state", "leader").count() == 1;
     nodes[3].wait_until(has_leader).await?;
     lines.push("4 knows the leader".to_owned());
 
@@ -55,8 +69,15 @@ pub(crate) async fn run() -> Result<Vec<String>, Box<dyn Error>> {
         lines.push(format!("{member}: {outcome:?}"));
     }
 
+    // A real store would hand over its keys between draining and leaving.
+    nodes[1].drain(TIMEOUT).await;
+    let live = node.live();
+    let stores = live.filter(|member| member.get("role") == Some("store"));
+    let owner = stores.owner("apple").ok_or("no store is live")?;
+    lines.push(format!("{} owns the apple after 2 has drained", owner.id()));
+
     for node in &nodes {
-        node.leave(Duration::from_secs(10)).await;
+        node.leave(TIMEOUT).await;
     }
     Ok(lines)
 }

@@ -1,15 +1,17 @@
-//! Joins the brokers of the README, and prints which members come and go. The arguments are the
-//! contact points.
+//! Joins a cluster and prints members as they come and go. Leaves on Ctrl-C or SIGTERM.
 
-use phalanx::members::LiveChange;
-use phalanx::{Node, TlsConfig};
+use phalanx::{MemberChange, Node, TlsConfig};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let args: Vec<String> = std::env::args().collect();
+    let [_, id, address, contact] = &args[..] else {
+        return Err("usage: follow ID ADDRESS CONTACT".into());
+    };
     let node = Node::builder()
-        .member_id("app")
-        .bind("127.0.0.1:0")
-        .contact_points(std::env::args().skip(1))
+        .member_id(id)
+        .bind(address)
+        .contact_point(contact)
         .tls(TlsConfig {
             certificate_chain: "certs/dev.pem".into(),
             private_key: "certs/dev.key".into(),
@@ -17,18 +19,40 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         })
         .start()
         .await?;
-    let mut views = node.watch();
-    let mut before = std::sync::Arc::default();
-    loop {
-        views.changed().await?;
-        let live = views.borrow_and_update();
-        for change in live.changes_since(&before) {
-            match change {
-                LiveChange::Added(member) => println!("{} is live", member.id()),
-                LiveChange::Removed(member) => println!("{} is gone", member.id()),
-                _ => {}
-            }
+    leave_on_signal(node.clone())?;
+
+    let mut changes = node.member_changes();
+    while let Some(change) = changes.next().await {
+        match change {
+            MemberChange::Up(member) => println!("{} is live", member.id()),
+            MemberChange::Down(member) => println!("{} is gone", member.id()),
         }
-        before = live;
     }
+    println!("stopped: {}", node.stopped().await);
+    Ok(())
+}
+
+/// Leaves on Ctrl-C or SIGTERM, which is how Docker, systemd and Kubernetes stop a process.
+fn leave_on_signal(node: Node) -> std::io::Result<()> {
+    #[cfg(unix)]
+    let (mut interrupt, mut terminate) = {
+        use tokio::signal::unix::{SignalKind, signal};
+        (
+            signal(SignalKind::interrupt())?,
+            signal(SignalKind::terminate())?,
+        )
+    };
+    #[cfg(windows)]
+    let (mut interrupt, mut terminate) = (
+        tokio::signal::windows::ctrl_c()?,
+        tokio::signal::windows::ctrl_close()?,
+    );
+    tokio::spawn(async move {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+        }
+        node.leave(std::time::Duration::from_secs(5)).await;
+    });
+    Ok(())
 }

@@ -1,14 +1,34 @@
-//! A service with its own metrics. One registry has these and the metrics of its node, and an axum
-//! route serves them.
+//! Two ways to monitor an embedded node: add its metrics to your application's Prometheus registry,
+//! or serve the daemon's management port with its dashboard.
 
 use std::error::Error;
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
 
 use axum::{Router, routing::get};
-use phalanx::Node;
+use phalanx::admin::{AdminConfig, AdminServer, ReloadableConfig};
+use phalanx::{Node, NodeBuilder};
 use prometheus::{IntCounter, Registry, TextEncoder};
 
-/// Serves the metrics of a registry at `/metrics`, on a free port of loopback.
+/// Starts a node with its management port on a free loopback port.
+pub(crate) async fn start_with_admin(
+    node: NodeBuilder,
+) -> Result<(Node, SocketAddr), Box<dyn Error>> {
+    let options = AdminConfig {
+        port: Some(0),
+        ..AdminConfig::default()
+    };
+    // Bind first, so that a port conflict is reported before the node joins the cluster.
+    let admin = AdminServer::bind(&options).await?;
+    let addr = admin.addr().ok_or("the management port is disabled")?;
+    let (node, events) = Node::start_with_events(node.config()?).await?;
+    let configuration = Arc::<ReloadableConfig>::default();
+    tokio::spawn(admin.serve(node.clone(), events, configuration));
+    Ok((node, addr))
+}
+
+/// Serves a registry at `/metrics` on a free loopback port.
 pub(crate) async fn serve(registry: Registry) -> Result<SocketAddr, Box<dyn Error>> {
     let metrics = async move || {
         let encoder = TextEncoder::new();
@@ -30,17 +50,16 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let orders = IntCounter::new("shop_orders_total", "Orders taken.")?;
     registry.register(Box::new(orders.clone()))?;
 
-    let node = Node::builder()
-        .member_id("1")
-        .bind("127.0.0.1:0")
-        .start()
-        .await?;
+    let builder = Node::builder().member_id("1").bind("127.0.0.1:0");
+    let (node, admin_addr) = start_with_admin(builder).await?;
     registry.register(Box::new(node.collector()))?;
 
     orders.inc();
-    let addr = serve(registry).await?;
-    println!("http://{addr}/metrics; press Ctrl-C to end");
+    let metrics_addr = serve(registry).await?;
+    println!("dashboard: http://{admin_addr}/");
+    println!("application and node metrics: http://{metrics_addr}/metrics");
+    println!("press Ctrl-C to exit");
     tokio::signal::ctrl_c().await?;
-    node.leave(std::time::Duration::from_secs(5)).await;
+    node.leave(Duration::from_secs(5)).await;
     Ok(())
 }

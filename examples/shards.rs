@@ -1,5 +1,6 @@
 //! Twelve shards on five nodes. Each shard belongs to one node at a time, and the work continues
-//! wherever a majority of the nodes can reach each other.
+//! wherever a majority of the nodes can reach each other. An isolated node learns from its quorum
+//! status that it should stop.
 //!
 //! Without arguments, this program tests itself on a simulated network: many runs, each with a
 //! pause and a partition. First it shows that the test finds a bug.
@@ -23,7 +24,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use phalanx::simulation::{self, FaultEffect, FaultRule, Latency, Testbed};
-use phalanx::{LiveMember, MemberId, Node, Request, StartError};
+use phalanx::{LiveMember, MemberId, Node, NodeStopped, QuorumStatus, Request, StartError};
 use tokio::time::{Instant, sleep};
 
 type BoxError = Box<dyn Error + Send + Sync>;
@@ -36,6 +37,8 @@ pub(crate) const NODES: u16 = 5;
 const LEASE: Duration = Duration::from_secs(3);
 /// The time between two attempts to renew.
 const RENEW_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a job's previous owner may take to notice that it has lost the job.
+const TAKEOVER_DELAY: Duration = Duration::from_secs(5);
 #[allow(dead_code, reason = "a test tries fewer")]
 const SEEDS: RangeInclusive<u64> = 1..=200;
 
@@ -64,7 +67,7 @@ impl ShardWorker {
         let grant = async |shards: Arc<Self>, request: Request| shards.grant(&request);
         let registered = messenger.handle_with("lease", shards.clone(), grant);
         registered.forever();
-        tokio::spawn(shards.clone().renew());
+        tokio::spawn(shards.clone().run());
         shards
     }
 
@@ -80,7 +83,24 @@ impl ShardWorker {
         leases
     }
 
-    async fn renew(self: Arc<Self>) {
+    /// Renews leases whenever this node can reach a majority.
+    async fn run(self: Arc<Self>) -> Result<(), NodeStopped> {
+        let mut quorum = self.node.watch_quorum();
+        loop {
+            quorum
+                .wait_for(|now| *now == QuorumStatus::Majority)
+                .await?;
+            tokio::select! {
+                biased;
+                isolated = quorum.wait_for(|now| *now == QuorumStatus::Minority) => {
+                    isolated?;
+                }
+                () = self.renew() => {}
+            }
+        }
+    }
+
+    async fn renew(self: &Arc<Self>) {
         loop {
             // A member that does not reply must not delay the next round.
             tokio::spawn(self.clone().request_leases());
@@ -141,6 +161,23 @@ impl ShardWorker {
     }
 }
 
+/// Runs a job on one node without a lease, which is enough if a rare duplicate run is harmless.
+async fn nightly_report(node: Node) {
+    let mut owner_since = None;
+    loop {
+        // After a process pause, this check fails before any work is done.
+        let has_majority = node.quorum() == QuorumStatus::Majority;
+        let view = node.live();
+        let owner = view.owner("nightly-report").map(LiveMember::id);
+        if !has_majority || owner != Some(node.local().id()) {
+            owner_since = None;
+        } else if owner_since.get_or_insert_with(Instant::now).elapsed() >= TAKEOVER_DELAY {
+            // Do one step of the job.
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
 /// Runs five members through a pause and a partition. The seed decides about the times.
 ///
 /// # Errors
@@ -152,7 +189,7 @@ pub(crate) async fn test(network: Testbed, has_bug: bool) -> Result<(), BoxError
     let paused = 1 + network.random(NODES.into());
     let mut shards = Vec::new();
     for number in 1..=NODES.into() {
-        let node = network.node(number);
+        let node = network.node(number).voters(1..=NODES);
         let start =
             async move { Ok::<_, StartError>(ShardWorker::join(node.start().await?, has_bug)) };
         // Only a node in its own process can be paused.
@@ -219,11 +256,15 @@ async fn expect_all_owned(shards: &[Arc<ShardWorker>]) -> Result<(), BoxError> {
 #[tokio::main]
 async fn run(number: u16) -> Result<(), BoxError> {
     let addr = |number| format!("127.0.0.1:{}", 26_500 + number);
-    let mut builder = Node::builder().member_id(number).bind(addr(number));
-    for contact in 1..=NODES {
-        builder = builder.contact_point(addr(contact));
-    }
-    let shards = ShardWorker::join(builder.start().await?, false);
+    let node = Node::builder()
+        .member_id(number)
+        .bind(addr(number))
+        .contact_points((1..=NODES).map(addr))
+        .voters(1..=NODES)
+        .start()
+        .await?;
+    tokio::spawn(nightly_report(node.clone()));
+    let shards = ShardWorker::join(node, false);
     let mut shown = Vec::new();
     loop {
         let leases: Vec<u8> = shards.leases().into_keys().collect();

@@ -21,6 +21,7 @@ mod revocation;
 mod signed_identity;
 mod system_roots;
 mod unsupported;
+mod x509_limbo;
 
 fn verify_chain(
     verifier: &TlsContext,

@@ -53,7 +53,7 @@ async fn first<T>(events: &mut EventStream, wanted: impl Fn(Event) -> Option<T>)
 
 #[cfg(unix)]
 #[tokio::test(flavor = "multi_thread")]
-async fn member_example_leaves_on_signal() {
+async fn follow_example_leaves_on_signal() {
     let directory = TempDir::new().unwrap();
     let certificates = DevCertificates::new(now()).unwrap();
     let watcher = NodeFixture::plaintext()
@@ -63,12 +63,10 @@ async fn member_example_leaves_on_signal() {
         .await
         .unwrap();
     let mut events = watcher.events();
+    let files = directory.path().join("certs");
+    certificates.write_node(&files, "dev").unwrap();
     for signal in ["TERM", "INT"] {
-        let files = directory.path().join("certificates");
-        certificates
-            .write_node(&files, &format!("node{signal}"))
-            .unwrap();
-        let mut command = example("member", directory.path());
+        let mut command = example("follow", directory.path());
         let contact = watcher.addr().to_string();
         command.args(["--", signal, "127.0.0.1:0", &contact]);
         let mut member = ChildProcess::spawn(signal, &mut command, directory.path());

@@ -22,8 +22,6 @@ mod grpc;
 #[expect(dead_code, reason = "the test calls `run`")]
 mod http;
 
-#[path = "../../../examples/measure.rs"]
-mod measure;
 /// The page about the library shows parts of this program. The test runs the whole program.
 #[path = "../../../examples/messages.rs"]
 mod messages;
@@ -50,15 +48,11 @@ async fn messages_example_runs_as_documented() {
 }
 
 #[tokio::test]
-async fn discovery_example_places_copies_in_both_zones() {
-    let lines = discovery::run().await.unwrap();
-    let mut is_east: Vec<_> = lines[..2]
-        .iter()
-        .map(|line| line.starts_with(['1', '2']))
-        .collect();
-    is_east.sort_unstable();
-    assert_eq!(is_east, [false, true], "{lines:?}");
-    assert_eq!(lines[2..], ["4 knows the leader", "3: Ok(())", "4: Ok(())"]);
+async fn discovery_example_prints_documented_output() {
+    let page = MarkdownPage::open("docs/howto/metadata.md");
+    let blocks = page.blocks();
+    let shown = blocks.iter().find(|block| block.info == "console").unwrap();
+    assert_eq!(discovery::run().await.unwrap(), shown.lines);
 }
 
 #[tokio::test]
@@ -66,19 +60,6 @@ async fn http_and_grpc_route_by_member_id() {
     let nodes = testing::cluster(2).await;
     assert_eq!(http::run(&nodes).await.unwrap(), "hello, member 2");
     assert_eq!(grpc::run(&nodes).await.unwrap(), "Serving");
-}
-
-#[tokio::test]
-async fn measure_example_reports_latency_and_throughput() {
-    let nodes = testing::cluster(2).await;
-    measure::serve(&nodes[1].messenger());
-    let other = nodes[1].local();
-    let measured = measure::measure(&nodes[0].messenger(), other.id())
-        .await
-        .unwrap();
-    let (round_trip, requests, bytes) = measured;
-    assert!(round_trip > Duration::ZERO);
-    assert!(requests > 0 && bytes > 0, "{measured:?}");
 }
 
 #[test]
@@ -123,7 +104,8 @@ fn book_snippets_match_example_sources() {
         .map(|path| without_whitespace(&fs::read_to_string(path).unwrap()))
         .collect();
     let mut count = 0;
-    for page in pages() {
+    // The README shortens its program, so it has a test of its own.
+    for page in pages().into_iter().filter(|page| page.file != "README.md") {
         let blocks = page.blocks();
         for block in blocks.iter().filter(|block| block.info == "rust") {
             let shown = without_whitespace(&block.lines.concat());

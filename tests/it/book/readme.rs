@@ -40,7 +40,9 @@ fn start_broker(id: u16, contact: u16, dir: &Path) -> ChildProcess {
 fn readme_program_follows_the_brokers() {
     let readme = readme();
     let example = fs::read_to_string(repository().join("examples/follow.rs")).unwrap();
-    let (_, code) = example.split_once("\n\n").unwrap();
+    // The README leaves out the signal handling.
+    let code = between(&example, "\n\n", "\n/// Leaves on");
+    let code = code.replace("    leave_on_signal(node.clone())?;\n", "");
     assert_eq!(between(&readme, "```rust\n", "```"), code);
 
     // Cargo may have to wait for another build, which must not count towards a timeout.
@@ -54,7 +56,8 @@ fn readme_program_follows_the_brokers() {
     let contact = *free_ports(2).start();
     let brokers = [0, 1].map(|id| start_broker(id, contact, dir.path()));
     let mut follow = Command::new(binary.with_file_name("examples").join("follow"));
-    follow.current_dir(&dir).arg(format!("127.0.0.1:{contact}"));
+    follow.current_dir(&dir).args(["app", "127.0.0.1:0"]);
+    follow.arg(format!("127.0.0.1:{contact}"));
     let program = ChildProcess::spawn("follow", &mut follow, dir.path());
 
     let shown: Vec<_> = between(&readme, "```text\n", "```").lines().collect();

@@ -5,15 +5,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use phalanx::{HandlerError, IncomingStream, Request};
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
 use super::fixture::{NodeFixture, TIMEOUT, id, open, send_request, wait_converged, with_timeout};
 use crate::support::node_tests;
 
 /// The book shows this program.
-#[path = "../../../../examples/dashboard.rs"]
-mod dashboard_example;
 #[path = "../../../../examples/metrics.rs"]
 mod metrics_example;
 
@@ -35,7 +34,7 @@ async fn messaging_metrics_track_calls_and_bytes(fixture: NodeFixture) {
     let two = fixture.start("2", None).await;
     fixture.issue("1");
     let one = fixture.builder("1").contact_point(two.addr());
-    let (one, admin_addr) = dashboard_example::start_with_admin(one).await.unwrap();
+    let (one, admin_addr) = metrics_example::start_with_admin(one).await.unwrap();
     wait_converged(&[&one, &two]).await;
     let value = async |name| metric(admin_addr, name).await;
     let [count, sum] =
@@ -96,9 +95,12 @@ async fn messaging_metrics_track_calls_and_bytes(fixture: NodeFixture) {
 }
 
 async fn metric(admin_addr: SocketAddr, name: &str) -> f64 {
-    let metrics = with_timeout(dashboard_example::scrape(admin_addr))
-        .await
-        .unwrap();
+    let mut stream = TcpStream::connect(admin_addr).await.unwrap();
+    let request = b"GET /metrics HTTP/1.0\r\n\r\n";
+    stream.write_all(request).await.unwrap();
+    let mut metrics = String::new();
+    let response = stream.read_to_string(&mut metrics);
+    with_timeout(response).await.unwrap();
     let value = metrics
         .lines()
         .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))

@@ -1,47 +1,43 @@
-//! Checks the cases of [x509-limbo](https://x509-limbo.com) like a node, and counts the results.
+//! Runs the [x509-limbo](https://x509-limbo.com) suite, which isn't part of this repository:
 //!
 //! ```sh
-//! cargo run --example x509_limbo -- limbo.json
+//! PHALANX_LIMBO=$PWD/limbo.json cargo test --lib x509_limbo -- --ignored --nocapture
 //! ```
 //!
-//! In each case, the node trusts the trusted certificates of the case. The peer is a server or a
-//! client, and its expected name becomes an identity rule. Some cases need revocation lists or a
-//! limit for the length of chains, which a node does not have. They are counted separately, and the
-//! output lists those that a node would wrongly accept. The exit code is 1 if a node wrongly
-//! accepts any other case that the suite rates as critical or high. The output also compares the
-//! results with those of webpki alone.
+//! Each case's trusted certificates become the truststore, and its expected peer name becomes an
+//! identity rule. Cases that need revocation lists or a depth limit are counted separately, since
+//! nodes support neither. The output also compares our verdicts with those of plain webpki.
 
 use std::collections::BTreeMap;
-use std::process::ExitCode;
 use std::time::Duration;
 
-use phalanx_time::Timestamp;
-use phalanx_trust::{PeerIdentityConfig, PeerRole, TlsContext, TlsPem};
+use phalanx_test_support::skip;
+use phalanx_time::{Timestamp, UtcDateTime};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use serde_json::Value;
 use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
+
+use crate::{PeerIdentityConfig, PeerRole, TlsContext, TlsPem};
 
 /// The time for cases without a time: 2026-01-01.
 const NOW: Timestamp = Timestamp::from_secs(1_767_225_600);
 /// The features that a case may need, but a node does not have.
 const INAPPLICABLE: [&str; 2] = ["has-crl", "max-chain-depth"];
 
-fn main() -> ExitCode {
-    let Some(file) = std::env::args_os().nth(1) else {
-        eprintln!("usage: x509_limbo FILE");
-        return ExitCode::from(2);
+#[test]
+#[ignore = "requires a copy of the suite"]
+fn verifier_accepts_no_severe_limbo_case() {
+    let Some(file) = std::env::var_os("PHALANX_LIMBO") else {
+        return skip("the path of limbo.json in PHALANX_LIMBO");
     };
     let text = std::fs::read_to_string(file).expect("the file can be read");
     let suite: Value = serde_json::from_str(&text).expect("the file is JSON");
     let cases = suite["testcases"].as_array().expect("a list of cases");
     let results = LimboResults::of(cases.iter().map(LimboCase::read));
     results.print();
-    if results.severe.is_empty() {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    }
+    assert!(!results.counts.is_empty(), "the suite has no cases");
+    assert!(results.severe.is_empty(), "{:#?}", results.severe);
 }
 
 /// One case of the suite.
@@ -213,19 +209,5 @@ impl<'a> LimboResults<'a> {
 /// Reads a time such as `2024-03-01T00:00:00.999+00:00`. It is always in UTC. Fractions of a second
 /// are ignored.
 fn timestamp(text: &str) -> Timestamp {
-    let number = |at: std::ops::Range<usize>| text[at].parse::<u64>().expect("a number");
-    let year = number(0..4);
-    let month = number(5..7);
-    let day = number(8..10);
-    // Years begin in March here, so that the leap day comes last. There are 719_468 days between
-    // 0000-03-01 and 1970-01-01.
-    let (year, month) = match month {
-        1 | 2 => (year - 1, month + 9),
-        _ => (year, month - 3),
-    };
-    let days =
-        365 * year + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + day - 1 - 719_468;
-    Timestamp::from_secs(
-        days * 86_400 + number(11..13) * 3_600 + number(14..16) * 60 + number(17..19),
-    )
+    UtcDateTime::parse(&format!("{}Z", &text[..19])).expect("an RFC 3339 time")
 }
