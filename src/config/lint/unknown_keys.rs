@@ -57,6 +57,8 @@ const SECTION_WORDS: [&str; 14] = [
     "tls",
     "zeebe",
 ];
+/// Words that produce "ssl" by accident in names such as `processLimit` and `accessLog`.
+const FALSE_SSL_WORDS: [&str; 4] = ["access", "address", "class", "process"];
 /// The maximum edit distance that counts as a typo.
 const TYPO_DISTANCE_MAX: usize = 2;
 
@@ -168,12 +170,12 @@ impl UnknownName {
     }
 
     fn mentions_tls(&self) -> bool {
-        // Letters must not combine across words, and "ssl" also occurs inside "processLimit".
-        let is_tls =
-            |word: &str| word.contains("tls") || word.starts_with("ssl") || word.ends_with("ssl");
-        let name = self.name.replace("Ssl", "_ssl").to_ascii_lowercase();
-        let mut words = name.split(|c: char| !c.is_ascii_alphabetic());
-        self.normalized.contains("security") || words.any(is_tls)
+        // Separators are kept so that letters can't combine across words.
+        let name = self.name.to_ascii_lowercase();
+        let name = FALSE_SSL_WORDS
+            .iter()
+            .fold(name, |name, word| name.replace(word, "_"));
+        self.normalized.contains("security") || name.contains("tls") || name.contains("ssl")
     }
 
     fn named_role(&self) -> Option<Role> {

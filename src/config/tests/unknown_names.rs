@@ -165,6 +165,7 @@ fn possible_request_for_tls_is_rejected_until_switch_is_set() {
         "zeebe.security.enabled",
         "zeebe.broker.tls",
         "zeebe.broker.useSsl",
+        "zeebe.broker.network.internalSslEnabled",
         "zeebe.broker.cluster.security.enabled",
         "zeebe.broker.netwrok.security.enabled",
         "zebee.broker.network.security.enabled",

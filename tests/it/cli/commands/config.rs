@@ -385,6 +385,8 @@ fn config_check_warns_of_unintended_plaintext() {
         empty.to_str().unwrap(),
     ];
     run(&arguments, &[]).expect_line(0, "warning: this node listens on 0.0.0.0", PLAINTEXT);
+    // A full check collects the warning from the node's startup code, which embedders run too.
+    run(&["check"], &[]).expect_line(0, "warning: this node listens on 0.0.0.0", PLAINTEXT);
     let decided = run(&arguments, &["ZEEBE_BROKER_NETWORK_SECURITY_ENABLED=false"]);
     assert_eq!((decided.code, decided.stderr.as_str()), (0, ""));
 }
