@@ -81,7 +81,7 @@ pub struct EventView {
 
 impl EventView {
     /// Returns whether it is a refusal, which unauthenticated peers can cause.
-    pub fn is_refusal(&self) -> bool {
+    pub(crate) fn is_refusal(&self) -> bool {
         ["JoinRefused", "Refused"].contains(&self.kind.as_str())
     }
 

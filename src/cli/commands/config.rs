@@ -31,7 +31,6 @@ enum ConfigCommand {
     Show(ConfigInputArgs),
     /// Check the settings, and the files and hosts that they name. Exit with 2 if a node would not
     /// start.
-    #[command(alias = "validate")]
     Check(ConfigCheckArgs),
     /// Print all environment variables with their defaults.
     Env {
@@ -58,7 +57,7 @@ struct ConfigInputArgs {
 
 /// Arguments of `phalanx config check`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct ConfigCheckArgs {
+struct ConfigCheckArgs {
     #[command(flatten)]
     input: ConfigInputArgs,
     /// Check only the settings, because the node will run on another machine.
@@ -120,7 +119,7 @@ fn show(input: &ConfigInputArgs) -> ExitStatus {
 }
 
 /// Runs `phalanx config check`.
-pub(crate) fn check(
+fn check(
     ConfigCheckArgs {
         input,
         settings_only,

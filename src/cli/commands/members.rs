@@ -99,7 +99,7 @@ async fn show(args: &MembersArgs) -> Result<ExitStatus, ClientError> {
     topology
         .members
         .retain(|member| args.selects(member.state.as_str(), metadata.get(&member.id)));
-    let table = table(&topology, &metadata, usize::MAX);
+    let table = table(&topology, &metadata);
     Ok(print(&format!(
         "{}\n{}{table}",
         topology.cluster,
@@ -219,7 +219,7 @@ impl FromStr for MemberWaitCondition {
 }
 
 /// Returns a line with the quorum status. It is empty if the node tracks no quorum.
-pub(crate) fn quorum_line(topology: &TopologyView) -> String {
+fn quorum_line(topology: &TopologyView) -> String {
     topology
         .quorum
         .iter()
@@ -227,9 +227,8 @@ pub(crate) fn quorum_line(topology: &TopologyView) -> String {
         .collect()
 }
 
-/// Returns a table of all members and their connections to this node. Longer lines than `width`
-/// are clipped.
-pub(super) fn table(topology: &TopologyView, metadata: &MetadataByMember, width: usize) -> String {
+/// Returns a table of all members and their connections to this node.
+fn table(topology: &TopologyView, metadata: &MetadataByMember) -> String {
     let metadata_of =
         |member: &MemberView| metadata.get(&member.id).map_or_else(String::new, entries);
     let has_metadata = topology
@@ -268,8 +267,7 @@ pub(super) fn table(topology: &TopologyView, metadata: &MetadataByMember, width:
     header.extend(has_metadata.then_some("metadata"));
     header.push("");
     let table = columns(header, rows);
-    let lines: Vec<_> = table.lines().map(|line| clip(line, width)).collect();
-    colour_by_state(&lines.join("\n"), members.map(|member| member.state))
+    colour_by_state(&table, members.map(|member| member.state))
 }
 
 /// Returns the last round trip in milliseconds, if a probe was acked.
@@ -337,7 +335,7 @@ mod tests {
                 "links": [], "suspicions": [],
             });
             let topology = serde_json::from_value(topology).unwrap();
-            table(&topology, &MetadataByMember::new(), usize::MAX).to_lowercase()
+            table(&topology, &MetadataByMember::new()).to_lowercase()
         };
         assert!(!table([7, 7]).contains("protocol"));
         let mixed = table([7, 8]);

@@ -1,13 +1,7 @@
-//! Colours, progress, line widths and keys, which apply only in a terminal.
+//! Terminal colours, progress lines and text wrapping.
 
 use std::env;
-use std::future::pending;
-use std::io::{self, IsTerminal, Read, Write};
-use std::thread;
-
-#[cfg(unix)]
-use rustix::termios::{self, LocalModes, OptionalActions, SpecialCodeIndex, Termios};
-use tokio::sync::oneshot;
+use std::io::{self, IsTerminal, Write};
 
 use phalanx_gossip::member::MemberState;
 
@@ -62,12 +56,6 @@ const fn colour(state: MemberState) -> Option<&'static str> {
     }
 }
 
-/// Returns the number of columns of standard output. Without a terminal, there is no limit.
-pub(crate) fn width() -> usize {
-    let size = terminal_size::terminal_size_of(io::stdout());
-    size.map_or(usize::MAX, |(width, _)| width.0.into())
-}
-
 /// Shortens a line to `width` characters. If it is too long, it ends with `…`.
 pub(crate) fn clip(line: &str, width: usize) -> String {
     if line.chars().count() <= width {
@@ -97,55 +85,6 @@ pub(crate) fn wrap(line: &str, width: usize) -> String {
         }
     }
     text
-}
-
-/// Reads keys from the terminal without waiting for Enter, and without showing them. The terminal
-/// is restored when this is dropped. On Windows, keys still need Enter.
-pub(crate) struct KeyboardReader {
-    #[cfg(unix)]
-    saved: Option<Termios>,
-}
-
-impl KeyboardReader {
-    /// Returns `None` if standard input is not a terminal.
-    pub(crate) fn open() -> Option<Self> {
-        io::stdin().is_terminal().then(|| Self {
-            #[cfg(unix)]
-            saved: termios::tcgetattr(io::stdin()).ok().inspect(|saved| {
-                let mut mode = saved.clone();
-                mode.local_modes -= LocalModes::ICANON | LocalModes::ECHO;
-                mode.special_codes[SpecialCodeIndex::VMIN] = 1;
-                // If this fails, keys need Enter.
-                let _ = termios::tcsetattr(io::stdin(), OptionalActions::Now, &mode);
-            }),
-        })
-    }
-
-    /// Waits until `key` is pressed.
-    pub(crate) async fn pressed(&self, key: u8) {
-        let (sender, pressed) = oneshot::channel();
-        // A blocked read cannot be cancelled, so it has its own thread, which ends with the
-        // process.
-        thread::spawn(move || {
-            let mut keys = io::stdin().lock().bytes().map_while(Result::ok);
-            if keys.any(|it| it == key) {
-                let _ = sender.send(());
-            }
-        });
-        if pressed.await.is_err() {
-            pending().await
-        }
-    }
-}
-
-#[cfg(unix)]
-impl Drop for KeyboardReader {
-    fn drop(&mut self) {
-        if let Some(saved) = &self.saved {
-            // This fails only if the terminal is gone.
-            let _ = termios::tcsetattr(io::stdin(), OptionalActions::Now, saved);
-        }
-    }
 }
 
 /// A progress line on standard error. It disappears when this is dropped. Without a terminal,

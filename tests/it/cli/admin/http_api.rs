@@ -58,8 +58,8 @@ fn admin_commands_inspect_and_remove_members() {
 
 fn assert_commands_show_cluster(fixture: &BrokerFixture) {
     let topology = wait_until("a probe of each member is over", TIMEOUT, || {
-        let (_, out, err) = run_admin(fixture, 0, &["top", "--count", "1", "--format", "json"]);
-        let topology: Value = serde_json::from_str(&out).map_err(|_| err)?;
+        let (_, out) = request(fixture.admin_port(0), "GET", "/topology")?;
+        let topology: Value = serde_json::from_str(&out).unwrap();
         let links = topology["links"].as_array().unwrap();
         let is_measured = |link: &Value| link["probes"]["round_trip_micros"].is_u64();
         let are_measured = links.len() == 2 && links.iter().all(is_measured);
@@ -67,15 +67,9 @@ fn assert_commands_show_cluster(fixture: &BrokerFixture) {
     });
     assert_eq!(topology["observer"], "0");
     assert_eq!(topology["links"][0]["member"], "1");
-    for (args, expected_text) in [
-        (&["top", "--count", "1", "-o", "json"][..], "X25519MLKEM768"),
-        (&["members"], "this node"),
-        (
-            &["top", "--count", "1"],
-            "3 of 3 members are alive, as member 0 sees them",
-        ),
-        (&["events"], "2 joined"),
-    ] {
+    let links = topology["links"].to_string();
+    assert!(links.contains("X25519MLKEM768"), "{links}");
+    for (args, expected_text) in [(&["members"], "this node"), (&["events"], "2 joined")] {
         let (code, out, err) = run_admin(fixture, 0, args);
         assert_eq!(code, Some(0), "{args:?}: {err}");
         assert!(out.contains(expected_text), "{args:?}: {out}");

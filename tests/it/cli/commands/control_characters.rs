@@ -11,9 +11,8 @@ use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, phalanx, reque
 use crate::support::wait_until;
 
 const PAYLOAD: &str = "marker\u{1b}[2J\u{7}\r\u{7f}\u{9b}\u{202e}\u{2066}\nforged";
-const COMMANDS: [&str; 6] = [
+const COMMANDS: [&str; 5] = [
     "members",
-    "top --count 1",
     "events",
     "doctor",
     "metadata",
@@ -142,7 +141,7 @@ fn cli_escapes_control_characters_in_errors() {
         )
     });
     for format in ["human", "json"] {
-        assert_escaped("top", &run("top --count 1", &admin, format).stderr);
+        assert_escaped("status", &run("status", &admin, format).stderr);
     }
 }
 

@@ -186,12 +186,7 @@ fn help_groups_commands_and_hides_aliases() {
         assert_eq!(code, Some(0), "{line}: {err}");
         out
     };
-    assert_eq!(output("version"), output("--version"));
     assert_eq!(output("force-leave --help"), output("forget --help"));
-    assert_eq!(
-        output("validate -o json"),
-        output("config check --format json")
-    );
     let help = output("--help");
     let position = |command: &str| help.find(&format!("\n  {command} ")).unwrap();
     assert!(
@@ -204,7 +199,7 @@ fn help_groups_commands_and_hides_aliases() {
         "{help}"
     );
     assert!(help.lines().all(|line| line.len() <= 80), "{help}");
-    for hidden in ["agent", "force-leave", "validate", "completions"] {
+    for hidden in ["agent", "force-leave", "completions"] {
         assert!(!help.contains(hidden), "{hidden}: {help}");
     }
 }
@@ -244,7 +239,8 @@ fn config_check_finds_start_failures() {
         assert_eq!(run(command.arg("--settings-only")).0, Some(0), "{variable}");
     }
 
-    let (code, _, err) = run(phalanx(&[]).args(["validate", "--advertise", "nobody.invalid"]));
+    let (code, _, err) =
+        run(phalanx(&[]).args(["config", "check", "--advertise", "nobody.invalid"]));
     assert_eq!(code, Some(0), "{err}");
     assert!(err.contains("`nobody.invalid` has no address"), "{err}");
 
@@ -261,7 +257,9 @@ fn config_check_finds_start_failures() {
             "`phalanx certs revoke node.pem` prints the line",
         ),
     ] {
-        let (_, _, err) = run(phalanx(&variables).env(variable, &crl).arg("validate"));
+        let (_, _, err) = run(phalanx(&variables)
+            .env(variable, &crl)
+            .args(["config", "check"]));
         assert!(err.contains(remedy), "{err}");
     }
 }

@@ -1,7 +1,5 @@
 //! Output that appears only in a terminal. The test uses `script` (util-linux) as a terminal.
 
-use std::fs::{self, File};
-use std::io::Write;
 use std::process::{Command, Stdio};
 
 use phalanx_test_support::require;
@@ -46,15 +44,13 @@ fn terminal_output_has_color_and_progress() {
         format!("127.0.0.1:{}", fixture.admin_port(0)),
     );
     let plain = [variable.clone(), ("NO_COLOR", "1".to_owned())];
-    for args in ["members", "top --count 1"] {
-        let text = run_in_terminal(args, std::slice::from_ref(&variable));
-        assert!(text.contains(RED), "{args}: {text:?}");
-        let text = run_in_terminal(args, &plain);
-        assert!(
-            text.contains("dead") && !text.contains("\x1b[1;31m"),
-            "{args}: {text:?}"
-        );
-    }
+    let text = run_in_terminal("members", &[variable]);
+    assert!(text.contains(RED), "{text:?}");
+    let text = run_in_terminal("members", &plain);
+    assert!(
+        text.contains("dead") && !text.contains("\x1b[1;31m"),
+        "{text:?}"
+    );
     // The line appears only if the node has responded within the second.
     wait_until("it shows the progress", TIMEOUT, || {
         let text = run_in_terminal("members --until 1=alive --within 1", &plain);
@@ -63,48 +59,4 @@ fn terminal_output_has_color_and_progress() {
     });
     let text = run_in_terminal("doctor --admin $PHALANX_ADMIN", &plain);
     assert!(text.contains("asking all members, for at most"), "{text:?}");
-}
-
-#[test]
-fn top_fits_80_columns_and_quits_on_q() {
-    if !require("script") {
-        return;
-    }
-    let fixture = BrokerFixture::new(2);
-    let tls = fixture.certificates();
-    let broker = fixture.start_with(0, &tls[0], &[0]);
-    wait_until("it listens", TIMEOUT, || broker.states());
-    // The event of this refusal is longer than a line.
-    fixture.start_with(1, &BrokerSecurity::Plain, &[0]).wait();
-    let line = format!(
-        "stty cols 80 rows 24; {} top --admin 127.0.0.1:{} --interval 100ms && stty -a",
-        env!("CARGO_BIN_EXE_phalanx"),
-        fixture.admin_port(0)
-    );
-    let screen = fixture.directory().join("screen");
-    let mut script = Command::new("script")
-        .args(["--quiet", "--return", "--command", &line, "/dev/null"])
-        .stdin(Stdio::piped())
-        .stdout(File::create(&screen).unwrap())
-        .spawn()
-        .unwrap();
-    let shown = || String::from_utf8_lossy(&fs::read(&screen).unwrap()).into_owned();
-    let pages = wait_until("it shows the refusal", TIMEOUT, || {
-        let text = shown();
-        if text.contains("SecurityMismatch") {
-            Ok(text)
-        } else {
-            Err(text)
-        }
-    });
-    script.stdin.as_ref().unwrap().write_all(b"q").unwrap();
-    let status = wait_until("it ends", TIMEOUT, || {
-        script.try_wait().unwrap().ok_or_else(shown)
-    });
-    assert!(status.success());
-    for line in pages.replace("\x1b[H\x1b[J", "").lines() {
-        assert!(line.chars().count() <= 80, "{line}");
-    }
-    assert!(pages.contains("this node"), "{pages}");
-    assert!(shown().contains(" icanon "), "the terminal is restored");
 }

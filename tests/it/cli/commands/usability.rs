@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::cli::admin::http_api::run;
 use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, phalanx};
-use crate::support::{ChildProcess, wait_until};
+use crate::support::wait_until;
 
 #[test]
 fn admin_address_comes_from_flag_or_env() {
@@ -43,7 +43,7 @@ fn invalid_admin_address_is_usage_error() {
     for wrong in ["ftp://127.0.0.1:9600", "127.0.0.1:9600/members", ""] {
         for args in [
             &["members", "--until", "0=alive"][..],
-            &["top"],
+            &["status"],
             &["doctor"],
         ] {
             let (code, _, err) = run(phalanx(&[]).args(args).args(["--admin", wrong]));
@@ -60,38 +60,6 @@ fn missing_certificate_file_is_usage_error() {
         assert_eq!(code, Some(2), "{command}: {err}");
         assert!(err.contains("missing.pem"), "{command}: {err}");
     }
-}
-
-#[test]
-fn top_command_survives_node_restart() {
-    let fixture = BrokerFixture::new(1);
-    let brokers = fixture.start_cluster(&[BrokerSecurity::Plain]);
-    let address = format!("127.0.0.1:{}", fixture.admin_port(0));
-    let mut command = phalanx(&[("PHALANX_ADMIN", address)]);
-    let top = ChildProcess::spawn("top", command.arg("top"), fixture.directory());
-    let pages = || {
-        String::from_utf8(top.stdout())
-            .unwrap()
-            .matches("1 of 1 members are alive")
-            .count()
-    };
-    let more_than = |seen: usize| {
-        wait_until("it shows more", TIMEOUT, || {
-            (pages() > seen).then_some(()).ok_or_else(|| top.stderr())
-        });
-    };
-    more_than(0);
-    drop(brokers);
-    wait_until("it reports the outage", TIMEOUT, || {
-        let stderr = top.stderr();
-        stderr
-            .contains("no response since 20")
-            .then_some(())
-            .ok_or(stderr)
-    });
-    let seen = pages();
-    let _brokers = fixture.start_cluster(&[BrokerSecurity::Plain]);
-    more_than(seen);
 }
 
 #[test]

@@ -158,18 +158,10 @@ fn connection_flood_does_not_evict_death_event() {
     let refused = of_kind("Refused");
     assert!((1..=2 * LINES_MAX).contains(&refused), "{refused}");
     let admin = format!("http://127.0.0.1:{}", fixture.admin_port(0));
-    for command in [&["events"][..], &["top", "--count", "1"]] {
-        let output = phalanx(&[])
-            .args(command)
-            .args(["--admin", &admin])
-            .output();
-        let stdout = String::from_utf8(output.unwrap().stdout).unwrap();
-        assert!(stdout.contains("1 is dead, says"), "{command:?}: {stdout}");
-        assert!(
-            stdout.contains("ProtocolViolation"),
-            "{command:?}: {stdout}"
-        );
-    }
+    let output = phalanx(&[]).args(["events", "--admin", &admin]).output();
+    let stdout = String::from_utf8(output.unwrap().stdout).unwrap();
+    assert!(stdout.contains("1 is dead, says"), "{stdout}");
+    assert!(stdout.contains("ProtocolViolation"), "{stdout}");
 }
 
 // It needs `/proc` and `prlimit`.
