@@ -2,9 +2,9 @@
 //!
 //! | path | allowed clients |
 //! |---|---|
-//! | `/startup`, `/ready`, `/health`, and the same below `/actuator/health` | all, because the response is only a status |
+//! | `/startup`, `/ready`, `/health` | all, because the response is only a status |
 //! | `/` | all, because the page has no data. It asks the user for the token |
-//! | `/metrics`, `/actuator/prometheus` | clients with the token or a certificate of `management.server.ssl.trustCertificate`, or all with `management.server.metricsPublic` |
+//! | `/metrics` | clients with the token or a certificate of `management.server.ssl.trustCertificate`, or all with `management.server.metricsPublic` |
 //! | the rest | clients with the token |
 //!
 //! The default is to deny. Only a server on loopback without a token serves clients without
@@ -32,19 +32,11 @@ use phalanx_protocol::crypto::JoinToken;
 use phalanx_trust::ClientHandshakeFailure;
 
 /// The paths of health probes, which need no credentials.
-pub(super) const PROBE_PATHS: [&str; 7] = [
-    "/startup",
-    "/ready",
-    "/health",
-    "/actuator/health",
-    "/actuator/health/liveness",
-    "/actuator/health/readiness",
-    "/actuator/health/startup",
-];
+pub(super) const PROBE_PATHS: [&str; 3] = ["/startup", "/ready", "/health"];
 /// The path at which a browser gets the dashboard.
 const DASHBOARD_PATH: &str = "/";
-/// The paths of the metrics, which the configuration can make public.
-pub(super) const METRICS_PATHS: [&str; 2] = ["/metrics", "/actuator/prometheus"];
+/// The path of the metrics, which the configuration can make public.
+pub(super) const METRICS_PATH: &str = "/metrics";
 
 /// Authorizes requests by token, client certificate, `Host` and `Origin`.
 #[derive(Debug)]
@@ -152,7 +144,7 @@ impl Authorizer {
             return Ok(());
         }
         drop(token);
-        if METRICS_PATHS.contains(&path) && is_read {
+        if path == METRICS_PATH && is_read {
             if self.policy.metrics_public || client.has_certificate {
                 return Ok(());
             }
@@ -404,10 +396,8 @@ mod tests {
                     || has_certificate
                     || is_public
                     || (is_open && !has_ca && !is_remote(metrics));
-                for path in METRICS_PATHS {
-                    verify(Method::GET, path, may_scrape);
-                    verify(Method::HEAD, path, may_scrape);
-                }
+                verify(Method::GET, METRICS_PATH, may_scrape);
+                verify(Method::HEAD, METRICS_PATH, may_scrape);
                 verify(Method::GET, "/members", is_authenticated || is_open);
                 verify(Method::POST, "/leave", is_authenticated || is_open);
                 verify(Method::GET, "/ready", true);

@@ -60,7 +60,6 @@ pub(super) async fn serve(
         authorizer,
         token,
         certificate,
-        base_path,
     } = admin;
     let authorizer = Arc::new(authorizer);
     let mut ports = Vec::new();
@@ -70,12 +69,6 @@ pub(super) async fn serve(
             continue;
         };
         let router = router(Arc::clone(&context), Arc::clone(&authorizer));
-        let router = match &base_path {
-            Some(path) => Router::new()
-                .nest(path, router.clone())
-                .fallback_service(router),
-            None => router,
-        };
         // The socket belongs to the reactor of the other runtime, so it is registered again.
         ports.push((listener.into_std()?, router));
     }

@@ -20,8 +20,6 @@ pub struct AdminConfig {
     pub metrics: Option<MetricsPort>,
     /// The token that requests must have, if there is one.
     pub token: Option<JoinTokenSource>,
-    /// A prefix such as `/phalanx` that is allowed before all paths.
-    pub base_path: Option<String>,
     /// True if metrics need no token.
     pub metrics_public: bool,
     /// TLS 1.3 for every connection, or `None` for plain HTTP.
@@ -63,7 +61,6 @@ impl Default for AdminConfig {
             port: Some(9_600),
             metrics: None,
             token: None,
-            base_path: None,
             metrics_public: false,
             tls: None,
         }

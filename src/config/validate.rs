@@ -107,7 +107,6 @@ pub(super) fn build_config(
     admin.tls = validator.management_tls(admin_tls);
     validator.missing_client_ca();
     validator.unused_client_ca(&admin);
-    validator.base_path(&mut admin);
     validator.admin_auth(&admin);
     validator.same_ports(&node, &admin);
     (node, Some(admin))
@@ -432,25 +431,6 @@ impl<'a> ConfigValidator<'a> {
             let text = format!("{text}, so every client could read the metrics");
             let remedy = "switch TLS on, set management.server.token, or remove the CAs";
             self.error(authorities, text, remedy);
-        }
-    }
-
-    /// Changes the prefix of all paths to the form `/phalanx`.
-    fn base_path(&mut self, admin: &mut AdminConfig) {
-        let Some(given) = admin.base_path.take() else {
-            return;
-        };
-        let path = given.trim_matches('/');
-        let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-._~/".contains(letter);
-        if !path.chars().all(is_plain) {
-            let setting = self.setting(".basePath");
-            self.error(
-                setting,
-                format!("{given:?} is not a path"),
-                "write it like /phalanx",
-            );
-        } else if !path.is_empty() {
-            admin.base_path = Some(format!("/{path}"));
         }
     }
 

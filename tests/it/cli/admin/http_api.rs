@@ -264,7 +264,6 @@ fn admin_server_rejects_bad_token_host_and_origin() {
     let fixture = BrokerFixture::new(1);
     let mut variables = fixture.variables(0, &BrokerSecurity::Plain, &[]);
     variables.push(("MANAGEMENT_SERVER_TOKEN", TOKEN.to_owned()));
-    variables.push(("MANAGEMENT_SERVER_BASEPATH", "/zeebe/".to_owned()));
     let broker = fixture.start_with_env(0, &variables);
     let port = fixture.admin_port(0);
     let bearer = format!("Authorization: Bearer {TOKEN}\r\n");
@@ -278,12 +277,6 @@ fn admin_server_rejects_bad_token_host_and_origin() {
     });
     for (method, path, headers, expected) in [
         ("GET", "/startup", "", "204"),
-        ("GET", "/actuator/health", "", "204"),
-        ("GET", "/actuator/health/liveness", "", "204"),
-        ("GET", "/actuator/health/startup", "", "204"),
-        ("GET", "/actuator/prometheus", "", "401"),
-        ("GET", "/zeebe/actuator/health/readiness", "", "204"),
-        ("GET", "/zeebe/members", "", "401"),
         ("GET", "/health", "Host: rebound.example\r\n", "204"),
         ("GET", "/members", "", "401"),
         ("GET", "/metrics", "", "401"),
@@ -334,8 +327,8 @@ fn admin_server_rejects_bad_token_host_and_origin() {
     let first = &events["events"][0];
     assert!(first["id"].as_str().unwrap().ends_with("-1"), "{first}");
 
-    let (_, metrics) = request_with(port, "GET", "/actuator/prometheus", &bearer).unwrap();
-    for (reason, count) in [("foreign_host", 1), ("foreign_origin", 2), ("no_token", 7)] {
+    let (_, metrics) = request_with(port, "GET", "/metrics", &bearer).unwrap();
+    for (reason, count) in [("foreign_host", 1), ("foreign_origin", 2), ("no_token", 5)] {
         let line = format!("phalanx_management_denied_total{{reason=\"{reason}\"}} {count}\n");
         assert!(metrics.contains(&line), "{line}{metrics}");
     }

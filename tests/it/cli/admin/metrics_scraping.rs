@@ -81,7 +81,6 @@ fn scraper_certificate_grants_only_metrics() {
     let wanting = TlsAdminBroker::start("want");
     for (path, with, without) in [
         ("/metrics", "200", "401"),
-        ("/actuator/prometheus", "200", "401"),
         ("/members", "401", "401"),
         ("/config", "401", "401"),
         ("/ready", "204", "204"),
@@ -130,13 +129,11 @@ fn metrics_without_token_require_client_certificate() {
         scraper: (client, client_key),
     };
     for port in [metrics_port, server.fixture.admin_port(0)] {
-        for path in ["/metrics", "/actuator/prometheus"] {
-            wait_until("metrics are answered", TIMEOUT, || {
-                let status = server.status_at(port, path, true);
-                (status == "200").then_some(()).ok_or(status)
-            });
-            assert_eq!(server.status_at(port, path, false), "401", "{port}{path}");
-        }
+        wait_until("metrics are answered", TIMEOUT, || {
+            let status = server.status_at(port, "/metrics", true);
+            (status == "200").then_some(()).ok_or(status)
+        });
+        assert_eq!(server.status_at(port, "/metrics", false), "401", "{port}");
     }
     assert_eq!(server.status("/members", false), "200");
 }
@@ -170,7 +167,6 @@ fn metrics_port_serves_only_metrics_and_probes() {
             let status = status(port, "GET", "/metrics")?;
             (status == "200").then_some(()).ok_or(status)
         });
-        assert_eq!(status(port, "GET", "/actuator/prometheus").unwrap(), "200");
         for path in ["/startup", "/health", "/ready"] {
             wait_until(path, TIMEOUT, || {
                 let status = status(port, "GET", path)?;
