@@ -12,7 +12,7 @@ use rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
 use super::node_request::set_subject;
-use super::{IssueError, KeyAlgorithm, NodeCertRequest, NodeKey, key};
+use super::{IssueError, NodeCertRequest, NodeKey, key};
 use crate::load::error::CertSource;
 use crate::load::input::LoadedPem;
 use crate::load::secret::Secret;
@@ -43,8 +43,6 @@ pub struct CaRequest {
     pub organization: Option<String>,
     /// The time for which it is valid from now on.
     pub lifetime: Duration,
-    /// The kind of its key.
-    pub key: KeyAlgorithm,
 }
 
 /// A certificate that was issued.
@@ -77,7 +75,7 @@ impl Ca {
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         set_validity(&mut params, now - CLOCK_SKEW, now + request.lifetime);
         params.serial_number = Some(serial());
-        let pair = request.key.generate()?;
+        let pair = key::generate()?;
         let certificate = params.self_signed(&pair)?;
         Ok(Self {
             issuer: Issuer::new(params, pair),
@@ -141,12 +139,10 @@ impl Ca {
         params.serial_number = Some(serial());
         let (certificate, new_key) = match key {
             NodeKey::Requested(csr) => (params.signed_by(csr.key(), &self.issuer)?, None),
-            key => {
-                let (pair, is_new) = key.into_pair()?;
-                (
-                    params.signed_by(&pair, &self.issuer)?,
-                    is_new.then_some(pair),
-                )
+            NodeKey::Existing(pair) => (params.signed_by(&pair, &self.issuer)?, None),
+            NodeKey::New => {
+                let pair = key::generate()?;
+                (params.signed_by(&pair, &self.issuer)?, Some(pair))
             }
         };
         self.verify_leaf(certificate.der(), now)?;
@@ -224,14 +220,13 @@ impl Ca {
 /// As [`Ca::issue`].
 pub(crate) fn self_signed(
     request: &NodeCertRequest,
-    kind: KeyAlgorithm,
     now: Timestamp,
 ) -> Result<IssuedCertificate, IssueError> {
     let not_after = now + request.lifetime;
     let mut params = request.params()?;
     set_validity(&mut params, now - CLOCK_SKEW, not_after);
     params.serial_number = Some(serial());
-    let pair = kind.generate()?;
+    let pair = key::generate()?;
     let certificate = params.self_signed(&pair)?;
     Ok(IssuedCertificate {
         chain_pem: pem::encode(CERTIFICATE, certificate.der()).to_string(),

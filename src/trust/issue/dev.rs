@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::{
-    Ca, CaRequest, FileBatch, IssueError, IssuedCertificate, KeyAlgorithm, NodeCertRequest,
-    NodeKey, self_signed,
+    Ca, CaRequest, FileBatch, IssueError, IssuedCertificate, NodeCertRequest, NodeKey, self_signed,
 };
 use crate::store::options::{InlinePem, TlsConfig};
 use crate::x509::certificate::DEV_ORGANIZATION;
@@ -52,7 +51,6 @@ impl DevCertificates {
             common_name: "Phalanx development authority".to_owned(),
             organization: Some(DEV_ORGANIZATION.to_owned()),
             lifetime,
-            key: KeyAlgorithm::default(),
         };
         let ca = Ca::create(&request, now)?;
         Ok(Self { ca, lifetime, now })
@@ -108,7 +106,7 @@ impl DevCertificates {
     }
 
     fn issue(&self, name: &str) -> Result<IssuedCertificate, IssueError> {
-        let key = NodeKey::New(KeyAlgorithm::default());
+        let key = NodeKey::New;
         self.ca.issue(&request(name, self.lifetime), key, self.now)
     }
 }
@@ -125,7 +123,7 @@ pub fn write_shared(
     lifetime: Duration,
     now: Timestamp,
 ) -> Result<DevNodeFiles, IssueError> {
-    let issued = self_signed(&request(name, lifetime), KeyAlgorithm::default(), now)?;
+    let issued = self_signed(&request(name, lifetime), now)?;
     let mut files = FileBatch::default();
     let node = add(&mut files, issued, directory, name);
     files.write()?;

@@ -21,9 +21,9 @@ use thiserror::Error;
 pub(super) use ca::self_signed;
 pub use ca::{Ca, CaRequest, IssuedCertificate};
 pub use files::FileBatch;
-pub use key::{KeyAlgorithm, NodeKey};
+pub use key::NodeKey;
 pub use node_request::NodeCertRequest;
-pub use signing_request::{NewSigningRequest, SigningRequest};
+pub use signing_request::SigningRequest;
 
 use crate::load::error::CertLoadError;
 use crate::verify::error::{NotCaReason, VerifyError};

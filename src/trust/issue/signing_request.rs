@@ -11,7 +11,7 @@ use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::prelude::FromDer;
 use zeroize::Zeroizing;
 
-use super::{IssueError, NodeCertRequest, NodeKey, key};
+use super::{IssueError, NodeCertRequest};
 use crate::load::error::CertSource;
 use crate::load::input::LoadedPem;
 use crate::x509::certificate::SignedData;
@@ -28,33 +28,8 @@ pub struct SigningRequest {
     names: CertNames,
 }
 
-/// A new certificate signing request.
-pub struct NewSigningRequest {
-    /// The text of the request, for the CA.
-    pub request_pem: String,
-    /// The text for `privateKeyPath`, or `None` for an existing key.
-    pub key_pem: Option<Zeroizing<String>>,
-}
-
-impl NewSigningRequest {
-    /// Creates a request for a certificate with the names and usages of `request`. The CA decides
-    /// how long the certificate is valid.
-    ///
-    /// # Errors
-    ///
-    /// [`IssueError`] if a name cannot be used, or if `key` has no private key.
-    pub fn create(request: &NodeCertRequest, key: NodeKey) -> Result<Self, IssueError> {
-        let (pair, is_new) = key.into_pair()?;
-        let csr = request.params()?.serialize_request(&pair)?;
-        Ok(Self {
-            request_pem: pem::encode(LABELS[0], csr.der()).to_string(),
-            key_pem: is_new.then(|| key::to_pem(&pair, None)).transpose()?,
-        })
-    }
-}
-
 impl SigningRequest {
-    /// Reads a request in PEM or DER, as `phalanx certs request` and `openssl req -new` write it.
+    /// Reads a request in PEM or DER, as written by `openssl req -new`.
     ///
     /// # Errors
     ///

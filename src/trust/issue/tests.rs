@@ -55,12 +55,11 @@ impl CaDirectory {
     }
 }
 
-fn new_ca(key: KeyAlgorithm) -> Ca {
+fn new_ca() -> Ca {
     let request = CaRequest {
         common_name: "an authority".to_owned(),
         organization: None,
         lifetime: 3_650 * DAY,
-        key,
     };
     Ca::create(&request, NOW).unwrap()
 }
@@ -74,7 +73,7 @@ fn request(name: &str) -> NodeCertRequest {
 }
 
 fn issue(ca: &Ca, request: &NodeCertRequest) -> Result<IssuedCertificate, IssueError> {
-    ca.issue(request, NodeKey::New(KeyAlgorithm::default()), NOW)
+    ca.issue(request, NodeKey::New, NOW)
 }
 
 fn tls_context(issued: &IssuedCertificate) -> TlsContext {
@@ -89,28 +88,21 @@ fn tls_context(issued: &IssuedCertificate) -> TlsContext {
 }
 
 #[test]
-fn ca_issues_trusted_certificates_for_every_key_kind() {
-    for kind in KeyAlgorithm::ALL {
-        assert_eq!(kind.to_string().parse(), Ok(kind));
-        let directory = CaDirectory::new();
-        directory.save(&new_ca(kind), None);
-        let loaded = directory.load(None).unwrap();
-        let make = |name| {
-            let issued = loaded.issue(&request(name), NodeKey::New(kind), NOW);
-            tls_context(&issued.unwrap())
-        };
-        let one = make("one");
-        let two = make("two");
-        for role in [PeerRole::Client, PeerRole::Server] {
-            one.verify_peer(two.chain(), role, NOW).unwrap();
-        }
+fn reloaded_ca_issues_trusted_certificates() {
+    let directory = CaDirectory::new();
+    directory.save(&new_ca(), None);
+    let loaded = directory.load(None).unwrap();
+    let [one, two] =
+        ["one", "two"].map(|name| tls_context(&issue(&loaded, &request(name)).unwrap()));
+    for role in [PeerRole::Client, PeerRole::Server] {
+        one.verify_peer(two.chain(), role, NOW).unwrap();
     }
 }
 
 #[test]
 fn encrypted_ca_key_needs_right_passphrase() {
     let directory = CaDirectory::new();
-    directory.save(&new_ca(KeyAlgorithm::default()), Some("open sesame"));
+    directory.save(&new_ca(), Some("open sesame"));
     let stored = fs::read_to_string(directory.path("ca.key")).unwrap();
     assert!(stored.starts_with("-----BEGIN ENCRYPTED PRIVATE KEY-----\n"));
     let loaded = directory.load(Some("open sesame")).unwrap();
@@ -129,11 +121,9 @@ fn encrypted_ca_key_needs_right_passphrase() {
 
 #[test]
 fn certificate_expires_no_later_than_ca() {
-    let ca = new_ca(KeyAlgorithm::default());
+    let ca = new_ca();
     let at = NOW + 3_600 * DAY;
-    let issued = ca
-        .issue(&request("one"), NodeKey::New(KeyAlgorithm::default()), at)
-        .unwrap();
+    let issued = ca.issue(&request("one"), NodeKey::New, at).unwrap();
     assert!(issued.is_capped_by_ca);
     assert_eq!(issued.not_after, ca.not_after());
     let early = issue(&ca, &request("one")).unwrap();
@@ -141,11 +131,7 @@ fn certificate_expires_no_later_than_ca() {
         (early.not_after, early.is_capped_by_ca),
         (NOW + 365 * DAY, false)
     );
-    let late = ca.issue(
-        &request("one"),
-        NodeKey::New(KeyAlgorithm::default()),
-        NOW + 3_651 * DAY,
-    );
+    let late = ca.issue(&request("one"), NodeKey::New, NOW + 3_651 * DAY);
     let error = late.err().unwrap().to_string();
     assert!(
         error.contains("an authority") && error.contains("expired") && error.contains("certs ca"),
@@ -156,7 +142,7 @@ fn certificate_expires_no_later_than_ca() {
 #[test]
 fn ca_load_rejects_leaf_or_mismatched_key() {
     let directory = CaDirectory::new();
-    let issued = issue(&new_ca(KeyAlgorithm::default()), &request("one")).unwrap();
+    let issued = issue(&new_ca(), &request("one")).unwrap();
     fs::write(directory.path("ca.pem"), &issued.chain_pem).unwrap();
     fs::write(directory.path("ca.key"), issued.key_pem.unwrap().as_bytes()).unwrap();
     let error = directory.load(None).err().unwrap().to_string();
@@ -164,7 +150,7 @@ fn ca_load_rejects_leaf_or_mismatched_key() {
         error.contains("ca.pem") && error.contains("CN=one") && error.contains("CA:TRUE"),
         "{error}"
     );
-    let other = new_ca(KeyAlgorithm::default());
+    let other = new_ca();
     fs::write(directory.path("ca.pem"), other.certificates_pem()).unwrap();
     let error = directory.load(None).err().unwrap().to_string();
     assert!(
@@ -175,7 +161,7 @@ fn ca_load_rejects_leaf_or_mismatched_key() {
 
 #[test]
 fn issuing_rejects_invalid_names() {
-    let ca = new_ca(KeyAlgorithm::default());
+    let ca = new_ca();
     for (hosts, uri, is_valid) in [
         (
             &["a.example", "*.b.example", "10.0.0.1"][..],
@@ -208,7 +194,7 @@ fn issuing_rejects_invalid_names() {
 #[test]
 fn certificate_is_reissued_for_existing_key() {
     let directory = CaDirectory::new();
-    let ca = new_ca(KeyAlgorithm::default());
+    let ca = new_ca();
     let old = issue(&ca, &request("one")).unwrap();
     let key = directory.path("one.key");
     fs::write(&key, old.key_pem.as_ref().unwrap().as_bytes()).unwrap();
@@ -297,10 +283,10 @@ fn new_files_are_written_all_or_nothing() {
 #[test]
 fn tampered_csr_is_rejected() {
     let directory = CaDirectory::new();
-    let csr = NewSigningRequest::create(&request("node-1"), NodeKey::New(KeyAlgorithm::default()))
-        .unwrap();
+    let params = request("node-1").params().unwrap();
+    let csr = params.serialize_request(&key::generate().unwrap()).unwrap();
     let file = directory.path("node.csr");
-    fs::write(&file, &csr.request_pem).unwrap();
+    fs::write(&file, csr.pem().unwrap()).unwrap();
     let mut asked = request("node-1");
     asked
         .merge_csr(&SigningRequest::load(&file).unwrap())
@@ -311,10 +297,7 @@ fn tampered_csr_is_rejected() {
         matches!(granted, Err(IssueError::IdentityMismatch { asked, .. }) if asked == "node-1")
     );
 
-    let mut der = pem::blocks(csr.request_pem.as_bytes()).unwrap()[0]
-        .decode()
-        .unwrap()
-        .to_vec();
+    let mut der = csr.der().to_vec();
     let at = der.windows(6).position(|bytes| bytes == b"node-1").unwrap();
     der[at + 5] = b'2';
     fs::write(&file, pem::encode("CERTIFICATE REQUEST", &der).as_bytes()).unwrap();
@@ -327,7 +310,7 @@ fn tampered_csr_is_rejected() {
 #[test]
 fn csr_is_signed_for_every_usable_key() {
     let directory = CaDirectory::new();
-    let ca = new_ca(KeyAlgorithm::default());
+    let ca = new_ca();
     let openssl = |arguments: &str| {
         let mut command = Command::new("openssl");
         command.args(arguments.split(' '));

@@ -8,7 +8,7 @@ use crate::term::output::print;
 use phalanx_node::wall_clock;
 use phalanx_time::{Timestamp, UtcDateTime};
 use phalanx_trust::Passphrase;
-use phalanx_trust::issue::{Ca, CaRequest, FileBatch, KeyAlgorithm};
+use phalanx_trust::issue::{Ca, CaRequest, FileBatch};
 
 /// Arguments of `phalanx certs ca`.
 #[derive(Debug, clap::Args)]
@@ -20,9 +20,6 @@ pub(super) struct CaArgs {
     /// The common name of the CA. The default has the date, so that you can tell CAs apart.
     #[arg(long)]
     name: Option<String>,
-    /// The kind of its private key: ecdsa-p256, ecdsa-p384, ed25519 or rsa-3072.
-    #[arg(long, value_name = "KIND", default_value_t)]
-    key_algorithm: KeyAlgorithm,
     /// The number of days for which it is valid.
     #[arg(long, default_value_t = 3_650, value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
@@ -59,7 +56,6 @@ fn create_ca(args: &CaArgs, now: Timestamp) -> Result<String, CertsError> {
         common_name: args.name.clone().unwrap_or_else(dated),
         organization: None,
         lifetime: DAY * args.days,
-        key: args.key_algorithm,
     };
     let ca = Ca::create(&request, now)?;
     let certificate = args.directory.join("ca.pem");

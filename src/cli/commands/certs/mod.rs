@@ -6,7 +6,6 @@ mod dev;
 mod inspect;
 mod node;
 mod reload;
-mod request;
 mod revoke;
 
 use std::path::{Path, PathBuf};
@@ -42,8 +41,6 @@ enum CertsCommand {
     Check(check::CertCheckArgs),
     /// Make a running node load its certificate files and their settings at once.
     Reload(reload::ReloadArgs),
-    /// Make a private key and a certificate signing request. The key never leaves its node.
-    Request(request::CsrArgs),
     /// Print the line for a revocation file that makes all nodes refuse a certificate.
     Revoke(revoke::RevokeArgs),
 }
@@ -70,7 +67,6 @@ pub(crate) fn run(args: &CertsArgs) -> ExitStatus {
         CertsCommand::Node(args) => node::run(args),
         CertsCommand::Check(args) => check::run(args),
         CertsCommand::Reload(args) => reload::run(args),
-        CertsCommand::Request(args) => request::run(args),
         CertsCommand::Revoke(args) => revoke::run(args),
     }
 }

@@ -13,7 +13,7 @@ use phalanx_config::{ContactPoint, schema};
 use phalanx_gossip::member::MemberId;
 use phalanx_node::wall_clock;
 use phalanx_time::{Timestamp, UtcDateTime};
-use phalanx_trust::issue::{Ca, FileBatch, KeyAlgorithm, NodeCertRequest, NodeKey, SigningRequest};
+use phalanx_trust::issue::{Ca, FileBatch, NodeCertRequest, NodeKey, SigningRequest};
 use phalanx_trust::{CertLoadError, Passphrase};
 
 /// Arguments of `phalanx certs node`.
@@ -42,7 +42,7 @@ pub(super) struct NodeCertArgs {
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
     /// Use the key and the host names of this certificate signing request. For one node.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["key", "key_algorithm"])]
+    #[arg(long, value_name = "FILE", conflicts_with = "key")]
     request: Option<PathBuf>,
     /// The form of the settings that are written for each node.
     #[arg(long, value_name = "FORM", default_value = "yaml")]
@@ -57,7 +57,7 @@ pub(super) struct NodeCertArgs {
 
 /// The names in the certificate of a node, and its key.
 #[derive(Debug, clap::Args)]
-pub(super) struct SubjectArgs {
+struct SubjectArgs {
     /// The common name. {memberId} stands for the member id.
     #[arg(long, value_name = "NAME", default_value = "node-{memberId}")]
     cn: String,
@@ -68,12 +68,9 @@ pub(super) struct SubjectArgs {
     /// A SPIFFE id or another URI. {memberId} stands for the member id.
     #[arg(long, value_name = "URI")]
     spiffe: Option<String>,
-    /// The kind of the new private key: ecdsa-p256, ecdsa-p384, ed25519 or rsa-3072.
-    #[arg(long, value_name = "KIND", default_value_t)]
-    key_algorithm: KeyAlgorithm,
     /// Use the private key in this file instead of a new one. For one node.
-    #[arg(long, value_name = "FILE", conflicts_with = "key_algorithm")]
-    pub(super) key: Option<PathBuf>,
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
 }
 
 /// The format of the generated settings.
@@ -232,7 +229,7 @@ impl NodeCertArgs {
 
 impl SubjectArgs {
     /// Returns the contents of this member's certificate.
-    pub(super) fn request(&self, id: &MemberId) -> NodeCertRequest {
+    fn request(&self, id: &MemberId) -> NodeCertRequest {
         let with_id = |text: &String| text.replace("{memberId}", id.as_str());
         NodeCertRequest {
             common_name: with_id(&self.cn),
@@ -243,10 +240,10 @@ impl SubjectArgs {
     }
 
     /// Returns the key in `--key`, or asks for a new one.
-    pub(super) fn key(&self) -> Result<NodeKey, CertLoadError> {
+    fn key(&self) -> Result<NodeKey, CertLoadError> {
         match &self.key {
             Some(file) => NodeKey::load(file, None),
-            None => Ok(NodeKey::New(self.key_algorithm)),
+            None => Ok(NodeKey::New),
         }
     }
 
@@ -259,7 +256,7 @@ impl SubjectArgs {
 }
 
 /// Returns the name of a node's files, without extensions.
-pub(super) fn file_stem(id: &MemberId) -> Result<String, CertsError> {
+fn file_stem(id: &MemberId) -> Result<String, CertsError> {
     let id = id.as_str();
     if id.bytes().all(|byte| byte.is_ascii_digit()) {
         return Ok(format!("node{id}"));

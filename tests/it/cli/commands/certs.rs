@@ -105,10 +105,11 @@ fn generated_certificates_and_configs_form_cluster() {
     let node = format!("--ca authority/ca.pem --ca-key-password-file password {contact}");
     let (_, warnings) = assert_succeeds(directory, &format!("node nodes {node} --id 0,1"));
     assert_eq!(warnings, "");
-    assert_succeeds(
-        directory,
-        "request nodes --id 2 --host node{memberId}.example",
-    );
+    let request = "req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=node-2 \
+        -addext subjectAltName=DNS:node2.example -keyout nodes/node2.key -out nodes/node2.csr";
+    if !openssl(directory, request) {
+        return;
+    }
     let args = format!("node signed {node} --id 2 --request nodes/node2.csr --installed-in nodes");
     let (stdout, _) = assert_succeeds(directory, &args);
     assert!(
@@ -211,35 +212,32 @@ fn generated_configs_pass_config_check() {
     }
 }
 
-/// openssl verifies certificates with each kind of key, and in both roles.
+/// openssl accepts the certificates in both roles.
 #[test]
 fn openssl_verifies_generated_certificates() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    for kind in ["ecdsa-p256", "ecdsa-p384", "ed25519", "rsa-3072"] {
-        assert_succeeds(dir, &format!("ca {kind} --key-algorithm {kind}"));
-        let names = "--host a.example --host 10.1.2.3 --spiffe spiffe://example.org/{memberId}";
-        assert_succeeds(
-            dir,
-            &format!("node {kind} --ca {kind}/ca.pem --id 0 --key-algorithm {kind} {names}"),
+    assert_succeeds(dir, "ca out");
+    let names = "--host a.example --host 10.1.2.3 --spiffe spiffe://example.org/{memberId}";
+    assert_succeeds(dir, &format!("node out --ca out/ca.pem --id 0 {names}"));
+    for purpose in ["sslserver", "sslclient"] {
+        let verify = format!(
+            "verify -x509_strict -CAfile out/ca.pem -purpose {purpose} -verify_ip 127.0.0.1"
         );
-        for purpose in ["sslserver", "sslclient"] {
-            let verify = format!(
-                "verify -x509_strict -CAfile {kind}/ca.pem -purpose {purpose} -verify_ip 127.0.0.1"
-            );
-            if !openssl(dir, &format!("{verify} {kind}/node0.pem")) {
-                return;
-            }
+        if !openssl(dir, &format!("{verify} out/node0.pem")) {
+            return;
         }
-        let node = format!("{kind}/node0.pem");
-        let names = "-verify_hostname a.example -verify_ip 10.1.2.3";
-        openssl(dir, &format!("verify -CAfile {kind}/ca.pem {names} {node}"));
-        // `openssl verify` has no option to check these two names.
-        let chain = certificates_from_pem(&fs::read(dir.join(node)).unwrap()).unwrap();
-        let info = CertificateInfo::of(&chain[0]).unwrap();
-        assert_eq!(info.subject, "CN=node-0");
-        assert_eq!(info.uris, ["spiffe://example.org/0"]);
     }
+    let names = "-verify_hostname a.example -verify_ip 10.1.2.3";
+    openssl(
+        dir,
+        &format!("verify -CAfile out/ca.pem {names} out/node0.pem"),
+    );
+    // `openssl verify` has no option to check these two names.
+    let chain = certificates_from_pem(&fs::read(dir.join("out/node0.pem")).unwrap()).unwrap();
+    let info = CertificateInfo::of(&chain[0]).unwrap();
+    assert_eq!(info.subject, "CN=node-0");
+    assert_eq!(info.uris, ["spiffe://example.org/0"]);
     // This CA was created with the commands in Zeebe's documentation.
     openssl(
         dir,
