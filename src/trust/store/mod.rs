@@ -2,7 +2,6 @@
 //! and warnings about them.
 
 #[cfg(feature = "issue")]
-pub(crate) mod ca_key_scan;
 pub(crate) mod candidate_chain;
 pub(crate) mod credentials;
 pub(crate) mod lint;

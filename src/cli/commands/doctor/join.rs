@@ -17,7 +17,6 @@ use phalanx_node::startup::dry_run::{
 };
 use phalanx_node::transport::tls::parameters::TlsParameters;
 use phalanx_time::UtcDateTime;
-use phalanx_trust::find_exposed_ca_keys;
 
 const NO_ADDRESS: &str = "this machine finds no address for the name: correct initialContactPoints or the DNS (`getent hosts NAME` shows the result)";
 
@@ -28,14 +27,6 @@ pub(super) async fn run(role: Role, settings: &SettingArgs, format: OutputFormat
         Err(error) => return report_error(&error),
     };
     report_warnings(&loaded.warnings);
-    let files = loaded.node.tls_config();
-    for key in files.map_or_else(Vec::new, find_exposed_ca_keys) {
-        eprintln!(
-            "warning: {} has the private key of the CA {}. Anybody who has this key can add members. Keep it off the nodes",
-            key.file.display(),
-            key.subject
-        );
-    }
     let mut progress = ProgressLine::default();
     progress.update("asking the contact points");
     let result = dry_run_joins(loaded.node).await;

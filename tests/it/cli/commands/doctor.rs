@@ -308,13 +308,13 @@ fn doctor_works_while_node_is_running() {
     }
 }
 
-/// Both findings are warnings, because such clusters work.
+/// This is only a note, since such clusters work.
 #[test]
-fn doctor_warns_about_shared_and_exposed_keys() {
+fn doctor_notes_shared_keys() {
     let fixture = BrokerFixture::new(2);
     let mut security = fixture.certificates();
     security[1] = security[0].clone();
-    let cluster = pair(&fixture, &security);
+    let _cluster = pair(&fixture, &security);
     let admin = format!("http://127.0.0.1:{}", fixture.admin_port(0));
     let output = phalanx(&[])
         .args(["doctor", "--admin", &admin])
@@ -325,24 +325,4 @@ fn doctor_warns_about_shared_and_exposed_keys() {
         stderr.contains("members 0 and 1 have the same key"),
         "{stderr}"
     );
-    drop(cluster);
-
-    let created = phalanx(&[])
-        .args(["certs", "ca", "authority"])
-        .current_dir(fixture.directory())
-        .output()
-        .unwrap();
-    assert!(created.status.success());
-    let BrokerSecurity::Tls(files) = &security[0] else {
-        unreachable!("certificates are for TLS");
-    };
-    let variables = fixture.variables(0, &security[0], &[0]);
-    let stderr = || String::from_utf8(doctor(&variables).stderr).unwrap();
-    assert_eq!(stderr(), "");
-    for name in ["ca.pem", "ca.key"] {
-        let copy = files.key.with_file_name(name);
-        std::fs::copy(fixture.directory().join("authority").join(name), copy).unwrap();
-    }
-    let stderr = stderr();
-    assert!(stderr.contains("has the private key of the CA"), "{stderr}");
 }
