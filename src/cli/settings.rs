@@ -20,7 +20,7 @@ pub(crate) struct SettingArgs {
     /// The address at which other nodes reach this one: HOST, HOST:PORT or :PORT.
     #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
     advertise: Option<String>,
-    /// A contact point. May be repeated, or be a list with commas.
+    /// Contact points (repeatable or comma-separated). :PORT means this machine.
     #[arg(long, value_name = "HOST:PORT", alias = "contact")]
     join: Vec<String>,
     /// The management port: -1 for none, 0 for a free one.
@@ -55,7 +55,9 @@ impl SettingArgs {
             Role::Broker => ("zeebe.broker.network", host.and(Some(""))),
             Role::Gateway => (network, None),
         };
-        let contacts = (!self.join.is_empty()).then(|| self.join.join(","));
+        let contacts = self.join.iter().flat_map(|list| list.split(','));
+        let contacts: Vec<_> = contacts.map(with_default_host).collect();
+        let contacts = (!contacts.is_empty()).then(|| contacts.join(","));
         [
             ("--id", cluster.as_str(), id, self.id.as_deref()),
             ("--bind", host_prefix, "host", host),
@@ -101,6 +103,14 @@ fn parse_address(text: &str) -> Result<String, &'static str> {
     match split_address(Some(text)) {
         (_, Some("")) => Err("the port after the colon is missing"),
         _ => not_empty(text),
+    }
+}
+
+/// Expands `:PORT` to a loopback address, for flags that say where to connect.
+pub(crate) fn with_default_host(address: &str) -> String {
+    match split_address(Some(address.trim())) {
+        (None, Some(port)) if !port.is_empty() => format!("127.0.0.1:{port}"),
+        _ => address.to_owned(),
     }
 }
 

@@ -4,15 +4,18 @@ use hyper::Uri;
 use hyper::http::uri::Scheme;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-/// Reads `http://host:port`, `https://host:port`, or `host:port`, which means the first form.
+use crate::settings::with_default_host;
+
+/// Parses `http://host:port`, `https://host:port`, `host:port` or `:port`. The scheme defaults to
+/// HTTP and the host to this machine.
 pub(crate) fn parse_admin_url(text: &str) -> Result<Uri, String> {
-    let text = text.trim();
+    let text = with_default_host(text.trim());
     let url = if text.contains("://") {
-        text.to_owned()
+        text
     } else {
         format!("http://{text}")
     };
-    let form = "write it as http://host:port or https://host:port";
+    let form = "expected http://host:port, https://host:port, host:port or :port";
     let uri: Uri = url.parse().map_err(|error| format!("{error}; {form}"))?;
     let is_known = uri.scheme() == Some(&Scheme::HTTP) || uri.scheme() == Some(&Scheme::HTTPS);
     let is_root = matches!(uri.path(), "" | "/") && uri.query().is_none();
@@ -54,6 +57,7 @@ mod tests {
     fn admin_url_scheme_defaults_to_http() {
         for (text, expected) in [
             ("127.0.0.1:9600", "http://127.0.0.1:9600/"),
+            (":9600", "http://127.0.0.1:9600/"),
             ("[::1]:9600", "http://[::1]:9600/"),
             ("broker-0:9600", "http://broker-0:9600/"),
             ("http://127.0.0.1:9600/", "http://127.0.0.1:9600/"),
@@ -67,7 +71,8 @@ mod tests {
         }
         for wrong in [
             "",
-            ":9600",
+            ":",
+            ":x",
             "ftp://a:1",
             "http://",
             "http://a:x",

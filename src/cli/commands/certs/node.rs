@@ -7,6 +7,7 @@ use clap::ValueEnum;
 use serde_json::{Value, json};
 
 use super::{CertsError, DAY, absolute, report_failure};
+use crate::settings::with_default_host;
 use crate::term::exit::ExitStatus;
 use crate::term::output::print;
 use phalanx_config::{ContactPoint, schema};
@@ -48,7 +49,7 @@ pub(super) struct NodeCertArgs {
     #[arg(long, value_name = "FORM", default_value = "yaml")]
     settings: SettingsFormat,
     /// A contact point. May be repeated.
-    #[arg(long, value_name = "HOST:PORT")]
+    #[arg(long, value_name = "HOST:PORT", value_parser = |text: &str| with_default_host(text).parse::<ContactPoint>())]
     contact: Vec<ContactPoint>,
     /// The directory of the files on the nodes (default: the present one).
     #[arg(long, value_name = "DIRECTORY")]

@@ -196,11 +196,11 @@ fn generated_configs_pass_config_check() {
     }
     assert_succeeds(
         dir,
-        "node variables --ca ca/ca.pem --id 0 --settings env --contact a:1 --contact b:2 --installed-in /etc/x",
+        "node variables --ca ca/ca.pem --id 0 --settings env --contact a:1 --contact :2 --installed-in /etc/x",
     );
     let text = fs::read_to_string(dir.join("variables/node0.env")).unwrap();
     for line in [
-        "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS=a:1,b:2",
+        "ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS=a:1,127.0.0.1:2",
         "ZEEBE_BROKER_NETWORK_SECURITY_ENABLED=true",
         "ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH=/etc/x/node0.key",
         "ZEEBE_BROKER_NETWORK_SECURITY_PEERIDENTITY_COMMONNAME=node-{memberId}",

@@ -303,3 +303,15 @@ fn certs_inspect_config_reads_environment() {
     let report: Value = serde_json::from_str(&out).unwrap();
     assert!(report["certificates"][0]["days_left"].is_u64(), "{out}");
 }
+
+#[test]
+fn address_flags_accept_bare_port() {
+    let fixture = BrokerFixture::new(2);
+    let _contact = fixture.start_with(0, &BrokerSecurity::Plain, &[]);
+    let variables = fixture.variables(1, &BrokerSecurity::Plain, &[]);
+    let contact = format!(":{}", fixture.port(0));
+    let _joiner = fixture.start_with_args(1, &variables, &["--join", &contact]);
+    let admin = format!(":{}", fixture.admin_port(1));
+    let (code, _, err) = run(phalanx(&[]).args(["members", "--until=0=alive", "--admin", &admin]));
+    assert_eq!(code, Some(0), "{err}");
+}
