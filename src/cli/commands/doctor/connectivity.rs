@@ -60,8 +60,8 @@ pub(crate) fn previous_anchor_warning(certificates: &CertificatesView) -> Option
         .map(|one| one.subject.as_str())
         .collect();
     Some(format!(
-        "member {members} still needs old CAs ({}), which this node trusts until {} at the latest. Give these members new \
-         certificates, or list their CA in this node's files again",
+        "member {members} still needs old CAs ({}), which this node trusts until {} at the latest. To keep these members, give them new \
+         certificates or list their CA in this node's files again. To expel them now, run `phalanx certs reload --no-overlap` on every other node",
         previous.join("; "),
         first.expires_by
     ))

@@ -213,6 +213,17 @@ fn reload_with_no_overlap_flag_distrusts_old_ca() {
         });
         wait_for_view(&[broker], &with_intruder);
     }
+    // Both the log and the command tell the operator how to expel it.
+    let hint = "run `phalanx certs reload --no-overlap`";
+    brokers[0].process.wait_for_stderr(hint);
+    wait_until("the command warns", TIMEOUT, || {
+        let admin = format!(":{}", fixture.admin_port(0));
+        let reload = phalanx(&[])
+            .args(["certs", "reload", "--admin", &admin])
+            .output();
+        let warnings = String::from_utf8(reload.unwrap().stderr).unwrap();
+        warnings.contains(hint).then_some(()).ok_or(warnings)
+    });
     for id in 0..2 {
         let admin = format!("http://127.0.0.1:{}", fixture.admin_port(id));
         let reload = phalanx(&[])
