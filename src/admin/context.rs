@@ -9,7 +9,7 @@ use tokio::sync::Semaphore;
 
 use crate::event_log::EventLog;
 use phalanx_config::ReloadableConfig;
-use phalanx_node::Node;
+use phalanx_node::{AdminHandle, Node};
 use phalanx_trust::ClientHandshakeFailure;
 
 /// The maximum number of open event streams.
@@ -29,9 +29,10 @@ pub(super) struct AdminState {
 impl AdminState {
     pub(super) fn new(node: Node, config: Arc<ReloadableConfig>) -> Self {
         let generation = node.local().record().generation.get();
+        let has_tls = AdminHandle::new(&node).has_tls();
         Self {
             node,
-            event_log: EventLog::new(generation),
+            event_log: EventLog::new(generation, has_tls),
             config,
             rejections: RejectionCounts::default(),
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),

@@ -28,6 +28,7 @@ const REFUSALS_MAX: usize = 256;
 pub(super) struct EventLog {
     /// A number that distinguishes the events of this process from those of an earlier one.
     generation: u64,
+    has_tls: bool,
     buffer: Mutex<EventBuffer>,
     last: watch::Sender<u64>,
 }
@@ -59,9 +60,10 @@ pub(super) enum EventBacklog {
 
 impl EventLog {
     /// Returns an empty log. `generation` distinguishes this process from others.
-    pub(super) fn new(generation: u64) -> Self {
+    pub(super) fn new(generation: u64, has_tls: bool) -> Self {
         Self {
             generation,
+            has_tls,
             buffer: Mutex::default(),
             last: watch::Sender::new(0),
         }
@@ -130,7 +132,7 @@ impl EventLog {
     }
 
     fn push(&self, seq: u64, at: Timestamp, event: &Event) {
-        let view = EventView::new(self.id(seq), at, event);
+        let view = EventView::new(self.id(seq), at, event, self.has_tls);
         let json = serde_json::to_string(&view).expect("an event has text keys");
         self.buffer()
             .push(Arc::new(EventLogEntry { seq, view, json }));
@@ -181,7 +183,7 @@ mod tests {
     use phalanx_gossip::wire::refusal::RefusalCode;
 
     fn log_with(events: u64) -> EventLog {
-        let log = EventLog::new(7);
+        let log = EventLog::new(7, false);
         for seq in 1..=events {
             log.push(seq, Timestamp::ZERO, &Event::Ready);
         }

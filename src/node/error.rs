@@ -12,7 +12,6 @@ use phalanx_gossip::member::{ContactPointError, MetadataError};
 use phalanx_gossip::swim::SwimConfigError;
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_gossip::wire::refusal_help::RefusalHelp;
 use phalanx_protocol::membership::ConnectivityCheckError;
 use phalanx_time::ErrorChain;
 use phalanx_trust::CertLoadError;
@@ -367,16 +366,8 @@ impl fmt::Display for StopReason {
             (Some(addr), false) => write!(f, "{addr} refused this node")?,
             (None, _) => f.write_str("the cluster refused this node")?,
         }
-        let RefusalHelp {
-            meaning, remedy, ..
-        } = code.help();
-        match detail {
-            // Our own error says the same as the code, but more exactly.
-            Some(detail) if *by_us => write!(f, ": {code}: {detail}; {remedy}")?,
-            // The other node may have sent only a TLS alert, which explains nothing.
-            Some(detail) => write!(f, ": {code}: {meaning} ({detail}); {remedy}")?,
-            None => write!(f, ": {code}: {meaning}; {remedy}")?,
-        }
+        let cause = code.describe(*by_us, detail.as_deref());
+        write!(f, ": {code}: {cause}; {}", code.help().remedy)?;
         if let Some(id) = correlation {
             write!(f, ". Search the log of the other node for {id}")?;
         }
@@ -472,7 +463,7 @@ mod tests {
     fn refusal_message_names_peer_code_and_remedy() {
         let id = CorrelationId::from_random(b"");
         let refused = |by_us| StopReason::Refused {
-            code: RefusalCode::SecurityMismatch,
+            code: RefusalCode::TokenMismatch,
             addr: "127.0.0.1:1".parse().ok(),
             by_us,
             detail: Some("a detail".to_owned()),
@@ -481,16 +472,16 @@ mod tests {
         let line = refused(false).to_string();
         assert!(line.ends_with(&format!("for {id}")), "{line}");
         assert!(
-            line.starts_with("127.0.0.1:1 refused this node: SecurityMismatch: "),
+            line.starts_with("127.0.0.1:1 refused this node: TokenMismatch: "),
             "{line}"
         );
         assert!(
-            line.contains("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED") && !line.contains('\n'),
+            line.contains("ZEEBE_BROKER_CLUSTER_TOKENFILE") && !line.contains('\n'),
             "{line}"
         );
         assert!(line.contains(" (a detail); "), "{line}");
         let line = refused(true).to_string();
-        let prefix = "this node cannot join, because it refuses 127.0.0.1:1: SecurityMismatch: ";
+        let prefix = "this node cannot join, because it refuses 127.0.0.1:1: TokenMismatch: ";
         assert!(line.starts_with(&format!("{prefix}a detail; ")), "{line}");
     }
 }

@@ -85,10 +85,10 @@ impl EventView {
         ["JoinRefused", "Refused"].contains(&self.kind.as_str())
     }
 
-    pub(crate) fn new(id: String, at: Timestamp, event: &Event) -> Self {
+    pub(crate) fn new(id: String, at: Timestamp, event: &Event, has_tls: bool) -> Self {
         let details = event.details();
         let text = match details.code {
-            Some(code) => format!("{}: {code}: {}", details.text, code.help().meaning),
+            Some(code) => format!("{}: {code}: {}", details.text, code.local_meaning(has_tls)),
             None => details.text,
         };
         Self {

@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_gossip::wire::refusal_help::RefusalHelp;
 use phalanx_protocol::membership::{RefusalStats, UntrustedMember};
 use phalanx_time::UtcDateTime;
 
@@ -45,15 +44,12 @@ pub struct UntrustedMemberView {
     pub code: RefusalCode,
 }
 
-impl From<RefusalStats> for RefusalView {
-    fn from(refusal: RefusalStats) -> Self {
-        let RefusalHelp {
-            meaning, remedy, ..
-        } = refusal.code.help();
+impl RefusalView {
+    pub(crate) fn new(refusal: RefusalStats, has_tls: bool) -> Self {
         Self {
             code: refusal.code,
-            meaning: meaning.to_owned(),
-            remedy: remedy.to_owned(),
+            meaning: refusal.code.local_meaning(has_tls).to_owned(),
+            remedy: refusal.code.help().remedy.to_owned(),
             count: refusal.count,
             last_peer: refusal.last_peer,
             last_at: UtcDateTime(refusal.last_at).to_string(),

@@ -1,6 +1,6 @@
 //! [`RefusalHelp`] explains each refusal code to people, and gives a remedy.
 //!
-//! Both ends of a connection print the same words, so the words never say "this node".
+//! The table applies to both ends of a connection, so it never says "this node".
 
 use super::refusal::RefusalCode;
 
@@ -42,6 +42,32 @@ impl RefusalCode {
             meaning,
             remedy,
             command,
+        }
+    }
+
+    /// Describes the code from the point of view of a node that has TLS enabled or disabled.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn local_meaning(self, has_tls: bool) -> &'static str {
+        match self {
+            Self::SecurityMismatch if has_tls => "this node has TLS on and the peer has it off",
+            Self::SecurityMismatch => "this node has TLS off and the peer has it on",
+            _ => self.help().meaning,
+        }
+    }
+
+    /// States the cause of a refusal once, using the exact error in `detail` if there is one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn describe(self, by_us: bool, detail: Option<&str>) -> String {
+        // For these two, the refused node works out the cause itself. Any other detail from a
+        // refusal by the peer may be a bare TLS alert, which explains nothing.
+        let is_explained = by_us || matches!(self, Self::SecurityMismatch | Self::UnknownIssuer);
+        let meaning = self.help().meaning;
+        match detail {
+            Some(detail) if is_explained => detail.to_owned(),
+            Some(detail) => format!("{meaning} ({detail})"),
+            None => meaning.to_owned(),
         }
     }
 }

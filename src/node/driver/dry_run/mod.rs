@@ -144,6 +144,10 @@ impl DryRunTracker {
             if code == RefusalCode::DialBackFailed {
                 failure.step = "dial back";
             }
+            if code == RefusalCode::SecurityMismatch {
+                let has_tls = self.certificate.is_some();
+                failure.detail = Some(code.local_meaning(has_tls).to_owned());
+            }
             // TLS has a single alert for expired and not yet valid, so it can't tell whose clock is
             // ahead.
             if !failure.by_us && failure.step != "secure" {

@@ -99,16 +99,13 @@ fn assert_refusal_is_shown(page: &BrowserPage, fixture: &BrokerFixture) {
     let mut plaintext_broker = fixture.start_with(3, &BrokerSecurity::Plain, &[0]);
     assert_eq!(plaintext_broker.wait().code(), Some(4));
     let card = "#refusals article[data-code='SecurityMismatch']";
-    page.wait_for(
-        card,
-        "One of the two nodes has TLS on and the other has it off.",
-    );
+    page.wait_for(card, "This node has TLS on and the peer has it off.");
     page.wait_for(card, "Set security.enabled to the same on every node");
     page.wait_for(
         "#timeline li[data-kind='Refused']",
         "was refused: SecurityMismatch",
     );
-    page.wait_for("#attention", "one of the two nodes has TLS on");
+    page.wait_for("#attention", "this node has TLS on");
     page.wait_for("#verdict", "All 3 members are alive");
 }
 

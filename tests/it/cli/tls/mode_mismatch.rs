@@ -27,15 +27,25 @@ fn tls_mode_mismatch_exits_with_4() {
 
         let mut outsider = fixture.start_with(2, outside, &[0, 1]);
         expect_refused(&mut outsider);
+        let log = outsider.process.stderr();
+        assert!(log.contains(mismatch(outsider_has_tls)), "{log}");
         for broker in &cluster {
             broker.wait_for_refusals("SecurityMismatch", 1);
             // If the outsider had joined, it would still be in the view.
             wait_for_view(&[broker], &alive(0..2));
-            wait_until("it is logged", TIMEOUT, || {
-                let log = broker.process.stderr();
-                log.contains("SecurityMismatch").then_some(()).ok_or(log)
-            });
+            let cause = mismatch(!outsider_has_tls);
+            broker.process.wait_for_stderr(cause);
+            assert_eq!(broker.get("/refusals").unwrap()[0]["meaning"], cause);
         }
+    }
+}
+
+/// Returns how a node with or without TLS should describe the mismatch.
+const fn mismatch(has_tls: bool) -> &'static str {
+    if has_tls {
+        "this node has TLS on and the peer has it off"
+    } else {
+        "this node has TLS off and the peer has it on"
     }
 }
 
