@@ -106,7 +106,7 @@ pub(crate) fn print_peer_checks(
 
 fn entry(report: &PeerCheckView) -> Value {
     let mut entry = json!(report);
-    entry["remedy"] = json!(report.code.map(|code| code.help().line()));
+    entry["remedy"] = json!(report.code.map(|code| code.help().remedy_and_command()));
     entry
 }
 
@@ -133,10 +133,13 @@ fn human(reports: &[PeerCheckView], verb: &str) -> String {
     let mut text = columns(header, rows);
     for report in reports {
         if let Some(code) = report.code {
-            let detail = report.detail.as_deref().unwrap_or("there are no details");
-            let remedy = code.help().line();
+            let detail = report
+                .detail
+                .as_deref()
+                .unwrap_or_else(|| code.help().meaning);
+            let remedy = code.help().remedy_and_command();
             text += &format!(
-                "\n{} of {}: {code}: {detail}\n    {remedy}",
+                "\n{} of {}: {code}: {detail}\n    help: {remedy}",
                 report.from, report.to
             );
         }

@@ -18,7 +18,8 @@ use phalanx_node::startup::dry_run::{
 use phalanx_node::transport::tls::parameters::TlsParameters;
 use phalanx_time::UtcDateTime;
 
-const NO_ADDRESS: &str = "this machine finds no address for the name: correct initialContactPoints or the DNS (`getent hosts NAME` shows the result)";
+const NO_ADDRESS: &str =
+    "correct initialContactPoints or the DNS (`getent hosts NAME` shows what the name resolves to)";
 
 /// Loads the configuration, dry-runs the joins, and prints the results.
 pub(super) async fn run(role: Role, settings: &SettingArgs, format: OutputFormat) -> ExitStatus {
@@ -80,7 +81,7 @@ fn entries(report: &DryRunReport) -> Vec<Value> {
                 "by_us": failure.map(|failure| failure.by_us),
                 "cause": failure.and_then(|failure| failure.cause),
                 "dialed_back": failure.and_then(|failure| failure.dialed_back),
-                "detail": failure.and_then(|failure| failure.detail.as_ref()),
+                "detail": failure.map(detail),
                 // The seconds by which this clock is ahead of the other. If the value is not exact,
                 // it is the smallest possible one.
                 "clock_ahead_secs": attempt.skew.map(ahead_secs),
@@ -108,10 +109,19 @@ fn ahead_secs(skew: ClockSkew) -> i64 {
     if skew.ours_is_ahead { secs } else { -secs }
 }
 
+fn detail(failure: &DryRunFailure) -> String {
+    let code = failure.code.root_cause(failure.cause);
+    code.describe(failure.by_us, failure.detail.as_deref())
+}
+
 fn remedy(failure: &DryRunFailure) -> String {
     match failure.step {
         "resolve" => NO_ADDRESS.to_owned(),
-        _ => failure.code.root_cause(failure.cause).help().line(),
+        _ => failure
+            .code
+            .root_cause(failure.cause)
+            .help()
+            .remedy_and_command(),
     }
 }
 
@@ -210,8 +220,8 @@ fn describe_attempt(lines: &mut Vec<String>, attempt: &DryRunAttempt) {
         attempt
             .skew
             .map(|skew| format!("CLOCK: {}", describe_skew(skew))),
-        failure.and_then(|failure| failure.detail.clone()),
-        failure.map(remedy),
+        failure.map(detail),
+        failure.map(|failure| format!("help: {}", remedy(failure))),
     ];
     let details = details.into_iter().flatten();
     lines.extend(details.map(|detail| format!("    {detail}")));

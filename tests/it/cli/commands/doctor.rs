@@ -234,6 +234,13 @@ fn doctor_detects_plaintext_cluster_from_tls_node() {
     let (code, step, _, all) = only_failure(&variables);
     let expected = ("SecurityMismatch".into(), "secure".into());
     assert_eq!((code, step), expected, "{all:#}");
+
+    // The report states the cause once, followed by the remedy.
+    let output = phalanx(&variables).arg("doctor").output().unwrap();
+    let report = String::from_utf8(output.stdout).unwrap();
+    let explanation = "\n    this node has TLS on and the peer has it off\n    help: set security";
+    assert!(report.contains(explanation), "{report}");
+    assert_eq!(report.matches("has it off").count(), 1, "{report}");
 }
 
 /// An error that would prevent the start of the node has the same text and exit code as at the
