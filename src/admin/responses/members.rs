@@ -97,6 +97,9 @@ pub struct TopologyView {
     pub quorum: Option<QuorumView>,
     /// The expected number of brokers (`clusterSize`), or null if a gateway has none.
     pub cluster_size: Option<u32>,
+    /// While the node is alone, why each contact point failed, by address or unresolved name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub contact_failures: BTreeMap<String, String>,
     /// The same as `/members`.
     pub members: Vec<MemberView>,
     /// The connections and probes between the responding node and each other live member, by id.

@@ -1,4 +1,4 @@
-//! `phalanx status`: shows the health of a running node and its cluster in five lines.
+//! `phalanx status`: shows the health of a running node and its cluster.
 
 use serde::Serialize;
 
@@ -12,13 +12,16 @@ use phalanx_node::wall_clock;
 use phalanx_protocol::membership::QuorumStatus;
 use phalanx_time::UtcDateTime;
 
-/// The maximum number of members whose problems are listed.
+/// The maximum number of members or contact points whose problems are listed.
 const IDS_SHOWN: usize = 5;
+/// This check is shown as a warning, because the first node of a cluster also fails it until the
+/// second one starts.
+const CONTACTS_CHECK: &str = "contacts";
 
 #[derive(Serialize)]
 struct StatusReport {
     ok: bool,
-    checks: [StatusCheck; 5],
+    checks: Vec<StatusCheck>,
 }
 
 /// One line of the output.
@@ -39,13 +42,14 @@ pub(crate) fn run(target: &ClientArgs) -> ExitStatus {
             Err(error) if error.is_not_found() => None,
             Err(error) => return Err(error),
         };
-        let checks = [
+        let mut checks = vec![
             node(&topology, is_ready),
             cluster(&topology),
             members(&topology),
             quorum(&topology),
             certificate(certificates.as_ref()),
         ];
+        checks.extend(contacts(&topology));
         let ok = checks.iter().all(|check| check.ok);
         let printed = print_result(target.format, &StatusReport { ok, checks }, human);
         Ok(if ok { printed } else { ExitStatus::CheckFailed })
@@ -54,9 +58,15 @@ pub(crate) fn run(target: &ClientArgs) -> ExitStatus {
 
 fn human(report: &StatusReport) -> String {
     let line = |StatusCheck { name, ok, text }: &StatusCheck| {
-        format!("{name:<13}{:<6}{text}", if *ok { "ok" } else { "FAIL" })
+        let verdict = match (ok, *name) {
+            (true, _) => "ok",
+            (false, CONTACTS_CHECK) => "WARN",
+            (false, _) => "FAIL",
+        };
+        format!("{name:<13}{verdict:<6}{text}")
     };
-    report.checks.each_ref().map(line).join("\n")
+    let lines: Vec<_> = report.checks.iter().map(line).collect();
+    lines.join("\n")
 }
 
 fn node(topology: &TopologyView, is_ready: bool) -> StatusCheck {
@@ -126,6 +136,23 @@ fn members(topology: &TopologyView) -> StatusCheck {
         ok: problems.is_empty(),
         text,
     }
+}
+
+/// Returns a warning if the node is alone because none of its contact points works.
+fn contacts(topology: &TopologyView) -> Option<StatusCheck> {
+    let failures = &topology.contact_failures;
+    let mut text = "could not join through any contact point".to_owned();
+    for (addr, cause) in failures.iter().take(IDS_SHOWN) {
+        text += &format!("; {addr}: {cause}");
+    }
+    if failures.len() > IDS_SHOWN {
+        text += &format!("; {} more failed", failures.len() - IDS_SHOWN);
+    }
+    (!failures.is_empty()).then_some(StatusCheck {
+        name: CONTACTS_CHECK,
+        ok: false,
+        text,
+    })
 }
 
 fn quorum(topology: &TopologyView) -> StatusCheck {

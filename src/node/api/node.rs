@@ -89,9 +89,14 @@ impl Node {
         }
     }
 
-    /// Waits until the node is ready. It is ready if it knows another member, or if it has no
-    /// contact point except itself. It is also ready if it has tried every contact point once and
-    /// none has refused it. The node keeps dialing in any case.
+    /// Waits until the node is ready, which it is once it knows another member or has no contact
+    /// point but itself.
+    ///
+    /// **Success doesn't prove that a cluster was found.** The node also becomes ready if none of
+    /// its contact points responds, because the first node of a cluster can't tell that from a
+    /// wrong address and must be able to start. It then logs each address with the cause and keeps
+    /// retrying. If your application must not run alone, set
+    /// [`NodeBuilder::ready_members`](crate::NodeBuilder::ready_members).
     ///
     /// If the node knows members that take work, one of them is in [`Node::live`] by then.
     /// The node learns about further members a moment later. Therefore a request to one of them may

@@ -20,6 +20,7 @@ use crate::runtime::clock::NodeClock;
 use crate::runtime::traits::NodeChange;
 use crate::security::rotation::CertRotation;
 use crate::telemetry::handshake_stats::HandshakeStats;
+use crate::telemetry::isolation::ContactFailures;
 use crate::transport::quic_fallback::QuicStats;
 use phalanx_gossip::member::{Lifecycle, MemberId, MemberVersion};
 use phalanx_gossip::swim::Member;
@@ -45,6 +46,7 @@ pub(crate) struct NodeState {
     pub(crate) connections: ConnectionTable,
     pub(crate) handshakes: HandshakeStats,
     pub(crate) dial_results: Mutex<DialResults>,
+    pub(crate) contact_failures: Mutex<ContactFailures>,
     pub(crate) messaging: Arc<MessagingState>,
     pub(crate) live: LiveViewPublisher,
     pub(crate) quorum: QuorumPublisher,
@@ -109,6 +111,7 @@ impl NodeState {
             connections: ConnectionTable::default(),
             handshakes: HandshakeStats::default(),
             dial_results: Mutex::default(),
+            contact_failures: Mutex::default(),
             rotation: Mutex::default(),
             reloads: None,
             reload_signal: Arc::default(),

@@ -1,5 +1,4 @@
-//! [`IsolationWarning`]: logs a warning while a node is alone, although it should have other
-//! members.
+//! [`IsolationWarning`] explains why a node that should have company is alone.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -8,7 +7,7 @@ use std::time::Duration;
 
 use super::log_limiter::LogLimiter;
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_protocol::membership::ContactPoint;
+use phalanx_protocol::membership::{ContactPoint, Membership};
 use phalanx_time::Timestamp;
 
 /// The time that a node may be alone before the first warning, because members that start together
@@ -18,36 +17,46 @@ const FIRST_WARNING_DELAY: Duration = Duration::from_secs(15);
 pub(crate) const DNS_GRACE_PERIOD: Duration = Duration::from_secs(60);
 /// The time between two warnings.
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
+/// The maximum number of addresses whose latest dial error is kept.
+const DIAL_ERRORS_MAX: usize = 1_024;
+/// The maximum number of addresses listed in the warning. Each has already had a line of its own.
+const LISTED_MAX: usize = 10;
 
-/// The expected number of members, and the time since which this node is alone.
+/// The cause of the latest failure for each contact point address, and for each name that doesn't
+/// resolve.
+pub(crate) type ContactFailures = BTreeMap<String, String>;
+
+/// Tracks how long this node has been alone, and why its contact points haven't helped.
 #[derive(Debug)]
 pub(crate) struct IsolationWarning {
+    /// The configured number of members, including this node.
     expected: usize,
+    has_tls: bool,
     alone_since: Option<Timestamp>,
     alone_warnings: LogLimiter<()>,
-    /// The contact points that cannot be resolved, each with the time of its first failure.
-    unresolved: BTreeMap<ContactPoint, Timestamp>,
+    /// The contact points that cannot be resolved, with the time and error of the first failure.
+    unresolved: BTreeMap<ContactPoint, (Timestamp, String)>,
     unresolved_warnings: LogLimiter<ContactPoint>,
-    /// The last contact point that refused this node, and the code.
-    refusal: Option<(SocketAddr, RefusalCode)>,
+    /// The root cause of the latest refusal by a contact point.
+    refusal: Option<RefusalCode>,
+    /// The operating system's errors, which the state machine never sees.
+    dial_errors: BTreeMap<SocketAddr, String>,
+    failures: ContactFailures,
 }
 
 impl IsolationWarning {
-    /// Expects this number of members, including this node. With 1, there is never a warning.
-    pub(crate) const fn new(expected: usize) -> Self {
+    pub(crate) const fn new(expected: usize, has_tls: bool) -> Self {
         Self {
             expected,
+            has_tls,
             alone_since: None,
             alone_warnings: LogLimiter::with_window(WARNING_INTERVAL),
             unresolved: BTreeMap::new(),
             unresolved_warnings: LogLimiter::with_window(WARNING_INTERVAL),
             refusal: None,
+            dial_errors: BTreeMap::new(),
+            failures: BTreeMap::new(),
         }
-    }
-
-    /// Expects at least one other member, because the node has a contact point other than itself.
-    pub(crate) fn expect_peer(&mut self) {
-        self.expected = self.expected.max(2);
     }
 
     /// Records the result of a lookup. A failure becomes a warning after [`DNS_GRACE_PERIOD`].
@@ -62,9 +71,9 @@ impl IsolationWarning {
             self.unresolved_warnings.reset(contact);
             return;
         };
-        let since = *self.unresolved.entry(contact.clone()).or_insert_with(|| {
+        let (since, _) = *self.unresolved.entry(contact.clone()).or_insert_with(|| {
             tracing::info!(%contact, %error, "waiting for the address of a contact point");
-            now
+            (now, error.to_string())
         });
         if since + DNS_GRACE_PERIOD <= now
             && self.unresolved_warnings.is_first(now, contact.clone())
@@ -73,49 +82,104 @@ impl IsolationWarning {
         }
     }
 
-    /// Records that a contact point has refused this node.
-    pub(crate) const fn record_refusal(&mut self, addr: SocketAddr, code: RefusalCode) {
-        self.refusal = Some((addr, code));
+    /// Records how a dial ended. `error` is `None` if it succeeded or was abandoned.
+    pub(crate) fn record_dial(&mut self, addr: SocketAddr, error: Option<&io::Error>) {
+        self.dial_errors.remove(&addr);
+        if let Some(error) = error {
+            if self.dial_errors.len() == DIAL_ERRORS_MAX {
+                self.dial_errors.pop_first();
+            }
+            self.dial_errors.insert(addr, error.to_string());
+        }
     }
 
-    /// Logs a warning if this node is alone and should not be. `names` has the addresses to which
-    /// the contact points resolve.
+    /// Records that a contact point has refused this node.
+    pub(crate) const fn record_refusal(&mut self, code: RefusalCode) {
+        self.refusal = Some(code);
+    }
+
+    /// Logs each contact point that has started failing, and warns if the node has been alone for
+    /// too long. Returns the failures if they have changed.
     pub(crate) fn check(
         &mut self,
         now: Timestamp,
-        live: usize,
-        names: &BTreeMap<ContactPoint, Vec<SocketAddr>>,
-    ) {
-        if !self.poll_due(now, live, !names.is_empty()) {
-            return;
+        core: &Membership,
+        uses_dns: bool,
+    ) -> Option<&ContactFailures> {
+        let joining = core.joining();
+        // Members that dialed this node don't count while its own contact points may be wrong.
+        let is_alone = joining.awaits_contact() || core.swim().view().live_len() == 1;
+        let failures = if is_alone {
+            self.describe_failures(joining.contact_points(), joining.contact_failures())
+        } else {
+            self.dial_errors.clear();
+            ContactFailures::new()
+        };
+        let has_changed = failures != self.failures;
+        self.failures = failures;
+        if self.poll_due(now, is_alone, uses_dns) {
+            self.warn();
         }
-        let expected = self.expected;
-        let remedy = self.remedy(names);
+        has_changed.then_some(&self.failures)
+    }
+
+    /// Pairs each failure with its cause, and logs addresses that have just become unreachable.
+    /// Refusals and failed lookups are logged when they happen.
+    fn describe_failures(
+        &self,
+        points: &[ContactPoint],
+        addrs: &[(SocketAddr, Option<RefusalCode>)],
+    ) -> ContactFailures {
+        let mut failures = ContactFailures::new();
+        for point in points {
+            if let Some((_, error)) = self.unresolved.get(point) {
+                failures.insert(point.to_string(), error.clone());
+            }
+        }
+        for (addr, refusal) in addrs {
+            let name = addr.to_string();
+            let cause = if let Some(code) = refusal {
+                code.local_meaning(self.has_tls)
+            } else {
+                let error = self.dial_errors.get(addr);
+                let error = error.map_or("no response", String::as_str);
+                // This is not a warning yet, since one node of every cluster has to start first.
+                if !self.failures.contains_key(&name) {
+                    tracing::info!(%addr, %error, "cannot reach a contact point");
+                }
+                error
+            };
+            failures.insert(name, cause.to_owned());
+        }
+        failures
+    }
+
+    fn warn(&self) {
+        let listed = self.failures.iter().take(LISTED_MAX);
+        let listed: Vec<_> = listed
+            .map(|(addr, cause)| format!("{addr}: {cause}"))
+            .collect();
         tracing::warn!(
-            "this node has found no other member, but {expected} members are expected; {remedy}"
+            expected_members = (self.expected > 1).then_some(self.expected),
+            contact_points = (!listed.is_empty()).then(|| listed.join("; ")),
+            remedy = self.remedy(),
+            "this node has found no other member"
         );
     }
 
-    fn remedy(&self, names: &BTreeMap<ContactPoint, Vec<SocketAddr>>) -> String {
-        let unresolved: Vec<_> = names
-            .iter()
-            .filter(|(_, addrs)| addrs.is_empty())
-            .map(|(name, _)| name.to_string())
-            .collect();
-        match (&unresolved[..], self.refusal) {
-            ([], None) => "no node of this cluster responds at initialContactPoints. `phalanx doctor` tests each of them".to_owned(),
-            ([], Some((addr, code))) => {
-                format!("it cannot join through {addr} ({code}): {}", code.help().line())
+    fn remedy(&self) -> String {
+        match self.refusal {
+            Some(code) => code.help().remedy_and_command(),
+            None if self.failures.is_empty() => {
+                "start the other members, and check their contact points".to_owned()
             }
-            (names, _) => format!(
-                "these names in initialContactPoints do not resolve: {}",
-                names.join(", ")
-            ),
+            None => "start one of the contact points, or correct their addresses".to_owned(),
         }
     }
 
-    fn poll_due(&mut self, now: Timestamp, live: usize, uses_dns: bool) -> bool {
-        if live > 1 || self.expected <= 1 {
+    fn poll_due(&mut self, now: Timestamp, is_alone: bool, uses_dns: bool) -> bool {
+        let expects_peers = self.expected > 1 || !self.failures.is_empty();
+        if !is_alone || !expects_peers {
             self.alone_since = None;
             self.alone_warnings.reset(&());
             self.refusal = None;
@@ -137,8 +201,8 @@ mod tests {
 
     #[test]
     fn isolated_node_warns_at_intervals() {
-        let mut expects_three = IsolationWarning::new(3);
-        let mut expects_none = IsolationWarning::new(1);
+        let mut expects_three = IsolationWarning::new(3, false);
+        let mut expects_none = IsolationWarning::new(1, false);
         let rows = [
             (0, 1, false),
             (14, 1, false),
@@ -152,48 +216,68 @@ mod tests {
         for (secs, live, expected) in rows {
             let now = Timestamp::from_secs(1_000 + secs);
             assert_eq!(
-                expects_three.poll_due(now, live, false),
+                expects_three.poll_due(now, live == 1, false),
                 expected,
                 "after {secs} s"
             );
-            assert!(!expects_none.poll_due(now, live, false));
+            assert!(!expects_none.poll_due(now, live == 1, false));
         }
     }
 
     #[test]
     fn isolation_warning_waits_for_dns_caches() {
-        let mut warning = IsolationWarning::new(1);
-        warning.expect_peer();
-        let due = [0, 15, 59, 60].map(|secs| warning.poll_due(Timestamp::from_secs(secs), 1, true));
+        let mut warning = IsolationWarning::new(2, false);
+        let due =
+            [0, 15, 59, 60].map(|secs| warning.poll_due(Timestamp::from_secs(secs), true, true));
         assert_eq!(due, [false, false, false, true]);
     }
 
     #[test]
-    fn isolation_warning_names_cause() {
-        let mut warning = IsolationWarning::new(3);
-        let mut names = BTreeMap::new();
-        assert!(
-            warning
-                .remedy(&names)
-                .contains("no node of this cluster responds")
-        );
-        let addr = "127.0.0.1:26502".parse().unwrap();
-        warning.record_refusal(addr, RefusalCode::SecurityMismatch);
-        let remedy = warning.remedy(&names);
-        for words in [
-            "127.0.0.1:26502",
-            "SecurityMismatch",
-            "set security.enabled",
-        ] {
-            assert!(remedy.contains(words), "{words}: {remedy}");
+    fn failing_contact_point_warns_without_cluster_size() {
+        let mut warning = IsolationWarning::new(1, false);
+        warning.failures = warning.describe_failures(&[], &[(addr(1), None)]);
+        let due = [0, 15].map(|secs| warning.poll_due(Timestamp::from_secs(secs), true, false));
+        assert_eq!(due, [false, true]);
+    }
+
+    #[test]
+    fn contact_failures_name_their_causes() {
+        let mut warning = IsolationWarning::new(1, true);
+        let points: [ContactPoint; 1] = ["a.invalid:1".parse().unwrap()];
+        let removed = "b.invalid:1".parse().unwrap();
+        for point in [&points[0], &removed] {
+            let error = io::Error::other("unknown host");
+            warning.record_lookup(Timestamp::ZERO, point, Some(&error));
         }
-        let contact = ContactPoint {
-            host: "a.invalid".to_owned(),
-            port: 1,
-        };
-        names.insert(contact, Vec::new());
-        assert!(warning.remedy(&names).contains("a.invalid"));
-        warning.poll_due(Timestamp::from_secs(1), 2, false);
-        assert_eq!(warning.refusal, None, "it was let in");
+        let refused = io::Error::other("connection refused");
+        warning.record_dial(addr(1), Some(&refused));
+        warning.record_dial(addr(2), Some(&refused));
+        warning.record_dial(addr(2), None);
+        let mismatch = Some(RefusalCode::SecurityMismatch);
+        let addrs = [(addr(1), None), (addr(2), None), (addr(3), mismatch)];
+        let expected = [
+            ("127.0.0.1:1", "connection refused"),
+            ("127.0.0.1:2", "no response"),
+            (
+                "127.0.0.1:3",
+                "this node has TLS on and the peer has it off",
+            ),
+            ("a.invalid:1", "unknown host"),
+        ];
+        let expected = expected.map(|(addr, cause)| (addr.to_owned(), cause.to_owned()));
+        assert_eq!(warning.describe_failures(&points, &addrs), expected.into());
+    }
+
+    #[test]
+    fn remedy_follows_refusal_until_node_joins() {
+        let mut warning = IsolationWarning::new(3, false);
+        warning.record_refusal(RefusalCode::SecurityMismatch);
+        assert!(warning.remedy().contains("set security.enabled"));
+        warning.poll_due(Timestamp::from_secs(1), false, false);
+        assert!(warning.remedy().contains("start the other members"));
+    }
+
+    fn addr(port: u16) -> SocketAddr {
+        SocketAddr::from(([127, 0, 0, 1], port))
     }
 }

@@ -105,6 +105,8 @@ pub(super) struct ClusterBootstrap {
     resolving: BTreeSet<ContactPoint>,
     unresolved: bool,
     addrs: BTreeMap<SocketAddr, ContactAttemptState>,
+    /// See [`ClusterBootstrap::failures`].
+    failures: Vec<(SocketAddr, Option<RefusalCode>)>,
     next_round: Option<Timestamp>,
     backoff: Duration,
     /// The host names whose periodic lookup has not returned yet.
@@ -136,6 +138,7 @@ impl ClusterBootstrap {
             resolving: BTreeSet::new(),
             unresolved: false,
             addrs: BTreeMap::new(),
+            failures: Vec::new(),
             next_round: None,
             backoff: BACKOFF_MIN,
             refreshing: BTreeSet::new(),
@@ -309,6 +312,12 @@ impl ClusterBootstrap {
         }
         self.is_in_round = false;
         let end = self.round_result(joined);
+        let failures = self.outcomes().filter_map(|(addr, outcome)| match outcome {
+            ContactOutcome::Refused { code, .. } => Some((addr, Some(code))),
+            ContactOutcome::Unreachable => Some((addr, None)),
+            ContactOutcome::Done | ContactOutcome::OwnAddress | ContactOutcome::Busy(_) => None,
+        });
+        self.failures = failures.collect();
         self.schedule(now, rng);
         self.addrs.clear();
         Some(end)
@@ -318,6 +327,7 @@ impl ClusterBootstrap {
     pub(super) fn stop(&mut self) {
         self.next_round = None;
         self.is_in_round = false;
+        self.failures.clear();
         self.resolving.clear();
         self.refreshing.clear();
         self.refresh_at = None;
@@ -349,6 +359,11 @@ impl ClusterBootstrap {
 
     pub(super) const fn next_refresh(&self) -> Option<Timestamp> {
         self.refresh_at
+    }
+
+    /// Returns the addresses that failed in the latest round, with the code if they refused.
+    pub(super) fn failures(&self) -> &[(SocketAddr, Option<RefusalCode>)] {
+        &self.failures
     }
 
     pub(super) fn points(&self) -> &[ContactPoint] {

@@ -61,6 +61,37 @@ fn status_counts_broker_that_never_joined() {
 }
 
 #[test]
+fn status_warns_until_contact_point_responds() {
+    let fixture = BrokerFixture::new(2);
+    let start = |id, contacts: &[usize]| {
+        let mut variables = fixture.variables(id, &BrokerSecurity::Plain, contacts);
+        variables.retain(|(name, _)| !name.ends_with("CLUSTERSIZE"));
+        fixture.start_with_env(id, &variables)
+    };
+    let broker = start(0, &[0, 1]);
+    let contact = format!("127.0.0.1:{}", fixture.port(1));
+    let warning = format!("WARN  could not join through any contact point; {contact}: ");
+    let out = wait_for_status(&fixture, 1, &warning);
+    assert!(out.contains("refused") && !out.contains("FAIL"), "{out}");
+    assert_eq!(out.lines().last().unwrap().matches(';').count(), 1, "{out}");
+    let line = format!("cannot reach a contact point addr={contact} error=");
+    broker.process.wait_for_stderr(&line);
+    assert_eq!(ask(&fixture, 0, "ready").0, Some(0));
+
+    let _contact = start(1, &[0]);
+    wait_for_status(&fixture, 0, "2 of 2 alive");
+    assert_eq!(broker.process.stderr().matches(&line).count(), 1);
+}
+
+#[test]
+fn status_accepts_node_that_is_its_only_contact_point() {
+    let fixture = BrokerFixture::new(1);
+    let _broker = fixture.start_with(0, &BrokerSecurity::Plain, &[0]);
+    let out = wait_for_status(&fixture, 0, "1 of 1 alive");
+    assert!(!out.contains("WARN"), "{out}");
+}
+
+#[test]
 fn metadata_change_keeps_own_since() {
     let fixture = BrokerFixture::new(1);
     let brokers = fixture.start_cluster(&[BrokerSecurity::Plain]);
