@@ -19,6 +19,7 @@ use tokio_rustls::TlsConnector;
 use zeroize::Zeroizing;
 
 use super::ClientErrorKind;
+use crate::term::error::ErrorReport;
 use phalanx_config::source::read_text;
 use phalanx_trust::read_certificates;
 
@@ -35,20 +36,18 @@ pub(super) async fn open(base: &Uri) -> Result<SendRequest<Full<Bytes>>, ClientE
     let default_port = if config.is_some() { 443 } else { 80 };
     let port = base.port_u16().unwrap_or(default_port);
     let stream = TcpStream::connect((host, port)).await.map_err(|error| {
-        ClientErrorKind::NoResponse(format!(
-            "{error}. Is the node running, and is this its management port (management.server.port, MANAGEMENT_SERVER_PORT)?"
-        ))
+        let help = "check that the node is running, and that this is its management port (MANAGEMENT_SERVER_PORT)";
+        ClientErrorKind::NoResponse(ErrorReport::new(error.to_string(), help))
     })?;
     let Some(config) = config else {
         return http_handshake(stream).await;
     };
     let name = ServerName::try_from(host.to_owned())
-        .map_err(|error| ClientErrorKind::InvalidRequest(error.to_string()))?;
+        .map_err(|error| ClientErrorKind::InvalidRequest(error.to_string().into()))?;
     let secured = TlsConnector::from(config).connect(name, stream).await;
     http_handshake(secured.map_err(|error| {
-        ClientErrorKind::NoResponse(format!(
-            "{error}. Does {CA_VAR} name the file of the CA that signed its certificate?"
-        ))
+        let help = format!("set {CA_VAR} to the file of the CA that signed the port's certificate");
+        ClientErrorKind::NoResponse(ErrorReport::new(error.to_string(), help))
     })?)
     .await
 }
@@ -67,10 +66,9 @@ pub(super) fn token() -> Result<Option<(&'static str, HeaderValue)>, ClientError
         (Ok(token), _) => (TOKEN_VAR, token),
         (Err(_), Some(file)) => {
             let failed = |error| {
-                ClientErrorKind::InvalidRequest(format!(
-                    "{TOKEN_FILE_VAR}: {}: {error}",
-                    file.display()
-                ))
+                ClientErrorKind::InvalidRequest(
+                    format!("{TOKEN_FILE_VAR}: {}: {error}", file.display()).into(),
+                )
             };
             (TOKEN_FILE_VAR, read_text(file.as_ref()).map_err(failed)?)
         }
@@ -79,9 +77,10 @@ pub(super) fn token() -> Result<Option<(&'static str, HeaderValue)>, ClientError
     let text = Zeroizing::new(text);
     let token = text.trim().lines().next().unwrap_or_default().trim_end();
     let mut header = HeaderValue::from_str(&format!("Bearer {token}")).map_err(|_| {
-        ClientErrorKind::InvalidRequest(format!(
-            "the token in {variable} has characters that are not allowed in a header"
-        ))
+        ClientErrorKind::InvalidRequest(
+            format!("the token in {variable} has characters that are not allowed in a header")
+                .into(),
+        )
     })?;
     header.set_sensitive(true);
     Ok(Some((variable, header)))
@@ -90,8 +89,9 @@ pub(super) fn token() -> Result<Option<(&'static str, HeaderValue)>, ClientError
 /// Trusts the CA in the file that the variable names, or else the CAs of the system.
 fn tls_config() -> Result<Arc<ClientConfig>, ClientErrorKind> {
     let certificates = match env::var_os(CA_VAR) {
-        Some(file) => read_certificates(file.as_ref())
-            .map_err(|error| ClientErrorKind::InvalidRequest(format!("{CA_VAR}: {error}")))?,
+        Some(file) => read_certificates(file.as_ref()).map_err(|error| {
+            ClientErrorKind::InvalidRequest(format!("{CA_VAR}: {error}").into())
+        })?,
         None => rustls_native_certs::load_native_certs().certs,
     };
     let mut roots = RootCertStore::empty();

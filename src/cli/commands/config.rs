@@ -9,9 +9,10 @@ use crate::client::block_on;
 use crate::daemon::log::{self, WarningCollector};
 use crate::daemon::start_failure::{from_admin_error, from_start_error};
 use crate::settings::SettingArgs;
+use crate::term::error::ErrorReport;
 use crate::term::exit::ExitStatus;
 use crate::term::output::{
-    OutputFormat, error_lines, print, print_json, report_error, report_warnings, table, warnings,
+    OutputFormat, print, print_json, report_error, report_warnings, table, warnings,
 };
 use phalanx_admin::AdminServer;
 use phalanx_config::schema::{self, SettingKey};
@@ -127,18 +128,18 @@ fn check(
 ) -> ExitStatus {
     let (errors, warnings) = match input.load() {
         Ok(loaded) => findings(input.section.into(), loaded, *settings_only),
-        Err(error) => (error_lines(&error), lines(warnings(&error))),
+        Err(error) => (ErrorReport::from_config(&error), lines(warnings(&error))),
     };
     for warning in &warnings {
         eprintln!("warning: {warning}");
     }
     for error in &errors {
-        eprintln!("error: {error}");
+        error.print();
     }
     let ok = errors.is_empty();
     let report = ConfigCheckReport {
         ok,
-        errors,
+        errors: errors.iter().map(ToString::to_string).collect(),
         warnings,
     };
     let printed = match input.format {
@@ -158,7 +159,7 @@ fn findings(
     role: Role,
     mut loaded: LoadedConfig,
     settings_only: bool,
-) -> (Vec<String>, Vec<String>) {
+) -> (Vec<ErrorReport>, Vec<String>) {
     let log = WarningCollector::install();
     let mut errors = Vec::new();
     let mut plaintext = None;
@@ -169,7 +170,7 @@ fn findings(
         errors = block_on(start_errors(role, &loaded));
     }
     // An error names only the first file that is missing.
-    let is_reported = |key: &SettingKey| errors.iter().any(|it| it.contains(&key.path));
+    let is_reported = |key: &SettingKey| errors.iter().any(|it| it.to_string().contains(&key.path));
     let mut missing = loaded.missing_files();
     missing.retain(|file| !file.setting.is_some_and(is_reported));
     let warnings = [
@@ -187,15 +188,15 @@ fn lines(diagnostics: &[Diagnostic]) -> Vec<String> {
 }
 
 /// Returns the errors with which the log, the node and its management port would fail to start.
-async fn start_errors(role: Role, loaded: &LoadedConfig) -> Vec<String> {
-    let mut errors = Vec::from_iter(log::filter(None).err());
+async fn start_errors(role: Role, loaded: &LoadedConfig) -> Vec<ErrorReport> {
+    let mut errors = Vec::from_iter(log::filter(None).err().map(ErrorReport::from));
     if let Err(error) = loaded.node.check().await {
-        errors.push(from_start_error(&error, role, &loaded.settings).text);
+        errors.push(from_start_error(&error, role, &loaded.settings).report);
     }
     if let Some(admin) = &loaded.admin
         && let Err(error) = AdminServer::check(admin).await
     {
-        errors.push(from_admin_error(&error, &loaded.settings).text);
+        errors.push(from_admin_error(&error, &loaded.settings).report);
     }
     errors
 }

@@ -20,9 +20,10 @@ use crate::daemon::start_failure;
 #[cfg(unix)]
 use crate::daemon::systemd;
 use crate::settings::SettingArgs;
+use crate::term::error::ErrorReport;
 use crate::term::exit::CommandError;
 use crate::term::exit::ExitStatus;
-use crate::term::output::{error_lines, warnings};
+use crate::term::output::warnings;
 use phalanx_admin::{AdminServer, LEAVE_TIMEOUT};
 use phalanx_config::{ConfigReloadError, LoadedConfig, ReloadableConfig};
 use phalanx_gossip::member::Role;
@@ -60,14 +61,13 @@ pub(crate) struct RunArgs {
 /// Runs a node of `role` until it has ended.
 pub(crate) fn run(role: Role, args: &RunArgs) -> ExitStatus {
     if let Err(error) = check_task_limit() {
-        eprintln!(
-            "error: cannot start threads: {error}; raise the limit on tasks (ulimit -u, TasksMax or pids.max)"
-        );
+        let help = "raise the limit on tasks (ulimit -u, TasksMax or pids.max)";
+        ErrorReport::new(format!("cannot start threads: {error}"), help).print();
         return ExitStatus::CannotStart;
     }
     let log = Logger::new(args.log_format);
-    let exit = run_with(&log, role, args).unwrap_or_else(|CommandError { exit, text }| {
-        log.error(&text);
+    let exit = run_with(&log, role, args).unwrap_or_else(|CommandError { exit, report }| {
+        log.error(&report);
         exit
     });
     log.flush();
@@ -172,7 +172,9 @@ async fn load_and_start(
             warnings(&error)
                 .iter()
                 .for_each(|warning| log.warning(&warning.to_string()));
-            error_lines(&error).iter().for_each(|line| log.error(line));
+            for report in ErrorReport::from_config(&error) {
+                log.error(&report);
+            }
             return Ok(None);
         }
     };
@@ -288,9 +290,9 @@ async fn reload(node: &Node, configuration: &ReloadableConfig) {
             tracing::info!("SIGHUP: this node has no certificate files to load");
         }
         Err(ConfigReloadError::Config(error)) => {
-            for line in error_lines(&error) {
+            for report in ErrorReport::from_config(&error) {
                 tracing::error!(
-                    "SIGHUP: the node keeps its settings and certificates, because of an error: {line}"
+                    "SIGHUP: the node keeps its settings and certificates, because of an error: {report}"
                 );
             }
         }
@@ -310,7 +312,16 @@ fn exit_status(log: &Logger, reason: &StopReason) -> Result<ExitStatus, CommandE
         StopReason::Refused {
             code, correlation, ..
         } => {
-            log.refusal(&reason.to_string(), *code, *correlation);
+            let mut reason = reason.clone();
+            if let StopReason::Refused { correlation, .. } = &mut reason {
+                // The note below replaces the sentence about the id.
+                *correlation = None;
+            }
+            let report = ErrorReport {
+                note: correlation.map(|id| format!("search the log of the other node for {id}")),
+                ..ErrorReport::split(&reason.to_string(), Some(code.help().remedy))
+            };
+            log.refusal(&report, *code, *correlation);
             Ok(ExitStatus::Refused)
         }
         _ => {

@@ -20,6 +20,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{fmt, registry};
 
 use super::nonblocking::NonBlockingWriter;
+use crate::term::error::ErrorReport;
 use crate::term::terminal::has_colour;
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -54,7 +55,7 @@ impl Logger {
             let trace = Backtrace::capture();
             let trace = (trace.status() == BacktraceStatus::Captured).then_some(trace);
             let trace = trace.map_or_else(String::new, |trace| format!("\n{trace}"));
-            panics.error(&format!("{panic}{trace}"));
+            panics.error(&format!("{panic}{trace}").into());
         }));
         log
     }
@@ -81,28 +82,27 @@ impl Logger {
     }
 
     /// Logs the reason why the process ends. No filter suppresses it.
-    pub(crate) fn error(&self, text: &str) {
-        self.write_line("error", text, json!({}));
+    pub(crate) fn error(&self, report: &ErrorReport) {
+        self.write_error(report, json!({}));
     }
 
     /// Like [`Self::error`], for a refusal. In JSON, the line has the fields of other refusals.
     pub(crate) fn refusal(
         &self,
-        text: &str,
+        report: &ErrorReport,
         code: RefusalCode,
         correlation: Option<CorrelationId>,
     ) {
         let correlation = correlation.map(|id| id.to_string());
-        self.write_line(
-            "error",
-            text,
-            json!({ "code": code, "correlation": correlation }),
-        );
+        self.write_error(report, json!({ "code": code, "correlation": correlation }));
     }
 
     /// Logs a warning before the log has started.
     pub(crate) fn warning(&self, text: &str) {
-        self.write_line("warning", text, json!({}));
+        match self.format {
+            LogFormat::Human => self.stream.write_line(format_args!("warning: {text}")),
+            LogFormat::Json => self.write_json("WARN", text, json!({})),
+        }
     }
 
     /// Flushes the log, with a short timeout.
@@ -110,16 +110,18 @@ impl Logger {
         self.stream.finish();
     }
 
-    fn write_line(&self, level: &str, text: &str, mut fields: Value) {
+    fn write_error(&self, report: &ErrorReport, fields: Value) {
         match self.format {
-            LogFormat::Human => self.stream.write_line(format_args!("{level}: {text}")),
-            LogFormat::Json => {
-                fields["timestamp"] = json!(UtcDateTime(wall_clock()).to_string());
-                fields["level"] = json!(if level == "error" { "ERROR" } else { "WARN" });
-                fields["message"] = json!(text);
-                self.stream.write_line(fields);
-            }
+            LogFormat::Human => self.stream.write_line(report.render()),
+            LogFormat::Json => self.write_json("ERROR", &report.to_string(), fields),
         }
+    }
+
+    fn write_json(&self, level: &str, text: &str, mut fields: Value) {
+        fields["timestamp"] = json!(UtcDateTime(wall_clock()).to_string());
+        fields["level"] = json!(level);
+        fields["message"] = json!(text);
+        self.stream.write_line(fields);
     }
 }
 

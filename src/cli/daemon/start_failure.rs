@@ -1,14 +1,16 @@
-//! Explains in one line why a node did not start, with the setting, its variable and the remedy.
+//! Explains why a node did not start, with the setting, its variable and the remedy.
 
+use std::error::Error;
 use std::io;
 
+use crate::term::error::ErrorReport;
 use crate::term::exit::CommandError;
 use crate::term::exit::ExitStatus;
 use phalanx_admin::AdminError;
 use phalanx_config::{ResolvedSettings, Setting, SettingSource};
 use phalanx_gossip::member::Role;
 use phalanx_node::{ConfigField, StartError, TokenLoadError};
-use phalanx_trust::CertSource;
+use phalanx_trust::{CertLoadError, CertSource};
 
 /// Explains why a node did not start.
 pub(crate) fn from_start_error(
@@ -20,37 +22,38 @@ pub(crate) fn from_start_error(
         error,
         StartError::Invalid { .. } | StartError::Token(TokenLoadError::Unusable { .. })
     );
-    // `Debug` has the causes and the remedy.
-    explain(
-        settings,
-        &candidate_keys(error, role),
-        is_invalid,
-        format!("{error:?}"),
-    )
+    let report = match error {
+        StartError::Tls(error) => error.into(),
+        _ => ErrorReport::split(&error.to_string(), error.remedy()),
+    };
+    explain(settings, &candidate_keys(error, role), is_invalid, report)
 }
 
 /// Explains why the management port could not be opened.
 pub(crate) fn from_admin_error(error: &AdminError, settings: &ResolvedSettings) -> CommandError {
     let keys = [error.setting.to_owned()];
-    explain(settings, &keys, error.is_invalid, format!("{error:?}"))
+    let certificate = error.source().and_then(|it| it.downcast_ref());
+    let remedy = certificate.and_then(CertLoadError::remedy);
+    // Unlike `Display`, `Debug` includes the causes.
+    let text = format!("{error:?}");
+    let report = ErrorReport::split(&text, remedy.as_deref().or_else(|| error.remedy()));
+    explain(settings, &keys, error.is_invalid, report)
 }
 
 fn explain(
     settings: &ResolvedSettings,
     keys: &[String],
     is_invalid: bool,
-    problem: String,
+    mut report: ErrorReport,
 ) -> CommandError {
     let exit = if is_invalid {
         ExitStatus::Usage
     } else {
         ExitStatus::CannotStart
     };
-    let text = match effective_setting(settings, keys) {
-        Some(setting) => format!("{}: {problem}", describe_setting(setting)),
-        None => problem,
-    };
-    CommandError::new(exit, text)
+    report.note = effective_setting(settings, keys)
+        .map(|setting| format!("the setting is {}", describe_setting(setting)));
+    CommandError::new(exit, report)
 }
 
 /// Returns the settings that may be the cause. The one that overrides the others comes first.
@@ -122,7 +125,7 @@ fn describe_setting(setting: &Setting) -> String {
         SettingSource::Environment { variable } => format!("{key} ({variable})"),
         SettingSource::Flag { flag } => format!("{key} ({flag})"),
         SettingSource::File { .. } => {
-            format!("{}: {key} ({})", setting.source, setting.key.variable)
+            format!("{key} ({}) at {}", setting.key.variable, setting.source)
         }
     }
 }

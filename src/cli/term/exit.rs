@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use super::error::ErrorReport;
 use super::terminal::wrap;
 
 /// An exit code. The numbers are part of the interface.
@@ -27,13 +28,13 @@ pub(crate) enum ExitStatus {
 #[derive(Debug)]
 pub(crate) struct CommandError {
     pub(crate) exit: ExitStatus,
-    pub(crate) text: String,
+    pub(crate) report: ErrorReport,
 }
 
 impl CommandError {
-    pub(crate) fn new(exit: ExitStatus, text: impl Into<String>) -> Self {
-        let text = text.into();
-        Self { exit, text }
+    pub(crate) fn new(exit: ExitStatus, report: impl Into<ErrorReport>) -> Self {
+        let report = report.into();
+        Self { exit, report }
     }
 }
 

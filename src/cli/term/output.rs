@@ -12,6 +12,7 @@ use serde::Serialize;
 #[cfg(unix)]
 use tokio::{io::Interest, net::unix::pipe::Sender};
 
+use super::error::ErrorReport;
 use super::escape;
 use crate::term::exit::ExitStatus;
 use phalanx_config::{ConfigError, Diagnostic};
@@ -26,11 +27,11 @@ pub(crate) enum OutputFormat {
     Json,
 }
 
-/// Prints each problem on its own line. The warnings come first, because they may explain it.
+/// Prints each problem. The warnings come first, because they may explain it.
 pub(crate) fn report_error(error: &ConfigError) -> ExitStatus {
     report_warnings(warnings(error));
-    for line in error_lines(error) {
-        eprintln!("error: {line}");
+    for report in ErrorReport::from_config(error) {
+        report.print();
     }
     ExitStatus::Usage
 }
@@ -47,17 +48,6 @@ pub(crate) fn warnings(error: &ConfigError) -> &[Diagnostic] {
     match error {
         ConfigError::Settings { warnings, .. } => warnings,
         _ => &[],
-    }
-}
-
-/// Returns one line for each problem.
-pub(crate) fn error_lines(error: &ConfigError) -> Vec<String> {
-    match error {
-        ConfigError::Settings { problems, .. } => {
-            problems.iter().map(ToString::to_string).collect()
-        }
-        ConfigError::Read { cause, .. } => vec![format!("{error}: {cause}; check --config")],
-        other => vec![other.to_string()],
     }
 }
 

@@ -33,7 +33,7 @@ use crate::verify::error::{NotCaReason, VerifyError};
 #[non_exhaustive]
 pub enum IssueError {
     /// A file is not a usable certificate signing request.
-    #[error("{} cannot be signed: {detail}. Make a new request", .file.display())]
+    #[error("{} cannot be signed: {detail}", .file.display())]
     BadRequest {
         /// The path of the file.
         file: PathBuf,
@@ -41,7 +41,7 @@ pub enum IssueError {
         detail: String,
     },
     /// A file already exists where a new one should be written.
-    #[error("{} already exists and is not overwritten. Move it, or use another directory", .file.display())]
+    #[error("{} already exists and is not overwritten", .file.display())]
     Exists {
         /// The path of the file.
         file: PathBuf,
@@ -61,9 +61,7 @@ pub enum IssueError {
         kind: &'static str,
     },
     /// The certificate is not that of a CA.
-    #[error(
-        "{file} cannot issue certificates, because {subject} is not a CA: {cause}. Use the certificate of a CA, or make one with `phalanx certs ca new-ca`"
-    )]
+    #[error("{file} cannot issue certificates, because {subject} is not a CA: {cause}")]
     NotCa {
         /// The file that has the certificate.
         file: String,
@@ -74,8 +72,7 @@ pub enum IssueError {
     },
     /// A certificate signing request asks for the identity of another member.
     #[error(
-        "{} asks for the name `{asked}`, but the certificate would have `{granted}`: correct the id, or \
-         confirm the name with {option} '{asked}'",
+        "{} asks for the name `{asked}`, but the certificate would have `{granted}`",
         .file.display()
     )]
     IdentityMismatch {
@@ -89,9 +86,7 @@ pub enum IssueError {
         granted: String,
     },
     /// Every node would refuse the certificate.
-    #[error(
-        "every node would refuse a certificate of {authority} with these names: {cause}. Issue it from another CA, such as a new one from `phalanx certs ca new-ca`"
-    )]
+    #[error("every node would refuse a certificate of {authority} with these names: {cause}")]
     Refused {
         /// The subject of the CA.
         authority: String,
@@ -99,7 +94,7 @@ pub enum IssueError {
         cause: Box<VerifyError>,
     },
     /// A file or directory could not be written.
-    #[error("cannot write {}: {cause}. Use a directory in which this user may write", .file.display())]
+    #[error("cannot write {}: {cause}", .file.display())]
     Write {
         /// The path of the file.
         file: PathBuf,
@@ -108,7 +103,27 @@ pub enum IssueError {
     },
 }
 
-phalanx_time::debug_as_text! { IssueError; }
+impl IssueError {
+    /// Returns how to fix the problem, unless the message already says so.
+    #[must_use]
+    pub fn remedy(&self) -> Option<String> {
+        let remedy = match self {
+            Self::BadRequest { .. } => "create a new request",
+            Self::Exists { .. } => "move it, or use another directory",
+            Self::IdentityMismatch { option, asked, .. } => {
+                &format!("correct the id, or confirm the name with {option} '{asked}'")
+            }
+            Self::NotCa { .. } | Self::Refused { .. } => {
+                "use another CA, or create one with `phalanx certs ca new-ca`"
+            }
+            Self::Write { .. } => "use a directory that this user can write to",
+            _ => return None,
+        };
+        Some(remedy.to_owned())
+    }
+}
+
+phalanx_time::debug_as_text! { IssueError, remedy; }
 
 #[cfg(test)]
 mod tests;

@@ -132,7 +132,7 @@ fn certificate_expires_no_later_than_ca() {
         (NOW + 365 * DAY, false)
     );
     let late = ca.issue(&request("one"), NodeKey::New, NOW + 3_651 * DAY);
-    let error = late.err().unwrap().to_string();
+    let error = format!("{:?}", late.err().unwrap());
     assert!(
         error.contains("an authority") && error.contains("expired") && error.contains("certs ca"),
         "{error}"

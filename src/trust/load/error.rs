@@ -56,23 +56,23 @@ pub enum CertSource {
 #[non_exhaustive]
 pub enum CertLoadErrorKind {
     /// The key file has more than one private key.
-    #[error("it has {count} private keys. Keep only the one that belongs to the certificate")]
+    #[error("it has {count} private keys")]
     AmbiguousKey {
         /// The number of keys.
         count: usize,
     },
     /// The file is not PKCS#12.
-    #[error("it cannot be read as PKCS#12: {found}. Set the path of a PKCS#12 file")]
+    #[error("it cannot be read as PKCS#12: {found}")]
     BadKeyStore {
         /// The format that was found, or the fault.
         found: String,
     },
     /// The text is neither PEM nor PEM in base64.
-    #[error("it is neither PEM nor PEM in base64. Set the variable to the whole text of the file")]
+    #[error("it is neither PEM nor PEM in base64")]
     BadText,
     /// A block has the label of a certificate, but is not a valid one.
     #[error(
-        "certificate {position}, which begins in line {line}, cannot be used, because {problem}. Replace it"
+        "certificate {position}, which begins in line {line}, cannot be used, because {problem}"
     )]
     BadCertificate {
         /// Its position among the certificates of the file, from 1.
@@ -87,7 +87,7 @@ pub enum CertLoadErrorKind {
     BadPem(#[from] PemError),
     /// A line of a revocation file is not a valid entry.
     #[error(
-        "line {line} is not the SHA-256 of a public key (64 hexadecimal digits), or has another hash in its comment. Certificates and CRLs cannot be listed directly; `phalanx certs revoke node.pem` prints the line for a certificate"
+        "line {line} is not the SHA-256 of a public key (64 hexadecimal digits), or has another hash in its comment"
     )]
     BadRevocation {
         /// The line, counted from 1.
@@ -102,25 +102,19 @@ pub enum CertLoadErrorKind {
         cause: IdentityRuleError,
     },
     /// The private key is encrypted, and there is no passphrase.
-    #[error(
-        "it is encrypted. Set privateKeyPassword or privateKeyPasswordFile (for a command, its option for a password file)"
-    )]
+    #[error("it is encrypted")]
     EncryptedKey,
     /// Others may read the file of a private key, and the settings do not permit that.
-    #[error("others can read or change it (mode {mode:o}). {}", PERMISSIONS_HINT)]
+    #[error("others can read or change it (mode {mode:o})")]
     ExposedKey {
         /// The Unix permission bits of the file.
         mode: u32,
     },
     /// The path belongs to a directory.
-    #[error(
-        "it is a directory, not a file. Docker makes an empty directory if the source of a mount does not exist"
-    )]
+    #[error("it is a directory, not a file")]
     IsDirectory,
     /// The path belongs to a pipe.
-    #[error(
-        "it is a pipe, but the node reads its files again to find changes. Use a regular file, on tmpfs if it must not be on a disk"
-    )]
+    #[error("it is a pipe, but the node reads its files again to find changes")]
     IsPipe,
     /// The private key does not belong to the first certificate of the chain file.
     #[error("it does not belong to the first certificate of {chain}, {subject}{}", KeyMismatchSuffix(.owner))]
@@ -140,29 +134,25 @@ pub enum CertLoadErrorKind {
         feature: &'static str,
     },
     /// The file does not exist.
-    #[error(
-        "the file does not exist. Set the path of an existing file (a relative one starts from the working directory)"
-    )]
+    #[error("the file does not exist")]
     MissingFile,
     /// The setting has no path.
-    #[error("no file is set. Set the path of a PEM file")]
+    #[error("no file is set")]
     MissingSetting,
     /// The file has no certificate.
-    #[error("it has no certificate in PEM: {found}; {}", WRONG_FILE_HINT)]
+    #[error("it has no certificate in PEM: {found}")]
     NoCertificate {
         /// The format that was found.
         found: String,
     },
     /// The file has no private key.
-    #[error("it has no private key in PEM: {found}; {}", WRONG_FILE_HINT)]
+    #[error("it has no private key in PEM: {found}")]
     NoKey {
         /// The format that was found.
         found: String,
     },
     /// System roots are switched on, but the machine has none that can be read.
-    #[error(
-        "no system root certificate could be loaded ({detail}); install them, or list the CA of the cluster in the chain file"
-    )]
+    #[error("no system root certificate could be loaded ({detail})")]
     NoSystemRoots {
         /// The error of the system.
         detail: String,
@@ -170,14 +160,14 @@ pub enum CertLoadErrorKind {
     /// With system roots, any publicly trusted certificate could join, because there is neither an
     /// identity rule nor the host name of a contact point.
     #[error(
-        "anybody can get a certificate of the system's CAs, so nodes need an identity rule or the host of a contact point, but there is neither. Set peerIdentity or initialContactPoints, or list the CA of the cluster in the chain file"
+        "anybody can get a certificate of the system's CAs, so nodes need an identity rule or the host of a contact point, but there is neither"
     )]
     SystemRootsWithoutContactPoints,
     /// The file exists, but cannot be read.
     #[error("this process cannot read it")]
     UnreadableFile(#[source] io::Error),
     /// Other nodes would refuse the node's own certificate.
-    #[error("{peers} would refuse it: {0}{remedy}", peers = refusing_peers(.0), remedy = own_certificate_remedy(.0))]
+    #[error("{peers} would refuse it: {0}", peers = refusing_peers(.0))]
     Unusable(VerifyError),
     /// The encryption of the key is too weak, or would need too much work.
     #[error("it is encrypted in a way that is not supported ({form})")]
@@ -186,9 +176,7 @@ pub enum CertLoadErrorKind {
         form: String,
     },
     /// The private key cannot sign a TLS 1.3 handshake.
-    #[error(
-        "it is {kind}, which cannot be used. Nodes need RSA of 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519"
-    )]
+    #[error("it is {kind}, which cannot be used")]
     UnsupportedKey {
         /// The kind of the key.
         kind: String,
@@ -225,6 +213,26 @@ impl CertLoadError {
         self.kind.reason()
     }
 
+    /// Returns how to fix the problem, which is also the last part of the message.
+    #[must_use]
+    pub fn remedy(&self) -> Option<String> {
+        if !matches!(self.kind, CertLoadErrorKind::UnsupportedEncryption { .. }) {
+            return self.kind.remedy().map(str::to_owned);
+        }
+        let file = self.file.as_ref()?.display();
+        Some(if self.cert_source == CertSource::KeyStore {
+            format!(
+                "convert it with `openssl pkcs12 -in '{file}' -legacy -nodes -out both.pem && \
+                 openssl pkcs12 -export -in both.pem -out new.p12 && rm both.pem`. If cert-manager writes \
+                 the file, set `keystores.pkcs12.profile: Modern2023` in the Certificate instead"
+            )
+        } else {
+            format!(
+                "convert it with `openssl pkcs8 -topk8 -v2 aes-256-cbc -in '{file}' -out new.key`"
+            )
+        })
+    }
+
     /// Returns whether the files could be read, but nodes do not start with their contents.
     #[must_use]
     pub const fn is_unusable(&self) -> bool {
@@ -240,23 +248,14 @@ impl CertLoadError {
 
 impl fmt::Display for CertLoadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Some(file) = &self.file else {
-            return write!(f, "{}: {}", self.cert_source, self.kind);
-        };
-        let file = file.display();
-        write!(f, "{} {file}: {}", self.cert_source, self.kind)?;
-        match (&self.kind, self.cert_source) {
-            (CertLoadErrorKind::UnsupportedEncryption { .. }, CertSource::KeyStore) => write!(
-                f,
-                "; convert it with `openssl pkcs12 -in '{file}' -legacy -nodes -out both.pem && \
-                 openssl pkcs12 -export -in both.pem -out new.p12 && rm both.pem`. If cert-manager writes \
-                 the file, set `keystores.pkcs12.profile: Modern2023` in the Certificate instead"
-            ),
-            (CertLoadErrorKind::UnsupportedEncryption { .. }, _) => write!(
-                f,
-                "; convert it with `openssl pkcs8 -topk8 -v2 aes-256-cbc -in '{file}' -out new.key`"
-            ),
-            _ => Ok(()),
+        write!(f, "{}", self.cert_source)?;
+        if let Some(file) = &self.file {
+            write!(f, " {}", file.display())?;
+        }
+        write!(f, ": {}", self.kind)?;
+        match self.remedy() {
+            Some(remedy) => write!(f, "; {remedy}"),
+            None => Ok(()),
         }
     }
 }
@@ -332,6 +331,51 @@ impl CertLoadErrorKind {
             Self::WrongPassphrase => "wrong-passphrase",
         }
     }
+
+    const fn remedy(&self) -> Option<&'static str> {
+        Some(match self {
+            Self::AmbiguousKey { .. } => "keep only the key that belongs to the certificate",
+            Self::BadCertificate { .. } => "replace it",
+            Self::BadKeyStore { .. } => "set the path of a PKCS#12 file",
+            Self::BadRevocation { .. } => {
+                "certificates and CRLs cannot be listed directly. `phalanx certs revoke node.pem` prints the line for a certificate"
+            }
+            Self::BadText => "set the variable to the whole text of the file",
+            Self::EncryptedKey => {
+                "set privateKeyPassword or privateKeyPasswordFile, or pass the command's password file option"
+            }
+            Self::ExposedKey { .. } => PERMISSIONS_HINT,
+            Self::IsDirectory => {
+                "check the path. Docker makes an empty directory if the source of a mount does not exist"
+            }
+            Self::IsPipe => "use a regular file, on tmpfs if it must not be on a disk",
+            Self::KeyMismatch { owner: Some(_), .. } => "put the node's own certificate first",
+            Self::KeyMismatch { .. } => "use the key that the certificate was issued for",
+            Self::MissingFile => {
+                "check the path, which is resolved against the working directory if it is relative"
+            }
+            Self::MissingSetting => "set the path of a PEM file",
+            Self::NoCertificate { .. } | Self::NoKey { .. } => {
+                "set the path of the right file, or convert this one to PEM"
+            }
+            Self::NoSystemRoots { .. } => {
+                "install them, or list the cluster's CA in the chain file"
+            }
+            Self::SystemRootsWithoutContactPoints => {
+                "set peerIdentity or initialContactPoints, or list the cluster's CA in the chain file"
+            }
+            Self::UnsupportedKey { .. } => {
+                "use RSA of 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519"
+            }
+            Self::Unusable(cause) => return own_certificate_remedy(cause),
+            Self::BadPem(_)
+            | Self::BadRule { .. }
+            | Self::MissingFeature { .. }
+            | Self::UnreadableFile(_)
+            | Self::UnsupportedEncryption { .. }
+            | Self::WrongPassphrase => return None,
+        })
+    }
 }
 
 /// An unsupported form only matters to peers that have to build a path for the certificate.
@@ -343,29 +387,29 @@ const fn refusing_peers(cause: &VerifyError) -> &'static str {
 }
 
 /// Returns the remedy for a flaw of the node's own certificate, unless its text already has one.
-const fn own_certificate_remedy(cause: &VerifyError) -> &'static str {
-    match cause {
+const fn own_certificate_remedy(cause: &VerifyError) -> Option<&'static str> {
+    Some(match cause {
         VerifyError::Unsupported { .. } => {
-            ". If all nodes share this certificate, you can add it to trustedCertificatesPath instead"
+            "if all nodes share this certificate, you can add it to trustedCertificatesPath instead"
         }
         VerifyError::Expired { .. } => {
-            ". Correct the clock if it is wrong. Otherwise, issue a certificate that is valid now"
+            "correct the clock if it is wrong. Otherwise, issue a certificate that is valid now"
         }
-        VerifyError::NotYetValid { .. } => ". Correct it, or wait until the certificate is valid",
-        VerifyError::NotForHandshake { .. } => {
-            ". Issue it again with the key usage digitalSignature"
+        VerifyError::NotYetValid { .. } => {
+            "correct the clock, or wait until the certificate is valid"
         }
+        VerifyError::NotForHandshake { .. } => "issue it again with the key usage digitalSignature",
         VerifyError::Revoked { .. } | VerifyError::WeakKey { .. } => {
-            ". Issue a certificate for a new key"
+            "issue a certificate for a new key"
         }
         VerifyError::WrongUsage { .. } => {
-            ". Each node both accepts and opens connections, so issue it again with serverAuth and clientAuth"
+            "each node both accepts and opens connections, so issue it again with serverAuth and clientAuth"
         }
         VerifyError::UnknownCriticalExtension { .. }
         | VerifyError::UnknownIssuer { .. }
-        | VerifyError::WeakSignature { .. } => "",
-        _ => ". Issue it again without this flaw",
-    }
+        | VerifyError::WeakSignature { .. } => return None,
+        _ => "issue it again without this flaw",
+    })
 }
 
 /// The end of the text of a key mismatch. It names the certificate to which the key belongs.
@@ -374,19 +418,14 @@ struct KeyMismatchSuffix<'a>(&'a Option<(usize, String)>);
 impl fmt::Display for KeyMismatchSuffix<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            Some((position, subject)) => write!(
-                f,
-                ", but to certificate {position}, {subject}. The node's own certificate must be the first one"
-            ),
-            None => f.write_str(". Use the key of the certificate's request"),
+            Some((position, subject)) => write!(f, ", but to certificate {position}, {subject}"),
+            None => Ok(()),
         }
     }
 }
 
-/// The remedy for a file of another kind.
-const WRONG_FILE_HINT: &str = "set the path of the right file, or convert this one to PEM";
 /// The remedy for a private key that others can read.
-pub(crate) const PERMISSIONS_HINT: &str = "Allow only its owner and group, with chmod go-rwx or, for a volume of Kubernetes, with defaultMode: 0440";
+pub(crate) const PERMISSIONS_HINT: &str = "allow only its owner and group, with chmod go-rwx or, for a volume of Kubernetes, with defaultMode: 0440";
 
 #[cfg(test)]
 mod tests {

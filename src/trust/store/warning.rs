@@ -25,7 +25,7 @@ pub enum TlsWarning {
     },
     /// Others can read or change the file of a private key.
     #[error(
-        "others can read or change {file} (mode {mode:o}), which has the private key. {}",
+        "others can read or change {file} (mode {mode:o}), which has the private key; {}",
         PERMISSIONS_HINT
     )]
     ExposedKey {

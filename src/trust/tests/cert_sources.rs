@@ -182,7 +182,7 @@ fn unusable_key_error_states_reason() {
     let (chain, _) = own();
     let legacy = "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n\nAAEC\n-----END RSA PRIVATE KEY-----\n";
     for (key, reason, text) in [
-        (legacy.to_owned(), "encrypted-key", "Set privateKeyPassword"),
+        (legacy.to_owned(), "encrypted-key", "set privateKeyPassword"),
         (pem("DSA PRIVATE KEY", &[0]), "unsupported-key", "DSA"),
         (
             pem("OPENSSH PRIVATE KEY", &[0]),

@@ -304,3 +304,18 @@ pub(crate) fn request_with(
     let (head, body) = response.split_once("\r\n\r\n").ok_or("no HTTP")?;
     Ok((head.to_owned(), body.to_owned()))
 }
+
+/// Counts the errors and warnings in a command's output, leaving out their help and note lines.
+pub(crate) fn message_count(stderr: &str) -> usize {
+    let is_hint = |line: &str| line.starts_with("  help: ") || line.starts_with("  note: ");
+    stderr.lines().filter(|line| !is_hint(line)).count()
+}
+
+/// Returns the error that a log ends with, including its help and note lines.
+pub(crate) fn final_error(log: &str) -> &str {
+    let start = log.rfind("\nerror: ").map_or(0, |newline| newline + 1);
+    let error = log[start..].trim_end();
+    assert!(error.starts_with("error: "), "{log}");
+    assert_eq!(message_count(error), 1, "{log}");
+    error
+}

@@ -49,7 +49,7 @@ pub(super) fn run(args: &CertCheckArgs) -> ExitStatus {
     let reports: Vec<PeerCheckView> = match client::block_on(request) {
         Ok(reports) => reports,
         Err(error) => {
-            eprintln!("error: {error}");
+            error.report().print();
             return ExitStatus::CheckFailed;
         }
     };

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use clap::Subcommand;
 
+use crate::term::error::ErrorReport;
 use crate::term::exit::ExitStatus;
 use crate::term::output::report_error;
 use phalanx_config::ConfigError;
@@ -76,12 +77,16 @@ pub(crate) fn run(args: &CertsArgs) -> ExitStatus {
 fn report_failure(error: impl Into<CertsError>) -> ExitStatus {
     match error.into() {
         CertsError::Config(error) => report_error(&error),
+        CertsError::Issue(IssueError::Load(error)) => {
+            ErrorReport::from(&error).print();
+            ExitStatus::Usage
+        }
         CertsError::Issue(error) => {
-            eprintln!("error: {error:?}");
+            ErrorReport::split(&format!("{error:?}"), error.remedy().as_deref()).print();
             ExitStatus::Usage
         }
         CertsError::Load(error) => {
-            eprintln!("error: {error:?}");
+            ErrorReport::from(&error).print();
             if error.is_unusable() {
                 ExitStatus::CheckFailed
             } else {

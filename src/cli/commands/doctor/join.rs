@@ -36,7 +36,7 @@ pub(super) async fn run(role: Role, settings: &SettingArgs, format: OutputFormat
         Ok(report) => report,
         Err(error) => {
             let failure = start_failure::from_start_error(&error, role, &loaded.settings);
-            eprintln!("error: {}", failure.text);
+            failure.report.print();
             return failure.exit;
         }
     };

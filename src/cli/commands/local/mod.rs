@@ -24,9 +24,10 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::run::runtime;
 use crate::daemon::nonblocking::NonBlockingWriter;
 use crate::daemon::signals::SignalListener;
+use crate::term::error::ErrorReport;
 use crate::term::exit::CommandError;
 use crate::term::exit::ExitStatus;
-use crate::term::output::{OutputFormat, columns, error_lines, stdout_closed};
+use crate::term::output::{OutputFormat, columns, stdout_closed};
 use crate::term::terminal::CLEAR;
 use plan::LocalClusterPlan;
 use view_matrix::MemberStateMatrix;
@@ -70,8 +71,8 @@ pub(crate) fn run(args: &LocalClusterArgs) -> ExitStatus {
     let out = NonBlockingWriter::new(io::stdout());
     let err = NonBlockingWriter::new(io::stderr());
     let outcome = runtime().and_then(|runtime| runtime.block_on(run_cluster(args, &out, &err)));
-    let exit = outcome.unwrap_or_else(|CommandError { exit, text }| {
-        err.write_line(format_args!("error: {text}"));
+    let exit = outcome.unwrap_or_else(|CommandError { exit, report }| {
+        err.write_line(report.render());
         exit
     });
     out.finish();
@@ -93,8 +94,8 @@ async fn run_cluster(
             }
         }
         Err(error) => {
-            for line in error_lines(&error) {
-                err.write_line(format_args!("error: {line}"));
+            for report in ErrorReport::from_config(&error) {
+                err.write_line(report.render());
             }
             // No node has started, so there are no logs worth keeping.
             let _ = plan.remove_logs();

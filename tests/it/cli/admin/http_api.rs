@@ -217,7 +217,10 @@ fn admin_server_requires_token_over_tls() {
         (code == Some(0)).then_some(()).ok_or(err)
     });
     for (token, expected_text) in [
-        ("", "the node requires a token. Set PHALANX_ADMIN_TOKEN"),
+        (
+            "",
+            "the node requires a token\n  help: set PHALANX_ADMIN_TOKEN",
+        ),
         (
             "8d6bff1b2c0e4a7f94",
             "the token in PHALANX_ADMIN_TOKEN is wrong",

@@ -13,7 +13,7 @@ use rcgen::KeyPair;
 use serde_json::Value;
 
 use crate::cli::fixture::{
-    BrokerFixture, BrokerProcess, BrokerSecurity, alive, phalanx, wait_for_view,
+    BrokerFixture, BrokerProcess, BrokerSecurity, alive, message_count, phalanx, wait_for_view,
 };
 use crate::tls::openssl_recipes::NodeCertFiles;
 
@@ -36,12 +36,12 @@ fn assert_succeeds(directory: &Path, args: &str) -> (String, String) {
     (stdout, errors)
 }
 
-/// Runs a command that must fail with one line that has these words.
+/// Runs a command that must fail with one error that has these words.
 fn assert_fails(directory: &Path, args: &str, words: &[&str]) {
     let output = certs(directory, args);
     let errors = String::from_utf8(output.stderr).unwrap();
     assert_eq!(
-        (output.stdout.as_slice(), errors.lines().count()),
+        (output.stdout.as_slice(), message_count(&errors)),
         (&b""[..], 1),
         "{args}: {errors}"
     );

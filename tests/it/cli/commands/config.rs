@@ -7,6 +7,8 @@ use std::process::{Command, Output};
 
 use serde_json::{Value, json};
 
+use crate::cli::fixture::message_count;
+
 /// A part of the warning about plaintext that nobody has chosen.
 const PLAINTEXT: &str = "without TLS, and anybody who reaches it can join";
 
@@ -59,10 +61,10 @@ impl ConfigOutput {
         all.into_iter().filter(has_prefix).collect()
     }
 
-    /// Expects one line on standard error. It must begin with `start` and have these words.
+    /// Expects one message on standard error. It must begin with `start` and have these words.
     fn expect_line(&self, code: i32, start: &str, words: &str) {
         assert_eq!(self.code, code, "{self:?}");
-        assert_eq!(self.stderr.lines().count(), 1, "{self:?}");
+        assert_eq!(message_count(&self.stderr), 1, "{self:?}");
         assert!(self.stderr.starts_with(start), "{start}: {self:?}");
         for word in words.split(' ') {
             assert!(self.stderr.contains(word), "{word:?}: {self:?}");

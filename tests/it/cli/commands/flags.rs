@@ -5,7 +5,9 @@ use std::fs;
 use serde_json::{Value, json};
 
 use crate::cli::admin::http_api::run;
-use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, alive, phalanx, wait_for_view};
+use crate::cli::fixture::{
+    BrokerFixture, BrokerSecurity, TIMEOUT, alive, final_error, phalanx, wait_for_view,
+};
 use crate::support::wait_until;
 
 const CHAIN: &str = "ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH";
@@ -227,11 +229,7 @@ fn config_check_finds_start_failures() {
         command.env(variable, value).args(["config", "check"]);
         let (code, out, err) = run(&mut command);
         assert_eq!((code, out.as_str()), (Some(2), ""), "{variable}: {err}");
-        let last = err.lines().last().unwrap();
-        assert!(
-            last.starts_with("error: ") && last.contains(variable),
-            "{err}"
-        );
+        assert!(final_error(&err).contains(variable), "{err}");
         assert!(
             !err.contains(&format!("warning: environment variable {variable}")),
             "{err}"

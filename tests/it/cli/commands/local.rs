@@ -230,9 +230,12 @@ fn members_command_waits_for_expected_states() {
         command
     };
     let (code, _, text) = run(&mut members(&[]));
-    assert_eq!((code, text.lines().count()), (Some(1), 1), "{text}");
+    assert_eq!((code, text.lines().count()), (Some(1), 2), "{text}");
     assert!(text.starts_with("error: no response from http:"), "{text}");
-    assert!(text.contains("Is the node running"), "{text}");
+    assert!(
+        text.contains("\n  help: check that the node is running"),
+        "{text}"
+    );
 
     // The command also waits for the node to respond.
     let mut command = members(&["--until", "0=alive,1=alive"]);

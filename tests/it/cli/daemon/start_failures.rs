@@ -9,7 +9,7 @@ use phalanx_test_support::require;
 use phalanx_time::Timestamp;
 use phalanx_trust::{DevCertificates, DevNodeFiles};
 
-use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, phalanx};
+use crate::cli::fixture::{BrokerFixture, BrokerSecurity, TIMEOUT, message_count, phalanx};
 use crate::support::{free_ports, now, wait_until};
 use crate::tls::openssl_recipes::NodeCertFiles;
 
@@ -19,7 +19,7 @@ const CASES: &[(i32, &str, &str, &[&str])] = &[
         3,
         "zeebe.broker.network.security.certificateChainPath",
         "none.pem",
-        &["the file does not exist", "existing file"],
+        &["the file does not exist", "check the path"],
     ),
     (
         3,
@@ -43,7 +43,7 @@ const CASES: &[(i32, &str, &str, &[&str])] = &[
         3,
         "zeebe.broker.network.security.certificateChainPath",
         "garbage.pem",
-        &["line 1", "Replace it"],
+        &["line 1", "help: replace it"],
     ),
     (
         3,
@@ -61,7 +61,7 @@ const CASES: &[(i32, &str, &str, &[&str])] = &[
         3,
         "zeebe.broker.network.security.privateKeyPath",
         "none.key",
-        &["the file does not exist", "existing file"],
+        &["the file does not exist", "check the path"],
     ),
     (
         3,
@@ -73,7 +73,7 @@ const CASES: &[(i32, &str, &str, &[&str])] = &[
         3,
         "zeebe.broker.network.security.privateKeyPath",
         "other.key",
-        &["does not belong", "CN=valid", "Use the key"],
+        &["does not belong", "CN=valid", "use the key"],
     ),
     (
         3,
@@ -226,7 +226,7 @@ fn startup_errors_name_setting_and_remedy() {
             .current_dir(fixture.directory())
             .output()
             .unwrap();
-        expect_line(&format!("{setting}={value}"), &output, exit, words);
+        expect_error(&format!("{setting}={value}"), &output, exit, words);
 
         if !is_awaited && !is_port_taken {
             let check = phalanx(&variables)
@@ -236,8 +236,9 @@ fn startup_errors_name_setting_and_remedy() {
                 .unwrap();
             let text = String::from_utf8_lossy(&check.stderr);
             assert_eq!(check.status.code(), Some(2), "{setting}={value}: {text}");
-            let is_named = |line: &str| line.starts_with("error: ") && line.contains(&variable);
-            assert!(text.lines().any(is_named), "{setting}={value}: {text}");
+            let is_named = |error: &str| error.contains(&variable);
+            let mut errors = text.split("error: ").skip(1);
+            assert!(errors.any(is_named), "{setting}={value}: {text}");
         }
     }
 }
@@ -262,7 +263,19 @@ fn gateway_startup_error_names_gateway_setting() {
         "ZEEBE_GATEWAY_CLUSTER_SECURITY_CERTIFICATE_CHAIN_PATH",
         "/none.pem",
     ];
-    expect_line("missing", &output, 3, words);
+    expect_error("missing", &output, 3, words);
+
+    // The cause, the remedy and the setting each get a line.
+    let text = String::from_utf8_lossy(&output.stderr);
+    let [cause, help, note] = text.lines().collect::<Vec<_>>()[..] else {
+        panic!("{text}");
+    };
+    assert!(
+        cause.ends_with("none.pem: the file does not exist"),
+        "{text}"
+    );
+    assert!(help.starts_with("  help: check the path"), "{text}");
+    assert!(note.starts_with("  note: the setting is zeebe."), "{text}");
 }
 
 /// The limit does not apply to root, so root runs the broker as a user that has no other process.
@@ -287,7 +300,7 @@ fn task_limit_error_names_limit() {
         args.push("--ambient-caps=+dac_override");
     }
     args.extend([env!("CARGO_BIN_EXE_phalanx"), "broker"]);
-    expect_line("3 tasks", &output(&args).unwrap(), 3, ["limit on tasks"]);
+    expect_error("3 tasks", &output(&args).unwrap(), 3, ["limit on tasks"]);
 }
 
 /// One variable has a typing error, one switch lacks its files, and one file does not exist.
@@ -316,11 +329,11 @@ fn daemon_with_invalid_config_exits_with_code_2() {
     ];
     for (variables, args, words) in rows {
         let output = phalanx(variables).args(args).output().unwrap();
-        expect_line(words[0], &output, 2, words.iter().copied());
+        expect_error(words[0], &output, 2, words.iter().copied());
     }
 }
 
-fn expect_line<'a>(
+fn expect_error<'a>(
     what: &str,
     output: &Output,
     exit: i32,
@@ -328,7 +341,7 @@ fn expect_line<'a>(
 ) {
     let text = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(exit), "{what}: {text}");
-    assert_eq!(text.lines().count(), 1, "{what}: {text}");
+    assert_eq!(message_count(&text), 1, "{what}: {text}");
     assert!(text.starts_with("error: "), "{what}: {text}");
     for word in words {
         assert!(text.contains(word), "{what}: {word} is not in: {text}");

@@ -7,7 +7,8 @@ use phalanx_test_support::TestCa;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
 
 use crate::cli::fixture::{
-    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, phalanx, wait_for_view,
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, final_error, phalanx,
+    wait_for_view,
 };
 use crate::support::wait_until;
 use crate::tls::openssl_recipes::NodeCertFiles;
@@ -86,7 +87,7 @@ fn joiner_refused_by_alert_exits_with_remedy_and_correlation_id() {
         let mut joiner = fixture.start_with(1, &security, &[0]);
         assert_eq!(joiner.wait().code(), Some(4));
         let log = joiner.process.stderr();
-        let last = log.lines().last().unwrap();
+        let last = final_error(&log);
         for words in ["refused this node", code, hint] {
             assert!(last.contains(words), "{words}: {log}");
         }

@@ -6,7 +6,8 @@ use std::process::Command;
 use phalanx_test_support::require;
 
 use crate::cli::fixture::{
-    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, phalanx, wait_for_view,
+    BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, final_error, phalanx,
+    wait_for_view,
 };
 use crate::support::wait_until;
 use crate::tls::openssl_recipes::NodeCertFiles;
@@ -49,44 +50,45 @@ const fn mismatch(has_tls: bool) -> &'static str {
     }
 }
 
-/// Expects exit code 4 and one line with the remedy. The scenarios in `simulations/admission` check
+/// Expects exit code 4 and an error with the remedy. The scenarios in `simulations/admission` check
 /// in virtual time that the node stops promptly.
 fn expect_refused(broker: &mut BrokerProcess) {
     let status = broker.wait();
     let log = broker.process.stderr();
     assert_eq!(status.code(), Some(4), "{log}");
-    let line = log.lines().find(|line| line.starts_with("error: "));
-    for word in [
-        "SecurityMismatch",
-        "127.0.0.1:",
-        "TLS",
-        "ZEEBE_BROKER_NETWORK_SECURITY_ENABLED",
-    ] {
-        assert!(
-            line.is_some_and(|line| line.contains(word)),
-            "{word}: {log}"
-        );
-    }
+    let [cause, help, ..] = final_error(&log).lines().collect::<Vec<_>>()[..] else {
+        panic!("{log}");
+    };
+    assert!(cause.starts_with("error: 127.0.0.1:"), "{log}");
+    assert!(
+        cause.contains("SecurityMismatch") && cause.len() <= 120,
+        "{log}"
+    );
+    assert!(help.starts_with("  help: "), "{log}");
+    assert!(
+        help.contains("ZEEBE_BROKER_NETWORK_SECURITY_ENABLED"),
+        "{log}"
+    );
 }
 
 #[test]
-fn refusal_is_one_line_on_each_side() {
+fn refusal_is_reported_once_on_each_side() {
     let fixture = BrokerFixture::new(2);
     let contact = fixture.start_with(0, &fixture.certificates()[0], &[]);
     wait_for_view(&[&contact], &alive([0]));
     let stranger = BrokerFixture::new(1);
     let mut joiner = fixture.start_with(1, &stranger.certificates()[0], &[0]);
     assert_eq!(joiner.wait().code(), Some(4));
-    let last = joiner.process.stderr().lines().last().unwrap().to_owned();
-    let (_, correlation) = last.rsplit_once(' ').unwrap();
-    for (broker, words) in [
-        (&joiner, "because it refuses"),
-        (&contact, "a peer refuses this node"),
-    ] {
-        let log = broker.process.wait_for_stderr(correlation);
-        let lines: Vec<_> = log.lines().filter(|it| it.contains(correlation)).collect();
-        assert!(matches!(lines[..], [line] if line.contains(words)), "{log}");
-    }
+    let log = joiner.process.stderr();
+    let error = final_error(&log);
+    let (_, correlation) = error.rsplit_once(' ').unwrap();
+    assert!(error.contains("because it refuses"), "{log}");
+    assert_eq!(log.matches(correlation).count(), 1, "{log}");
+
+    let log = contact.process.wait_for_stderr(correlation);
+    let lines: Vec<_> = log.lines().filter(|it| it.contains(correlation)).collect();
+    let words = "a peer refuses this node";
+    assert!(matches!(lines[..], [line] if line.contains(words)), "{log}");
 }
 
 #[test]
@@ -207,7 +209,7 @@ fn missing_ca_is_reported_at_both_ends() {
     let mut joiner = fixture.start_with(1, &security(1), &[0]);
     assert_eq!(joiner.wait().code(), Some(4));
     let log = joiner.process.stderr();
-    let last = log.lines().last().unwrap();
+    let last = final_error(&log);
     for words in [
         "because it refuses 127.0.0.1:",
         "UnknownIssuer",
