@@ -169,8 +169,9 @@ fn info_lines_are_short_and_have_no_spans() {
             "{log}"
         );
         assert!(!log.contains("connection{"), "{log}");
-        // The lines of refusals have the error, whose length has no limit.
-        let is_routine = |line: &&str| line.contains(" INFO ") && !line.contains("code=");
+        // Refusals and failed dials quote an error, whose length has no limit.
+        let has_error = |line: &str| line.contains("code=") || line.contains("error=");
+        let is_routine = |line: &&str| line.contains(" INFO ") && !has_error(line);
         for line in log.lines().filter(is_routine) {
             assert!(line.len() <= 110, "{line}");
         }
