@@ -346,7 +346,7 @@ async fn load_tls(
     }
     if !files.peer_identity.binds_ids() {
         tracing::info!(
-            "any trusted certificate can take any free member id; see peerIdentity (Rust: peer_identity)"
+            "any trusted peer can take any free id; see peerIdentity (Rust: peer_identity)"
         );
     }
     Ok((Some(clock.with_runtime(&tls)), Some(contents)))
