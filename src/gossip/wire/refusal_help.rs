@@ -87,7 +87,7 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
         ),
         RefusalCode::SecurityMismatch => (
             "one of the two nodes has TLS on and the other has it off",
-            "set security.enabled to the same on every node (ZEEBE_BROKER_NETWORK_SECURITY_ENABLED, ZEEBE_GATEWAY_CLUSTER_SECURITY_ENABLED)",
+            "set security.enabled to the same on every node (ZEEBE_BROKER_NETWORK_SECURITY_ENABLED, ZEEBE_GATEWAY_CLUSTER_SECURITY_ENABLED; Rust: tls)",
             CONFIG,
         ),
         RefusalCode::ProtocolMismatch => (

@@ -342,7 +342,7 @@ impl CertLoadErrorKind {
             }
             Self::BadText => "set the variable to the whole text of the file",
             Self::EncryptedKey => {
-                "set privateKeyPassword or privateKeyPasswordFile, or pass the command's password file option"
+                "set privateKeyPassword or privateKeyPasswordFile (Rust: passphrase), or pass the command's password file option"
             }
             Self::ExposedKey { .. } => PERMISSIONS_HINT,
             Self::IsDirectory => {
@@ -362,7 +362,7 @@ impl CertLoadErrorKind {
                 "install them, or list the cluster's CA in the chain file"
             }
             Self::SystemRootsWithoutContactPoints => {
-                "set peerIdentity or initialContactPoints, or list the cluster's CA in the chain file"
+                "set peerIdentity or initialContactPoints (Rust: peer_identity, contact_hosts), or list the cluster's CA in the chain file"
             }
             Self::UnsupportedKey { .. } => {
                 "use RSA of 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519"
@@ -390,7 +390,7 @@ const fn refusing_peers(cause: &VerifyError) -> &'static str {
 const fn own_certificate_remedy(cause: &VerifyError) -> Option<&'static str> {
     Some(match cause {
         VerifyError::Unsupported { .. } => {
-            "if all nodes share this certificate, you can add it to trustedCertificatesPath instead"
+            "if all nodes share this certificate, you can add it to trustedCertificatesPath (Rust: trusted_certificates) instead"
         }
         VerifyError::Expired { .. } => {
             "correct the clock if it is wrong. Otherwise, issue a certificate that is valid now"
