@@ -96,7 +96,7 @@ impl Node {
     /// its contact points responds, because the first node of a cluster can't tell that from a
     /// wrong address and must be able to start. It then logs each address with the cause and keeps
     /// retrying. If your application must not run alone, set
-    /// [`NodeBuilder::ready_members`](crate::NodeBuilder::ready_members).
+    /// [`NodeConfig::ready_members`](crate::NodeConfig::ready_members).
     ///
     /// If the node knows members that take work, one of them is in [`Node::live`] by then.
     /// The node learns about further members a moment later. Therefore a request to one of them may
