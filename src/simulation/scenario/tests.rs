@@ -4,7 +4,9 @@ use super::*;
 use crate::NodeId;
 use crate::engine::input::NodeInput;
 use crate::engine::world::SimWorld;
-use crate::tests::fault_injection::{FaultHook, change_metadata_forever};
+use crate::tests::fault_injection::{
+    FaultHook, change_metadata_forever, drop_acks, drop_tcp_probes, hide_accusations,
+};
 use phalanx_protocol::membership::MembershipOutput;
 use phalanx_test_support::seeds;
 
@@ -522,6 +524,26 @@ fn random_faults_respect_end_time_and_concurrency_limit() {
 }
 
 /// The page draws the rules of the network by itself.
+#[test]
+fn no_false_positives_covers_restarted_nodes() {
+    let text = "\
+nodes: {count: 3}
+timeline: [{at: 500ms, crash: n3, for: 1s}]
+expect: {always: [{no_false_positives: n3}]}
+";
+    let case = parse(text).unwrap().case(1);
+    assert_eq!(run(&case, &mut SimRunner::new(&case)).failure, None);
+
+    let hooks = [
+        FaultHook::Input(drop_acks),
+        FaultHook::Output(drop_tcp_probes),
+        FaultHook::Output(hide_accusations),
+    ];
+    let runner = SimRunner::new(&case).with_fault_hooks(&hooks);
+    let failure = run(&case, &mut runner.unchecked()).failure.unwrap();
+    assert_eq!(failure.rule, "expect.always[0]");
+}
+
 #[test]
 fn simulation_report_shows_time_span_of_each_fault() {
     let entries = "at: 5s, crash: n3, for: 10s}
