@@ -45,11 +45,17 @@ pub(super) fn data(transcript: &Transcript, meta: &HtmlReportMeta<'_>) -> Value 
         })),
         "nodes": transcript.names().collect::<Vec<_>>(),
         "faults": fault_spans(transcript, meta),
+        "impacts": meta.impacts.iter().map(|impact| json!({
+            "start": impact.start(),
+            "cause": impact.cause(),
+            "effect": impact.effect(),
+        })).collect::<Vec<_>>(),
         "activities": series.activities,
         "quorums": series.quorums,
         "views": meta.views,
         "shown_until": meta.shown_until.map(micros),
         "lanes": series.lanes,
+        "observers": series.observers,
         "curve": series.convergence,
         // Each entry has its time, its mark and its line.
         "entries": lines,

@@ -2,18 +2,21 @@
 //!
 //! The result comes first, with the command that replays the run. Below it, one time axis is shared
 //! by the faults, the curve of convergence, and a lane for each node. A lane shows how many other
-//! nodes see the node as alive, suspect, dead or left. A strip below it shows the node's quorum
+//! nodes see the node as alive, suspect, dead or left, with one row per observer in small
+//! clusters. A strip below it shows the node's quorum
 //! status, if the transcript has it. Messages are drawn on request, if the
 //! transcript has them. The list at the end shows the entries of the visible time. After a failed
 //! run, the page begins with the last seconds before the failure.
 //!
 //! | module | owns |
 //! |---|---|
+//! | `impact` | detection and recovery times, shared with the terminal and JSON output |
 //! | `timeline` | the series that the chart draws: process states, lanes, convergence |
 //! | `data` | the data of the page, as JSON |
 //! | `page.html`, `page.css`, `page.js` | the page itself |
 
 mod data;
+mod impact;
 mod timeline;
 
 use std::time::Duration;
@@ -21,6 +24,7 @@ use std::time::Duration;
 use super::scenario::{ExpectationLine, FaultSpan, ScenarioFailure};
 use super::transcript::Transcript;
 use data::data;
+pub use impact::{FaultImpact, fault_impacts};
 
 /// The parts of a page that do not come from the transcript.
 #[derive(Clone, Debug, Default)]
@@ -41,6 +45,8 @@ pub struct HtmlReportMeta<'a> {
     pub duration: Duration,
     /// The faults of nodes. The faults that the transcript has are drawn anyway.
     pub fault_spans: Vec<FaultSpan>,
+    /// The cluster's reaction to each fault, as measured by [`fault_impacts`].
+    pub impacts: &'a [FaultImpact],
     /// The view of each node at the end of the run, one line each.
     pub views: Vec<String>,
     /// The page opens on the run up to this time. With `None`, it opens on the seconds around the

@@ -8,6 +8,8 @@ const messagesDrawn = 3000, linesShown = 500, left = 110, right = 12, curveHeigh
 const states = ["alive", "suspect", "dead", "left", "unknown"];
 /* The height of the strip below each lane that shows the quorum status. */
 const quorumHeight = data.quorums.some((steps) => steps.length > 1) ? 7 : 0;
+/* In a small cluster, each lane has a row per observer, below a strip that shows whether the node is running. */
+const showsObservers = data.observers.length > 1, rowHeight = 14, activityHeight = 6, laneGap = 8;
 
 /* Faults of one row are drawn side by side. */
 const rows = [...new Set(data.faults.map((fault) => fault.row))];
@@ -64,6 +66,13 @@ function header() {
     if (tag) make(value, tag, {}, text);
     return value;
   };
+  const impacts = data.impacts.length ? make(fact("Timeline", null), "ol", { id: "impacts" }) : null;
+  for (const { start, cause, effect } of data.impacts) {
+    const item = make(impacts, "li");
+    make(item, "span", { class: "start" }, start);
+    make(item, "b", {}, cause);
+    make(item, "span", { class: "effect" }, effect);
+  }
   /* A failure ends the run, so the other expectations are then neither met nor failed. */
   const expected = data.expectations.length ? make(fact("Expected", null), "ul", { id: "expected" }) : null;
   for (const { text, failed } of data.expectations) {
@@ -93,7 +102,9 @@ function legend() {
 /* Computes the positions of all parts of the chart. They depend on the size of the window. */
 function layout() {
   const width = Math.max(480, byId("chart").clientWidth);
-  const lane = (data.nodes.length <= 40 ? 20 : data.nodes.length <= 200 ? 8 : 3) + quorumHeight;
+  const count = data.nodes.length;
+  const stacked = count <= 12 ? 32 : count <= 40 ? 20 : count <= 200 ? 8 : 3;
+  const lane = (showsObservers ? activityHeight + rowHeight * (count - 1) + laneGap : stacked) + quorumHeight;
   const bars = 22 + 16 * (rows.length);
   const curve = bars + 14;
   const lanes = curve + curveHeight + 34;
@@ -112,9 +123,11 @@ function draw() {
   drawAxis(svg, geometry);
   drawCurve(svg, geometry);
   make(svg, "text", { class: "dim", x: 4, y: geometry.lanes - 8 },
-    "Each lane shows how the other nodes see this node. Several colours mean that they disagree.");
-  data.nodes.forEach((_, node) => drawLane(svg, geometry, node));
+    "Each lane shows how the other nodes see this node" +
+    (showsObservers ? ", one row per observer." : ". Several colours mean that they disagree."));
+  /* Faults are drawn first so that their bands don't tint the lanes. */
   data.faults.forEach((fault) => drawFault(svg, geometry, fault));
+  data.nodes.forEach((_, node) => drawLane(svg, geometry, node));
   drawFailure(svg, geometry);
   drawMessages(svg, geometry);
   listen(svg, geometry);
@@ -164,14 +177,46 @@ function drawCurve(svg, geometry) {
 }
 
 function drawLane(svg, geometry, node) {
-  const top = geometry.lanes + geometry.lane * node, height = geometry.lane - quorumHeight - (geometry.lane > 4 ? 3 : 0);
+  const top = geometry.lanes + geometry.lane * node, gap = showsObservers ? laneGap : geometry.lane > 4 ? 3 : 0;
+  const height = geometry.lane - quorumHeight - gap;
   if (geometry.lane >= 8 || node % 50 === 0) {
     const name = make(svg, "text", { class: view.node === node ? "name chosen" : "name", x: 4,
-      y: top + Math.min(14, height + 4), "font-size": geometry.lane < 20 ? 8 : 12, tabindex: 0, role: "button" }, nameOf(node));
+      y: top + (showsObservers ? activityHeight + 11 : Math.min(14, height + 4)),
+      "font-size": geometry.lane < 20 ? 8 : 12, tabindex: 0, role: "button" }, nameOf(node));
     const choose = () => { view.node = view.node === node ? null : node; byId("transcript").open = true; draw(); };
     name.addEventListener("click", choose);
     name.addEventListener("keydown", (event) => { if (event.key === "Enter") choose(); });
   }
+  if (showsObservers) drawObserverRows(svg, geometry, node, top);
+  else drawStackedStates(svg, geometry, node, top, height);
+  eachSpan(data.quorums[node], (from, to, [, status]) => {
+    if (!status) return;
+    make(svg, "rect", { class: status, x: geometry.x(from), y: top + height + 1,
+      width: geometry.x(to) - geometry.x(from), height: quorumHeight - 2 });
+  });
+}
+
+function drawObserverRows(svg, geometry, node, top) {
+  const paths = Object.fromEntries(states.map((state) => [state, ""]));
+  let y = top + activityHeight;
+  data.observers[node].forEach((steps, observer) => {
+    if (observer === node) return;
+    make(svg, "text", { class: "dim observer", x: left - 6, y: y + 11, "text-anchor": "end" }, `by ${nameOf(observer)}`);
+    eachSpan(steps, (from, to, [, state]) => {
+      paths[state] += `M${geometry.x(from)},${y}H${geometry.x(to)}v${rowHeight - 1}H${geometry.x(from)}z`;
+    });
+    y += rowHeight;
+  });
+  for (const state of states) if (paths[state]) make(svg, "path", { class: state, d: paths[state] });
+  eachSpan(data.activities[node], (from, to, [, activity]) => {
+    if (activity === "up") return;
+    make(svg, "rect", { class: activity, x: geometry.x(from), y: top,
+      width: Math.max(1, geometry.x(to) - geometry.x(from)), height: activityHeight - 1 });
+  });
+}
+
+/* Divides a lane's height by how many observers see the node in each state. */
+function drawStackedStates(svg, geometry, node, top, height) {
   const paths = Object.fromEntries(states.map((state) => [state, ""]));
   eachSpan(data.lanes[node], (from, to, step) => {
     const known = step[1].reduce((sum, count) => sum + count, 0);
@@ -191,11 +236,6 @@ function drawLane(svg, geometry, node) {
     const half = step[1] === "down" ? height : height / 2;
     make(svg, "rect", { class: step[1], x: geometry.x(from), y: top + height - half,
       width: Math.max(1, geometry.x(to) - geometry.x(from)), height: half, "fill-opacity": step[1] === "down" ? .55 : 1 });
-  });
-  eachSpan(data.quorums[node], (from, to, [, status]) => {
-    if (!status) return;
-    make(svg, "rect", { class: status, x: geometry.x(from), y: top + height + 1,
-      width: geometry.x(to) - geometry.x(from), height: quorumHeight - 2 });
   });
 }
 

@@ -14,6 +14,8 @@ const SAMPLES_MAX: u64 = 2_000;
 /// The most steps of all nodes together. Without this limit, the size of a page would grow with the
 /// square of the number of nodes.
 const STEPS_MAX: u64 = 200_000;
+/// The largest cluster whose lanes show each observer separately.
+const OBSERVER_ROWS_MAX: usize = 7;
 
 /// Values with the times at which they begin, in microseconds since the start of the run.
 type TimeSeries<T> = Vec<(u64, T)>;
@@ -27,6 +29,8 @@ pub(super) struct ChartSeries {
     pub(super) quorums: Vec<TimeSeries<&'static str>>,
     /// The number of running nodes that saw each node as alive, suspect, dead and left.
     pub(super) lanes: Vec<TimeSeries<[usize; 4]>>,
+    /// How each node was seen, indexed by subject and then by observer. Empty for large clusters.
+    pub(super) observers: Vec<Vec<TimeSeries<&'static str>>>,
     /// The share of correct records among all ordered pairs whose first node is running. A record
     /// is correct if the first node sees a running second node as alive, or a stopped one as not
     /// live.
@@ -43,6 +47,11 @@ impl ChartSeries {
             activities: vec![vec![(0, ProcessState::Down)]; nodes],
             quorums: vec![vec![(0, "")]; nodes],
             lanes: vec![Vec::new(); nodes],
+            observers: if nodes <= OBSERVER_ROWS_MAX {
+                vec![vec![Vec::new(); nodes]; nodes]
+            } else {
+                Vec::new()
+            },
             convergence: Vec::new(),
         };
         // The time of the first change since the last value of the curve.
@@ -87,6 +96,12 @@ impl ChartSeries {
     fn sample(&mut self, at: u64, views: &ViewCounts) {
         for (lane, seen) in zip(&mut self.lanes, &views.seen) {
             push_if_changed(lane, at, *seen);
+        }
+        for (subject, rows) in self.observers.iter_mut().enumerate() {
+            for (row, view) in zip(rows, &views.states) {
+                let state = view[subject].map_or("unknown", MemberState::as_str);
+                push_if_changed(row, at, state);
+            }
         }
         push_if_changed(&mut self.convergence, at, views.correct_share());
     }
@@ -205,5 +220,7 @@ mod tests {
             let share: f64 = value_at(&series.convergence, secs);
             assert!((share - correct).abs() < 1e-9, "{share} after {secs} s");
         }
+        let first_as_seen_by = |observer: usize| value_at(&series.observers[0][observer], 39);
+        assert_eq!([1, 2].map(first_as_seen_by), ["alive", "dead"]);
     }
 }

@@ -12,7 +12,7 @@
 //! | `spec::scenario`, `spec::link`, `spec::certificate`, `spec::fault`, `spec::chaos`, `spec::timeline`, `spec::expectations` | the keys of a file |
 //! | `spec::describe` | the expectations in words |
 //! | `spec::validate`, `spec::settings` | checks of a whole file, and the settings of each node |
-//! | `execution::plan`, `execution::expand`, `execution::action` | the timeline at fixed times, for one seed |
+//! | `execution::plan`, `execution::expand`, `execution::action`, `execution::planned_fault` | the timeline at fixed times, for one seed |
 //! | `execution::run`, `execution::evaluate` | the run, and the evaluation |
 //! | `execution::sim_runner` | the runner on the virtual network |
 //! | `execution::shrink` | the search for a smaller scenario that fails in the same way |
@@ -61,6 +61,7 @@ pub use spec::timed::TimedEntry;
 pub use spec::timeline::{FaultSchedule, TimeRef, TimelineEntry};
 pub use spec::units::{BitRate, ByteSize, DurationSpec, Percentage, Ppm};
 
+pub(crate) use execution::planned_fault::PlannedFault;
 pub(crate) use execution::shrink::drop_ranges;
 #[cfg(test)]
 pub(crate) use spec::chaos::FaultKind;

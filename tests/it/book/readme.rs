@@ -107,6 +107,15 @@ fn browser_renders_readme_simulation_report() {
     ] {
         assert!(drawn.contains(expected), "{expected} is missing");
     }
+    let printed = String::from_utf8(ran.stdout).unwrap();
+    let effect = printed.lines().nth(1).unwrap().trim();
+    assert!(effect.starts_with("first suspected after"), "{printed}");
+    assert!(
+        readme.contains(printed.lines().next().unwrap()),
+        "{printed}"
+    );
+    let listed = format!(r#"<span class="effect">{effect}</span>"#);
+    assert!(drawn.contains(&listed), "{listed} is missing");
     // The screenshot ends below the lane of the last node.
-    save_screenshot("simulation", &browser.screenshot(&page, 635));
+    save_screenshot("simulation", &browser.screenshot(&page, 905));
 }

@@ -111,7 +111,7 @@ pub(crate) fn run(args: &SimulateArgs) -> ExitStatus {
         return report_usage_errors(&[format!("--report {}: {error}", dir.display())]);
     }
     let jobs = seed_sweep::plan_jobs(&scenarios, args);
-    let mut reporter = SeedSweepReporter::new(args);
+    let mut reporter = SeedSweepReporter::new(args, &jobs);
     seed_sweep::run_all(&jobs, args, |job, result| reporter.record(job, &result));
     reporter.finish(&jobs)
 }
@@ -148,7 +148,7 @@ mod tests {
         };
         for (injected, expected) in [(None, 0), (Some(7), 3)] {
             let jobs = seed_sweep::plan_jobs(&[Arc::new(loaded.clone())], &args);
-            let mut reporter = SeedSweepReporter::new(&args);
+            let mut reporter = SeedSweepReporter::new(&args, &jobs);
             seed_sweep::run_all(&jobs, &args, |job, result| {
                 let other_hash = result.other_hash.or(injected);
                 reporter.record(

@@ -1,4 +1,5 @@
-//! Prints a line for each scenario, or in JSON for each run. Failures go to standard error.
+//! Prints a line for each scenario, or in JSON for each run. A single run also gets a timeline of
+//! its faults. Failures go to standard error.
 
 use std::fs;
 use std::io::{self, IsTerminal};
@@ -12,6 +13,7 @@ use super::seed_sweep::{SeedRun, SeedRunResult, replay_command, run_in_simulator
 use crate::term::exit::ExitStatus;
 use crate::term::output::{OutputFormat, print};
 use phalanx_node::wall_clock;
+use phalanx_simulation::report::FaultImpact;
 use phalanx_simulation::scenario::{
     LoadedScenario, ScenarioCase, ScenarioCost, ScenarioFailure, shrink,
 };
@@ -19,10 +21,14 @@ use phalanx_simulation::scenario::{
 /// The timeout for shrinking a failed scenario. The last run is always finished.
 const SHRINK_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The maximum number of faults in a printed timeline.
+const TIMELINE_FAULTS_MAX: usize = 5;
+
 /// Prints results as they come, and the totals at the end.
 #[derive(Debug)]
 pub(super) struct SeedSweepReporter<'a> {
     args: &'a SimulateArgs,
+    is_single_run: bool,
     failures: usize,
     not_repeatable: usize,
     /// The number of pages that could not be written.
@@ -44,12 +50,14 @@ struct JsonRunRecord<'a> {
     after_ms: Option<u128>,
     #[serde(skip_serializing_if = "Option::is_none")]
     what: Option<String>,
+    timeline: &'a [FaultImpact],
 }
 
 impl<'a> SeedSweepReporter<'a> {
-    pub(super) const fn new(args: &'a SimulateArgs) -> Self {
+    pub(super) const fn new(args: &'a SimulateArgs, jobs: &[SeedRun]) -> Self {
         Self {
             args,
+            is_single_run: jobs.len() == 1,
             failures: 0,
             not_repeatable: 0,
             unwritten: 0,
@@ -99,8 +107,11 @@ impl<'a> SeedSweepReporter<'a> {
                 rule: failure.as_ref().map(|failure| failure.rule.as_str()),
                 after_ms: failure.as_ref().map(|failure| failure.at.as_millis()),
                 what: failure.as_ref().map(ToString::to_string),
+                timeline: &result.impacts,
             };
             print(&serde_json::to_string(&line).expect("texts and numbers"));
+        } else if self.is_single_run && !result.impacts.is_empty() {
+            print(&format_timeline(&result.impacts));
         }
         if job.is_last {
             let (seeds, failed) = std::mem::take(&mut self.seeds);
@@ -136,6 +147,31 @@ impl<'a> SeedSweepReporter<'a> {
             _ => ExitStatus::NotRepeatable,
         }
     }
+}
+
+/// Formats two lines per fault: when and what it was, and how the cluster reacted.
+fn format_timeline(impacts: &[FaultImpact]) -> String {
+    // If they don't all fit, the faults that the cluster detected take priority.
+    let mut shown: Vec<_> = impacts.iter().collect();
+    shown.sort_by_key(|impact| !impact.was_detected());
+    shown.truncate(TIMELINE_FAULTS_MAX);
+    shown.sort_by_key(|impact| impact.at_ms);
+    let omitted = impacts.len() - shown.len();
+
+    let starts = shown.iter().map(|impact| impact.start().len());
+    let width = starts.max().unwrap_or(0);
+    let mut lines = Vec::new();
+    for impact in shown {
+        lines.push(format!("at {:width$}  {}", impact.start(), impact.cause()));
+        lines.push(format!("   {:width$}  {}", "", impact.effect()));
+    }
+    if omitted > 0 {
+        lines.push(format!(
+            "and {omitted} more; use --report or --format json to see all {} faults",
+            impacts.len()
+        ));
+    }
+    lines.join("\n")
 }
 
 /// Looks for a smaller scenario that fails in the same way, and writes it into `dir`.

@@ -12,7 +12,7 @@ use std::thread;
 
 use super::SimulateArgs;
 use phalanx_simulation::TranscriptDetail;
-use phalanx_simulation::report::{HtmlReportMeta, page};
+use phalanx_simulation::report::{FaultImpact, HtmlReportMeta, fault_impacts, page};
 use phalanx_simulation::scenario::{
     LoadedScenario, RunOutcome, ScenarioCase, ScenarioCost, SimRunner, run,
 };
@@ -34,6 +34,8 @@ pub(super) struct SeedRun {
 #[derive(Debug)]
 pub(super) struct SeedRunResult {
     pub(super) outcome: RunOutcome,
+    /// The cluster's reaction to each fault.
+    pub(super) impacts: Vec<FaultImpact>,
     /// The trace hash of a second run, if it differs.
     pub(super) other_hash: Option<u64>,
     /// The page of the run, if one was wanted, or the reason why it could not be written.
@@ -107,11 +109,13 @@ fn run_job(job: &SeedRun, pages: Option<&Path>) -> SeedRunResult {
     };
     let mut runner = SimRunner::with_detail(&case, detail);
     let outcome = run(&case, &mut runner);
-    let page = pages.map(|dir| write_page(dir, &case, &runner, &outcome));
+    let impacts = fault_impacts(&case, runner.network().transcript(), runner.elapsed());
+    let page = pages.map(|dir| write_page(dir, &case, &runner, &outcome, &impacts));
     let again = job.is_run_twice.then(|| run_in_simulator(&case).trace_hash);
     SeedRunResult {
         other_hash: again.filter(|hash| *hash != outcome.trace_hash),
         outcome,
+        impacts,
         page,
     }
 }
@@ -127,6 +131,7 @@ fn write_page(
     case: &ScenarioCase,
     runner: &SimRunner,
     outcome: &RunOutcome,
+    impacts: &[FaultImpact],
 ) -> Result<PathBuf, String> {
     let meta = HtmlReportMeta {
         title: &case.scenario.name,
@@ -137,6 +142,7 @@ fn write_page(
         failure: outcome.failure.as_ref(),
         duration: case.scenario.duration.0,
         fault_spans: case.fault_spans(),
+        impacts,
         ..HtmlReportMeta::default()
     };
     let file = dir.join(format!("{}-{}.html", case.scenario.name, case.seed));

@@ -5,6 +5,7 @@ pub(super) mod action;
 pub(super) mod evaluate;
 mod expand;
 pub(super) mod plan;
+pub(super) mod planned_fault;
 pub(super) mod run;
 pub(super) mod shrink;
 pub(super) mod sim_runner;

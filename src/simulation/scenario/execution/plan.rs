@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::action::FaultAction;
 use super::expand::{expand_fault, start_each, undo_action};
+use super::planned_fault::PlannedFault;
 use crate::model::rng::SimRng;
 use crate::scenario::spec::chaos::FaultMix;
 use crate::scenario::spec::fault::{FaultSpec, RestartSpec, RollingRestartSpec};
@@ -27,6 +28,7 @@ pub struct RunPlan {
     /// Each fault of the timeline with the number of its entry. The seed has drawn its nodes.
     pub(crate) faults: Vec<(usize, TimelineEntry)>,
     pub(crate) fault_spans: Vec<FaultSpan>,
+    pub(crate) planned_faults: Vec<PlannedFault>,
     ids: BTreeMap<String, usize>,
 }
 
@@ -75,6 +77,7 @@ impl RunPlan {
             spans: Vec::new(),
             faults: Vec::new(),
             fault_spans: Vec::new(),
+            planned_faults: Vec::new(),
             ids: BTreeMap::new(),
         };
         for (number, entry) in scenario.timeline.iter().enumerate() {
@@ -82,6 +85,14 @@ impl RunPlan {
             plan.add(number, entry, node_table, scenario.duration.0, &mut rng);
         }
         plan.steps.sort_by_key(|step| step.at);
+        for fault in &mut plan.planned_faults {
+            fault.end_at_restart(&plan.steps);
+            for span in plan.fault_spans.iter_mut().filter(|span| span.to.is_none()) {
+                if span.from == fault.from && span.text == fault.text {
+                    span.to = fault.to;
+                }
+            }
+        }
         plan
     }
 
@@ -186,10 +197,12 @@ impl RunPlan {
         };
         let undo = |(_, action): &(Duration, FaultAction)| Some((lasts?, undo_action(action)?));
         let undo_actions: Vec<_> = actions.iter().filter_map(undo).collect();
+        let to = ends_after.map(|ends_after| at + ends_after);
+        let fault_span = fault_span(number, &part.what, &nodes, at, to);
+        self.planned_faults
+            .extend(PlannedFault::new(number, &part.what, &fault_span, &actions));
         if !matches!(actions.first(), None | Some((_, FaultAction::AddRule(..)))) {
-            let to = ends_after.map(|ends_after| at + ends_after);
-            self.fault_spans
-                .push(fault_span(number, &part.what, &nodes, at, to));
+            self.fault_spans.push(fault_span);
         }
         span.nodes.extend(nodes);
         span.end = span

@@ -105,6 +105,31 @@ fn simulate_output_is_independent_of_thread_count() {
 }
 
 #[test]
+fn single_run_prints_bounded_timeline() {
+    let dir = TempDir::new().unwrap();
+    let scenario = "\
+nodes: {count: 3}
+timeline: [{at: 10s, every: 10s, times: 7, crash: n3, for: 2s}]
+";
+    fs::write(dir.path().join("crashes.yaml"), scenario).unwrap();
+    let single = simulate(dir.path(), &["crashes.yaml"]).stdout;
+    let lines: Vec<_> = single.lines().collect();
+    assert_eq!(lines.len(), 12, "{single}");
+    assert_eq!(lines[0], "at 10 s  crash n3 for 2 s");
+    assert!(lines[10].starts_with("and 2 more;"), "{single}");
+
+    let json = simulate(dir.path(), &["crashes.yaml", "--format", "json"]).stdout;
+    let json: Value = serde_json::from_str(&json).unwrap();
+    assert_eq!(json["timeline"].as_array().unwrap().len(), 7);
+    let known = &json["timeline"][0]["known_to_all_after_ms"];
+    let expected = format!("known to all after {known} ms");
+    assert!(lines[1].contains(&expected), "{single}\n{json}");
+
+    let sweep = simulate(dir.path(), &["crashes.yaml", "--seeds", "1..2"]).stdout;
+    assert_eq!(sweep, "pass  crashes, 2 seeds\n");
+}
+
+#[test]
 fn failing_scenario_is_shrunk_and_replayable() {
     let dir = TempDir::new().unwrap();
     fs::write(dir.path().join("planted.yaml"), FAILING_SCENARIO).unwrap();

@@ -67,6 +67,7 @@ fn browser_renders_simulation_report_timeline() {
     }
     let count = |what: &str| drawn.matches(what).count();
     assert_eq!(count(r#"role="button">"#), 5, "a name for each lane");
+    assert_eq!(count(r#"class="dim observer""#), 20, "a row per observer");
     assert_eq!(count(r#"class="band""#), 5, "the fault touches all lanes");
     assert_eq!(count(r#"class="curve""#), 1);
     assert_eq!(

@@ -1,0 +1,596 @@
+//! [`FaultImpact`]: how the cluster reacted to each fault of a scenario.
+//!
+//! The transcript is replayed while tracking which faults are in effect. Since faults can overlap,
+//! a suspicion or death is attributed to the faults that explain it best (see [`Relevance`]), so
+//! harmless packet loss isn't blamed for a simultaneous crash.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::model::nodes::NodeId;
+use crate::scenario::{PlannedFault, ScenarioCase};
+use crate::transcript::{ObservedChange, ProcessState, Transcript, TranscriptEntry};
+use phalanx_gossip::member::{Generation, MemberState, MemberVersion};
+
+/// How long after its end a fault can still be blamed for a suspicion. A probe that the fault
+/// disrupted only fails at the end of its interval, which local health can stretch ninefold.
+const AFTERMATH: Duration = Duration::from_secs(10);
+
+/// An observer and the member it observes.
+type Pair = (NodeId, NodeId);
+
+/// One fault and the cluster's reaction to it. Anything that didn't happen during the run is `None`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct FaultImpact {
+    /// A description of the fault.
+    pub fault: String,
+    /// When the fault began, measured from the start of the run.
+    pub at_ms: u64,
+    /// How long the fault lasted, or `None` if it outlasted the run.
+    pub lasted_ms: Option<u64>,
+    /// How often the fault occurred. Repetitions are only merged if they all went unnoticed.
+    pub times: usize,
+    /// The time from the start of the fault to the first suspicion.
+    pub suspected_after_ms: Option<u64>,
+    /// The time from the start of the fault until a member was first declared dead.
+    pub first_death_after_ms: Option<u64>,
+    /// The time from the start of the fault until every node had seen all the members it lost as
+    /// dead or left.
+    pub known_to_all_after_ms: Option<u64>,
+    /// The time from the end of the fault until the affected nodes saw each other as alive again.
+    pub recovered_after_ms: Option<u64>,
+}
+
+impl FaultImpact {
+    /// Describes the fault and its duration, as in `pause n3 for 4 s`.
+    #[must_use]
+    pub fn cause(&self) -> String {
+        let mut text = self.fault.clone();
+        if let Some(lasted) = self.lasted_ms.filter(|lasted| *lasted > 0) {
+            text += &format!(" for {}", format_millis(lasted));
+        }
+        if self.times > 1 {
+            text += &format!(", {} times", self.times);
+        }
+        text
+    }
+
+    /// Describes the cluster's reaction in one line.
+    #[must_use]
+    pub fn effect(&self) -> String {
+        let after = |event: &str, millis| format!("{event} after {}", format_millis(millis));
+        let mut parts = Vec::new();
+        if let Some(suspected) = self.suspected_after_ms {
+            parts.push(after("first suspected", suspected));
+        }
+        match (self.known_to_all_after_ms, self.first_death_after_ms) {
+            (Some(known), _) => parts.push(after("known to all", known)),
+            (None, Some(death)) => parts.push(after("first death", death)),
+            (None, None) if parts.is_empty() => parts.push("raised no suspicion".to_owned()),
+            (None, None) => parts.push("no deaths".to_owned()),
+        }
+        match self.recovered_after_ms {
+            _ if self.lasted_ms.is_none() || self.ended_unnoticed() => {}
+            Some(0) => parts.push("no recovery needed".to_owned()),
+            Some(took) => parts.push(format!("recovery took {}", format_millis(took))),
+            None => parts.push("not recovered by the end of the run".to_owned()),
+        }
+        parts.join(", ")
+    }
+
+    /// Formats the time at which the fault began.
+    #[must_use]
+    pub fn start(&self) -> String {
+        match self.at_ms {
+            0 => "0 s".to_owned(),
+            at => format_millis(at),
+        }
+    }
+
+    /// Returns whether any node suspected or lost a member because of the fault.
+    #[must_use]
+    pub const fn was_detected(&self) -> bool {
+        self.suspected_after_ms.is_some()
+            || self.first_death_after_ms.is_some()
+            || self.known_to_all_after_ms.is_some()
+    }
+
+    fn ended_unnoticed(&self) -> bool {
+        !self.was_detected() && self.recovered_after_ms == Some(0)
+    }
+}
+
+/// Formats a duration in milliseconds, or in seconds to one decimal place from a second upwards.
+fn format_millis(millis: u64) -> String {
+    let tenths = (millis + 50) / 100;
+    match (millis, tenths % 10) {
+        (0, _) => "<1 ms".to_owned(),
+        (..1_000, _) => format!("{millis} ms"),
+        (_, 0) => format!("{} s", tenths / 10),
+        (_, tenth) => format!("{}.{tenth} s", tenths / 10),
+    }
+}
+
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Measures the impact of each fault, in order of their start times.
+///
+/// `elapsed` is how far the run got, which is less than the scenario's duration if it failed.
+#[must_use]
+pub fn fault_impacts(
+    case: &ScenarioCase,
+    transcript: &Transcript,
+    elapsed: Duration,
+) -> Vec<FaultImpact> {
+    // Beyond its duration, a run heals all faults to check the liveness invariants.
+    let end = elapsed.min(case.scenario.duration.0);
+    let faults = case.plan.planned_faults.iter();
+    let mut faults: Vec<_> = faults.filter(|fault| fault.from <= end).collect();
+    if faults.is_empty() {
+        return Vec::new();
+    }
+    faults.sort_by_key(|fault| fault.from);
+
+    let mut edges = Vec::new();
+    for (index, fault) in faults.iter().enumerate() {
+        edges.push((fault.from, Edge::Start, index));
+        edges.extend(fault.to.map(|to| (to, Edge::End, index)));
+    }
+    edges.retain(|(at, ..)| *at <= end);
+    edges.sort_unstable();
+    let mut edges = edges.into_iter().peekable();
+
+    let mut replay = Replay::new(&faults, transcript);
+    for entry in transcript.entries() {
+        let now = transcript.elapsed(entry.at());
+        if now > end {
+            break;
+        }
+        while let Some((at, edge, index)) =
+            edges.next_if(|(at, edge, _)| (*at, *edge) <= (now, Edge::Start))
+        {
+            replay.apply_edge(at, edge, index);
+        }
+        replay.apply_entry(now, entry);
+    }
+    for (at, edge, index) in edges {
+        replay.apply_edge(at, edge, index);
+    }
+    merge_unnoticed_repetitions(replay.trackers)
+}
+
+/// Keeps a fault that harmlessly repeats hundreds of times from drowning out the others.
+fn merge_unnoticed_repetitions(trackers: Vec<Tracker<'_>>) -> Vec<FaultImpact> {
+    let mut merged: Vec<(usize, FaultImpact)> = Vec::new();
+    for Tracker { fault, impact, .. } in trackers {
+        let entry = fault.entry;
+        let previous = merged.iter_mut().rfind(|(other, _)| *other == entry);
+        match previous {
+            Some((_, previous))
+                if previous.ended_unnoticed()
+                    && impact.ended_unnoticed()
+                    && (&previous.fault, previous.lasted_ms)
+                        == (&impact.fault, impact.lasted_ms) =>
+            {
+                previous.times += 1;
+            }
+            _ => merged.push((entry, impact)),
+        }
+    }
+    merged.into_iter().map(|(_, impact)| impact).collect()
+}
+
+/// The start or end of a fault. A fault covers the transcript entries at both of these times, so a
+/// start is applied before simultaneous entries and an end after them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Edge {
+    Start,
+    End,
+}
+
+/// How well a fault explains why one node suspects another, from weakest to strongest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Relevance {
+    /// It disturbed the pair until this recent time.
+    Disturbed(Duration),
+    /// It is disturbing the pair, but some traffic gets through.
+    Disturbs,
+    /// It separated the pair until this recent time.
+    Separated(Duration),
+    /// It is separating the pair.
+    Separates,
+    /// It has stopped or paused the suspected member.
+    Stops,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Upcoming,
+    Active,
+    Ended(Duration),
+}
+
+/// Follows one fault through the run.
+struct Tracker<'a> {
+    fault: &'a PlannedFault,
+    phase: Phase,
+    /// Separated pairs whose observer hasn't noticed the loss yet.
+    unaware: BTreeSet<Pair>,
+    /// Pairs whose observer doesn't see the member as alive because of this fault.
+    unrecovered: BTreeSet<Pair>,
+    impact: FaultImpact,
+}
+
+impl Tracker<'_> {
+    fn relevance(&self, now: Duration, pair: Pair) -> Option<Relevance> {
+        let (observer, subject) = pair;
+        let separates = || self.fault.separates(observer, subject);
+        match self.phase {
+            Phase::Upcoming => None,
+            _ if !self.fault.affects(observer, subject) => None,
+            Phase::Active if self.fault.stops(subject) => Some(Relevance::Stops),
+            Phase::Active if separates() => Some(Relevance::Separates),
+            Phase::Active => Some(Relevance::Disturbs),
+            Phase::Ended(at) if now > at + AFTERMATH && !self.unrecovered.contains(&pair) => None,
+            Phase::Ended(at) if separates() => Some(Relevance::Separated(at)),
+            Phase::Ended(at) => Some(Relevance::Disturbed(at)),
+        }
+    }
+
+    fn since_start(&self, now: Duration) -> u64 {
+        millis(now.saturating_sub(self.fault.from))
+    }
+
+    /// Records a suspicion or death that this fault is blamed for.
+    fn blame(&mut self, now: Duration, pair: Pair, state: MemberState) {
+        let after = self.since_start(now);
+        if state == MemberState::Suspect {
+            self.impact.suspected_after_ms.get_or_insert(after);
+        } else {
+            self.impact.first_death_after_ms.get_or_insert(after);
+        }
+        self.unrecovered.insert(pair);
+        self.impact.recovered_after_ms = None;
+    }
+
+    fn mark_aware(&mut self, now: Duration, pair: Pair) {
+        let is_ongoing = self.phase == Phase::Active || self.unrecovered.contains(&pair);
+        if is_ongoing && self.unaware.remove(&pair) && self.unaware.is_empty() {
+            self.impact.known_to_all_after_ms = Some(self.since_start(now));
+        }
+    }
+
+    fn mark_recovered(&mut self, now: Duration, pair: Pair) {
+        if self.unrecovered.remove(&pair)
+            && self.unrecovered.is_empty()
+            && let Phase::Ended(at) = self.phase
+        {
+            // Zero is reserved for faults that left nothing to recover from.
+            self.impact.recovered_after_ms = Some(millis(now.saturating_sub(at)).max(1));
+        }
+    }
+
+    /// Stops waiting for a node whose process has exited.
+    fn forget(&mut self, now: Duration, node: NodeId) {
+        // A node that exits right after its own restart has not recovered.
+        if self.fault.stops(node) {
+            return;
+        }
+        let had_unaware = !self.unaware.is_empty();
+        self.unaware.retain(|(observer, _)| *observer != node);
+        if had_unaware
+            && self.unaware.is_empty()
+            && self.phase == Phase::Active
+            && self.impact.first_death_after_ms.is_some()
+        {
+            self.impact.known_to_all_after_ms = Some(self.since_start(now));
+        }
+        let pairs = self.unrecovered.iter().copied();
+        let obsolete: Vec<_> = pairs.filter(|(a, b)| *a == node || *b == node).collect();
+        for pair in obsolete {
+            self.mark_recovered(now, pair);
+        }
+    }
+}
+
+/// What the replay knows about one node.
+#[derive(Clone, Debug, Default)]
+struct NodeState {
+    is_running: bool,
+    /// The node's view, indexed by member.
+    view: Vec<Option<MemberVersion>>,
+    /// The node's latest generation that anyone has seen.
+    generation: Option<Generation>,
+    /// The latest generation whose process has exited.
+    exited_generation: Option<Generation>,
+}
+
+struct Replay<'a> {
+    trackers: Vec<Tracker<'a>>,
+    nodes: Vec<NodeState>,
+    /// Whether an observer ever sees a member, indexed in that order. Pairs that never meet, such
+    /// as nodes of different clusters, have nothing to recover.
+    meets: Vec<Vec<bool>>,
+}
+
+impl<'a> Replay<'a> {
+    fn new(faults: &[&'a PlannedFault], transcript: &Transcript) -> Self {
+        let count = transcript.names().len();
+        let mut meets = vec![vec![false; count]; count];
+        for change in transcript.changes() {
+            meets[change.observer.index()][change.subject.index()] = true;
+        }
+        let node = NodeState {
+            view: vec![None; count],
+            ..NodeState::default()
+        };
+        let tracker = |fault: &&'a PlannedFault| Tracker {
+            fault,
+            phase: Phase::Upcoming,
+            unaware: BTreeSet::new(),
+            unrecovered: BTreeSet::new(),
+            impact: FaultImpact {
+                fault: fault.text.clone(),
+                at_ms: millis(fault.from),
+                times: 1,
+                ..FaultImpact::default()
+            },
+        };
+        Self {
+            trackers: faults.iter().map(tracker).collect(),
+            nodes: vec![node; count],
+            meets,
+        }
+    }
+
+    fn apply_edge(&mut self, now: Duration, edge: Edge, index: usize) {
+        let fault = self.trackers[index].fault;
+        match edge {
+            Edge::Start => {
+                let unaware = self.pairs(|observer, subject| {
+                    let seen = self.nodes[observer.index()].view[subject.index()];
+                    seen.is_some_and(|seen| seen.state.is_live())
+                        && !fault.stops(observer)
+                        && fault.separates(observer, subject)
+                });
+                let tracker = &mut self.trackers[index];
+                tracker.phase = Phase::Active;
+                tracker.unaware = unaware;
+            }
+            Edge::End => {
+                self.trackers[index].phase = Phase::Ended(now);
+                let unrecovered = self.unrecovered_at_end(&self.trackers[index]);
+                let tracker = &mut self.trackers[index];
+                tracker.impact.lasted_ms = Some(tracker.since_start(now));
+                tracker.impact.recovered_after_ms = unrecovered.is_empty().then_some(0);
+                tracker.unrecovered = unrecovered;
+            }
+        }
+    }
+
+    fn apply_entry(&mut self, now: Duration, entry: &TranscriptEntry) {
+        match entry {
+            TranscriptEntry::Change(change) => self.apply_change(now, change),
+            TranscriptEntry::Node {
+                node,
+                activity: Some(activity),
+                ..
+            } => {
+                let state = &mut self.nodes[node.index()];
+                state.is_running = *activity != ProcessState::Down;
+                if !state.is_running {
+                    state.view.fill(None);
+                    state.exited_generation = state.generation;
+                    for tracker in &mut self.trackers {
+                        tracker.forget(now, *node);
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn apply_change(&mut self, now: Duration, change: &ObservedChange) {
+        let pair @ (observer, subject) = (change.observer, change.subject);
+        self.nodes[observer.index()].view[subject.index()] = Some(change.to);
+        let generation = &mut self.nodes[subject.index()].generation;
+        *generation = (*generation).max(Some(change.to.generation));
+
+        let state = change.to.state;
+        let was_live = change.from.is_some_and(MemberState::is_live);
+        if was_live && matches!(state, MemberState::Suspect | MemberState::Dead) {
+            let trackers = self.trackers.iter();
+            let best = trackers.filter_map(|it| it.relevance(now, pair)).max();
+            for tracker in &mut self.trackers {
+                if best.is_some() && tracker.relevance(now, pair) == best {
+                    tracker.blame(now, pair, state);
+                }
+            }
+        }
+        let is_alive = self.sees_alive(observer, subject);
+        for tracker in &mut self.trackers {
+            if is_alive {
+                tracker.mark_recovered(now, pair);
+            } else if !state.is_live() {
+                tracker.mark_aware(now, pair);
+            }
+        }
+    }
+
+    /// Returns the pairs that must see each other as alive for an ended fault to count as recovered.
+    fn unrecovered_at_end(&self, tracker: &Tracker<'_>) -> BTreeSet<Pair> {
+        let is_wrong = |observer, subject: NodeId| {
+            self.nodes[subject.index()].is_running && !self.sees_alive(observer, subject)
+        };
+        let is_blamed = |observer, subject| tracker.unrecovered.contains(&(observer, subject));
+        let reachable = self.pairs(|observer, subject| {
+            is_wrong(observer, subject)
+                && (is_blamed(observer, subject) || tracker.fault.separates(observer, subject))
+                && !self.is_separated(observer, subject)
+        });
+        if reachable.is_empty() {
+            // If another fault blocks all recovery, the wait for that fault is part of the figure.
+            self.pairs(|observer, subject| {
+                is_wrong(observer, subject) && is_blamed(observer, subject)
+            })
+        } else {
+            reachable
+        }
+    }
+
+    /// Returns the pairs with a running observer that satisfy `is_wanted`.
+    fn pairs(&self, is_wanted: impl Fn(NodeId, NodeId) -> bool) -> BTreeSet<Pair> {
+        let nodes = || (0..).map(NodeId).take(self.nodes.len());
+        nodes()
+            .filter(|observer| self.nodes[observer.index()].is_running)
+            .flat_map(|observer| nodes().map(move |subject| (observer, subject)))
+            .filter(|(observer, subject)| self.meets[observer.index()][subject.index()])
+            .filter(|(observer, subject)| is_wanted(*observer, *subject))
+            .collect()
+    }
+
+    /// Returns whether the observer sees the member's current process as alive.
+    fn sees_alive(&self, observer: NodeId, subject: NodeId) -> bool {
+        let exited = self.nodes[subject.index()].exited_generation;
+        self.nodes[observer.index()].view[subject.index()]
+            .is_some_and(|seen| seen.state == MemberState::Alive && Some(seen.generation) > exited)
+    }
+
+    fn is_separated(&self, one: NodeId, other: NodeId) -> bool {
+        let mut trackers = self.trackers.iter();
+        trackers.any(|it| it.phase == Phase::Active && it.fault.separates(one, other))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::scenario::{LoadedScenario, SimRunner, run};
+
+    /// Runs five nodes with these timeline entries, followed by any further top-level keys.
+    fn simulate(timeline: &str, rest: &str) -> (Vec<FaultImpact>, SimRunner) {
+        let text = format!("nodes: {{count: 5}}\ntimeline: [{timeline}]\n{rest}");
+        let loaded = LoadedScenario::parse(&text, Path::new("impact.yaml")).unwrap();
+        let case = loaded.case(1);
+        let mut runner = SimRunner::new(&case);
+        run(&case, &mut runner);
+        let impacts = fault_impacts(&case, runner.network().transcript(), runner.elapsed());
+        (impacts, runner)
+    }
+
+    fn impacts<const N: usize>(timeline: &str) -> [FaultImpact; N] {
+        simulate(timeline, "").0.try_into().unwrap()
+    }
+
+    #[test]
+    fn partition_figures_match_transcript() {
+        let (impacts, runner) = simulate("{at: 10s, partition: [n1..n3, n4..n5], for: 30s}", "");
+        let transcript = runner.network().transcript();
+        let times = |state| -> Vec<_> {
+            let changes = transcript.changes().filter(|it| it.to.state == state);
+            changes
+                .map(|it| millis(transcript.elapsed(it.at)))
+                .collect()
+        };
+        let deaths = times(MemberState::Dead);
+        assert_eq!(deaths.len(), 12);
+        let expected = FaultImpact {
+            fault: "packets cut between n1, n2, n3 | n4, n5".to_owned(),
+            at_ms: 10_000,
+            lasted_ms: Some(30_000),
+            times: 1,
+            suspected_after_ms: Some(times(MemberState::Suspect)[0] - 10_000),
+            first_death_after_ms: Some(deaths[0] - 10_000),
+            known_to_all_after_ms: Some(deaths[11] - 10_000),
+            recovered_after_ms: Some(times(MemberState::Alive).last().unwrap() - 40_000),
+        };
+        assert_eq!(impacts, [expected]);
+    }
+
+    #[test]
+    fn harmless_loss_is_not_blamed_for_overlapping_crash() {
+        let [loss, crash] = impacts("{at: 5s, link: {loss: 1%}, for: 30s}, {at: 10s, crash: n3}");
+        assert_eq!(loss.effect(), "raised no suspicion");
+        assert!(crash.known_to_all_after_ms.is_some(), "{crash:?}");
+        assert_eq!((crash.lasted_ms, crash.recovered_after_ms), (None, None));
+    }
+
+    #[test]
+    fn crash_ends_when_later_entry_starts_node() {
+        let [crash] = impacts("{at: 10s, crash: n3}, {at: 15s, start: {nodes: n3}}");
+        assert_eq!(crash.cause(), "crash n3 for 5 s");
+        assert!(matches!(crash.recovered_after_ms, Some(1..2_000)));
+    }
+
+    #[test]
+    fn recovery_ignores_pairs_separated_by_another_fault() {
+        let [partition, crash] = impacts(
+            "{at: 5s, partition: [n1..n3, n4..n5], for: 50s}, {at: 30s, crash: n3, for: 5s}",
+        );
+        assert!(matches!(crash.known_to_all_after_ms, Some(..1_000)));
+        assert!(matches!(crash.recovered_after_ms, Some(1..2_000)));
+        assert!(matches!(partition.recovered_after_ms, Some(1..15_000)));
+    }
+
+    #[test]
+    fn recovery_waits_for_fault_that_blocks_it_entirely() {
+        let [isolate, _] =
+            impacts("{at: 10s, isolate: n3, for: 10s}, {at: 19s, pause: n3, for: 6s}");
+        assert!(matches!(isolate.recovered_after_ms, Some(5_000..)));
+    }
+
+    #[test]
+    fn refused_restart_never_recovers() {
+        let [restart] = impacts(
+            "{at: 10s, restart: {nodes: n3, down: 1s, config: {zeebe.broker.cluster.clusterName: x}}}",
+        );
+        let effect = restart.effect();
+        assert!(effect.ends_with("not recovered by the end of the run"));
+    }
+
+    #[test]
+    fn short_pause_is_suspected_without_deaths() {
+        let [pause] = impacts("{at: 10s, pause: n3, for: 4s}");
+        let effect = pause.effect();
+        assert!(effect.starts_with("first suspected after"), "{effect}");
+        assert!(effect.contains("no deaths, recovery took"), "{effect}");
+    }
+
+    #[test]
+    fn leave_is_known_without_suspicion() {
+        let [leave] = impacts("{at: 10s, leave: n3}");
+        assert!(leave.effect().starts_with("known to all"), "{leave:?}");
+    }
+
+    #[test]
+    fn unnoticed_repetitions_are_merged() {
+        let [inject, _] = impacts(
+            "{at: 10s, every: 1s, times: 9, inject: {to: n1, kind: random}}, {at: 11s, pause: n3, for: 6s}",
+        );
+        assert_eq!(inject.cause(), "inject n1, 9 times");
+        assert_eq!(inject.effect(), "raised no suspicion");
+    }
+
+    #[test]
+    fn failed_run_omits_what_it_never_reached() {
+        let (impacts, _) = simulate(
+            "{at: 10s, isolate: n3, for: 30s}, {at: 50s, crash: n2}",
+            "expect: {always: [{never: {who: all, as: suspect}}]}",
+        );
+        let [isolate] = impacts.try_into().unwrap();
+        assert_eq!(isolate.cause(), "isolate n3");
+        assert!(isolate.effect().ends_with("no deaths"), "{isolate:?}");
+    }
+
+    #[test]
+    fn durations_are_rounded_for_display() {
+        let texts = [0, 304, 1_000, 11_349, 11_950].map(format_millis);
+        assert_eq!(texts, ["<1 ms", "304 ms", "1 s", "11.3 s", "12 s"]);
+    }
+}

@@ -1,0 +1,127 @@
+//! [`PlannedFault`]: one occurrence of a fault, and the pairs of nodes it can come between.
+
+use std::time::Duration;
+
+use super::action::FaultAction;
+use super::expand::DelayedActions;
+use super::plan::{FaultSpan, PlanStep};
+use crate::scenario::spec::fault::FaultSpec;
+use crate::scenario::spec::selector::node_number;
+use crate::{FaultRule, NodeId, NodeSet};
+
+/// One occurrence of a fault, with its nodes and times resolved for a seed.
+#[derive(Clone, Debug)]
+pub(crate) struct PlannedFault {
+    /// The index of the timeline entry it comes from.
+    pub(crate) entry: usize,
+    pub(crate) text: String,
+    pub(crate) from: Duration,
+    /// When it ends, or `None` if it never does.
+    pub(crate) to: Option<Duration>,
+    scope: Scope,
+}
+
+#[derive(Clone, Debug)]
+enum Scope {
+    /// These rules apply to the network.
+    Links(Vec<FaultRule>),
+    /// These processes exit or are paused.
+    Stopped(NodeSet),
+    /// These nodes keep running, but their connections, clocks, speed or certificates change.
+    Disturbed(NodeSet),
+}
+
+impl PlannedFault {
+    /// Returns `None` for timeline entries that aren't faults, such as metadata updates.
+    pub(super) fn new(
+        entry: usize,
+        spec: &FaultSpec,
+        span: &FaultSpan,
+        actions: &DelayedActions,
+    ) -> Option<Self> {
+        let nodes = || NodeSet::from(&span.nodes[..]);
+        let scope = match &actions.first()?.1 {
+            FaultAction::SetMetadata(..) | FaultAction::Start(_) => return None,
+            FaultAction::AddRule(..) => {
+                let rules = actions.iter().filter_map(|(_, action)| match action {
+                    FaultAction::AddRule(_, rule) => Some(rule.clone()),
+                    _ => None,
+                });
+                Scope::Links(rules.collect())
+            }
+            FaultAction::Crash(_)
+            | FaultAction::Leave(_)
+            | FaultAction::Pause(_)
+            | FaultAction::Vanish(_) => Scope::Stopped(nodes()),
+            FaultAction::Readdress(node, _) => Scope::Stopped((*node).into()),
+            _ => Scope::Disturbed(nodes()),
+        };
+        let text = match (&scope, spec) {
+            // These are clearer by name than as a list of the links they cut.
+            (_, FaultSpec::Isolate(_) | FaultSpec::MajoritiesRing(_)) => span.text.clone(),
+            (Scope::Links(rules), _) => describe_rules(rules, &span.nodes),
+            _ => span.text.clone(),
+        };
+        Some(Self {
+            entry,
+            text,
+            from: span.from,
+            to: span.to,
+            scope,
+        })
+    }
+
+    /// Ends an open-ended crash once later steps have started all of its nodes again.
+    pub(super) fn end_at_restart(&mut self, steps: &[PlanStep]) {
+        let (None, Scope::Stopped(nodes)) = (self.to, &self.scope) else {
+            return;
+        };
+        let restart = |node: NodeId| {
+            let mut later = steps.iter().filter(|step| step.at > self.from);
+            let step = later.find(|step| match &step.action {
+                FaultAction::Start(nodes) => nodes.contains(&node),
+                FaultAction::Readdress(moved, _) => *moved == node,
+                _ => false,
+            });
+            step.map(|step| step.at)
+        };
+        let restarts: Option<Vec<_>> = nodes.iter().map(restart).collect();
+        self.to = restarts.and_then(|times| times.into_iter().max());
+    }
+
+    /// Returns whether the fault stops or pauses this node's process.
+    pub(crate) fn stops(&self, node: NodeId) -> bool {
+        matches!(&self.scope, Scope::Stopped(nodes) if nodes.contains(node))
+    }
+
+    /// Returns whether the fault prevents any direct round trip between two nodes.
+    pub(crate) fn separates(&self, one: NodeId, other: NodeId) -> bool {
+        match &self.scope {
+            Scope::Links(rules) => rules
+                .iter()
+                .any(|rule| rule.blocks_all(one, other) || rule.blocks_all(other, one)),
+            Scope::Stopped(_) => self.affects(one, other),
+            Scope::Disturbed(_) => false,
+        }
+    }
+
+    /// Returns whether the fault touches either node or the link between them.
+    pub(crate) fn affects(&self, one: NodeId, other: NodeId) -> bool {
+        match &self.scope {
+            Scope::Links(rules) => rules
+                .iter()
+                .any(|rule| rule.links.contains(one, other) || rule.links.contains(other, one)),
+            Scope::Stopped(nodes) | Scope::Disturbed(nodes) => {
+                nodes.contains(one) || nodes.contains(other)
+            }
+        }
+    }
+}
+
+/// Describes rules in the same words as the transcript. `nodes` must include all that they name.
+fn describe_rules(rules: &[FaultRule], nodes: &[NodeId]) -> String {
+    let count = nodes.iter().max().map_or(0, |node| node_number(*node));
+    let names: Vec<_> = (1..=count).map(|number| format!("n{number}")).collect();
+    let describe = |rule: &FaultRule| rule.describe(&|node| &names[node.index()]);
+    rules.iter().map(describe).collect::<Vec<_>>().join("; ")
+}
