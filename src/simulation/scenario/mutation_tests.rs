@@ -170,7 +170,11 @@ const MUTATIONS: &[(InjectedBug, &[&str])] = {
         ),
         (
             Io(&[Output(send_tenfold)]),
-            &["basics/steady-state", "links/bandwidth-starved"],
+            &[
+                "basics/steady-state",
+                "links/bandwidth-starved",
+                "tuning/tuning-default",
+            ],
         ),
         (
             Io(&[Output(isolate_restarted_nodes)]),
@@ -237,6 +241,8 @@ const MUTATIONS: &[(InjectedBug, &[&str])] = {
                 "quorum/long-partition",
                 "quorum/shared-certificate-renewed",
                 "quorum/short-cut",
+                "tuning/tuning-fast-lan",
+                "tuning/tuning-wan",
             ],
         ),
         (
@@ -448,6 +454,8 @@ directories! {
     rotation_scenarios_detect_mutations: "rotation", Quick;
     #[ignore = "takes seconds without --release"]
     slowness_scenarios_detect_mutations: "slowness", Quick;
+    #[ignore = "takes seconds without --release"]
+    tuning_scenarios_detect_mutations: "tuning", Quick;
     #[ignore = "takes minutes without --release"]
     large_basic_scenarios_detect_mutations: "basics", Large;
     #[ignore = "takes minutes without --release"]

@@ -97,6 +97,7 @@ run_pages! {
     rolling_restart_howto_runs: "docs/howto/rolling-restart.md",
     readme_commands_run: "README.md",
     scenario_howto_runs: "docs/howto/write-a-scenario.md",
+    tuning_howto_runs: "docs/howto/tune-failure-detection.md",
     simulation_reference_runs: "docs/reference/scenarios.md",
     member_removal_howto_runs: "docs/howto/remove-a-member.md",
     metadata_howto_runs: "docs/howto/metadata.md",

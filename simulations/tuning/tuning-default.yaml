@@ -1,0 +1,25 @@
+version: 1
+name: tuning-default
+about: >
+  Ten nodes on a LAN use the default settings. An idle node sends at most 170 bytes a second, and a 4 s pause
+  gets no member declared dead. All members know of a killed process within 0.5 s and of a silent host within 13
+  s.
+cost: quick
+duration: 130s
+nodes:
+  count: 10
+  tls: true
+timeline:
+  - {id: pause, at: 80s, pause: n8, for: 4s}
+  - {id: kill, at: 100s, crash: n9}
+  - {id: silence, at: 110s, vanish: n10}
+expect:
+  always:
+    - {traffic: {messages: 3, bytes: 170}, from: 20s, until: pause.start}
+    - {never: {who: all, as: dead}, until: kill.start}
+    - {no_false_positives: all}
+  eventually:
+    - {within: 500ms, of: kill.start, seen: {who: n9, as: dead}}
+    - {within: 13s, of: silence.start, seen: {who: n10, as: dead}}
+  finally:
+    - {views: truth}

@@ -1,0 +1,35 @@
+version: 1
+name: tuning-wan
+about: >
+  Ten nodes with round trips of about 100 ms probe less often and wait longer than by default. An idle node
+  sends at most 65 bytes a second, and a 14 s pause gets no member declared dead. All members know of a killed
+  process within 4 s and of a silent host within 35 s.
+cost: quick
+duration: 240s
+nodes:
+  count: 10
+  tls: true
+  config:
+    zeebe.broker.cluster.membership:
+      probeInterval: 3s
+      probeTimeout: 1s
+      gossipInterval: 500ms
+      gossipFanout: 3
+      suspicionFloor: 9s
+      failureTimeout: 30s
+      syncInterval: 30s
+network: {default: {latency: 40ms..60ms}}
+timeline:
+  - {id: pause, at: 120s, pause: n8, for: 14s}
+  - {id: kill, at: 160s, crash: n9}
+  - {id: silence, at: 190s, vanish: n10}
+expect:
+  always:
+    - {traffic: {messages: 1, bytes: 65}, from: 60s, until: pause.start}
+    - {never: {who: all, as: dead}, until: kill.start}
+    - {no_false_positives: all}
+  eventually:
+    - {within: 4s, of: kill.start, seen: {who: n9, as: dead}}
+    - {within: 35s, of: silence.start, seen: {who: n10, as: dead}}
+  finally:
+    - {views: truth}
