@@ -226,6 +226,6 @@ fn browser_shows_stale_value_of_chaos_tutorial() {
         ] {
             assert!(drawn.contains(expected), "{expected} is missing");
         }
-        crate::support::browser::save_screenshot("chaos", &browser.screenshot(file, 646));
+        crate::support::browser::save_screenshot("chaos", &browser.screenshot(file, 712));
     }
 }
