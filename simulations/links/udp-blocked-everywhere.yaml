@@ -17,3 +17,5 @@ expect:
   eventually:
     - {within: 10s, of: silent.start, views: truth}
     - {within: 15s, of: deaf.start, seen: {who: n11, as: dead, by: n1..n10}}
+  finally:
+    - {seen: {who: n11..n12, as: dead, by: n1..n10}}

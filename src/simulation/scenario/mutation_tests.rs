@@ -160,6 +160,7 @@ const MUTATIONS: &[(InjectedBug, &[&str])] = {
             Io(&[Output(drop_death_events)]),
             &[
                 "links/no-datagrams-at-all",
+                "links/udp-blocked-everywhere",
                 "outages/site-with-shared-certificate-lost",
                 "partitions/partition-halves",
             ],
