@@ -44,9 +44,10 @@ const MUTATIONS: &[(InjectedBug, &[&str])] = {
     use FaultHook::{Input, Output};
     use InjectedBug::{Case, Io};
     &[
+        (Io(&[Input(drop_acks)]), &["links/tcp-blocked-udp-open"]),
         (
-            Io(&[Input(drop_acks)]),
-            &["links/tcp-blocked-udp-open", "slowness/pause-everybody"],
+            Io(&[Input(drop_acks), Output(drop_tcp_probes)]),
+            &["slowness/pause-everybody"],
         ),
         (
             Io(&[Output(forge_acks_for_dead)]),
