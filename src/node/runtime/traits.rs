@@ -45,6 +45,8 @@ pub trait NodeRuntime: fmt::Debug + Send + Sync {
 
     /// Returns all addresses of a host, with this port. The list is never empty.
     ///
+    /// Callers set no timeout, so the resolver must eventually give up by itself.
+    ///
     /// # Errors
     ///
     /// The error of the resolver.

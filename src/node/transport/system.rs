@@ -2,15 +2,15 @@
 //! resolver, clock, randomness and threads.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::thread;
 
 use futures_util::future::BoxFuture;
 use tokio::io::ReadBuf;
-use tokio::net::{TcpListener, TcpStream, lookup_host};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
 
 use crate::runtime::clock;
 use crate::runtime::traits::{
@@ -21,8 +21,6 @@ use crate::transport::tcp::{self, SocketOptions};
 use crate::transport::udp::SystemUdpSocket;
 use phalanx_time::Timestamp;
 
-/// The timeout for resolving a name.
-const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The port for looking up a route. Nothing is sent to it.
 const DISCARD_PORT: u16 = 9;
 
@@ -108,14 +106,17 @@ impl NodeRuntime for SocketOptions {
     }
 }
 
-/// Resolves a name again at each call. Fails with `TimedOut` after [`RESOLVE_TIMEOUT`].
+/// Resolves a name, without caching.
+///
+/// Only the system resolver knows how long a lookup may take: by default it waits 5 s for each
+/// silent name server before trying the next. A timeout of our own would discard those answers.
 async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     if let Ok(ip) = host.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(ip, port)]);
     }
-    let addrs: Vec<_> = timeout(RESOLVE_TIMEOUT, lookup_host((host, port)))
-        .await
-        .map_err(|_| io::ErrorKind::TimedOut)??
+    let host = host.to_owned();
+    let addrs: Vec<_> = run_detached(move || (host, port).to_socket_addrs())
+        .await?
         .collect();
     if addrs.is_empty() {
         Err(io::Error::new(
@@ -125,6 +126,18 @@ async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     } else {
         Ok(addrs)
     }
+}
+
+/// Runs a lookup on a thread that nothing joins. Lookups can't be cancelled, and dropping a tokio
+/// runtime waits for its blocking pool, so a slow one would otherwise delay the process's exit.
+async fn run_detached<T: Send + 'static>(
+    lookup: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    let (sender, result) = oneshot::channel();
+    thread::Builder::new()
+        .name("phalanx-dns".to_owned())
+        .spawn(move || drop(sender.send(lookup())))?;
+    result.await.map_err(io::Error::other)?
 }
 
 impl AsyncTcpStream for TcpStream {
@@ -164,10 +177,31 @@ impl AsyncTcpStream for BoxedTcpStream {
     }
 }
 
-/// This test uses the real clock, because it tests the threads of the operating system.
+/// These tests use the real clock, since they test the operating system's threads.
 #[cfg(test)]
 mod tests {
+    use std::sync::mpsc;
+    use std::time::Duration;
+
     use super::*;
+
+    #[test]
+    fn runtime_drop_does_not_wait_for_lookup() {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .build()
+            .unwrap();
+        let (started, has_started) = oneshot::channel();
+        let (release, released) = mpsc::channel();
+        runtime.spawn(run_detached(move || {
+            started.send(()).unwrap();
+            released
+                .recv_timeout(Duration::from_secs(60))
+                .map_err(io::Error::other)
+        }));
+        runtime.block_on(has_started).unwrap();
+        drop(runtime);
+        assert!(release.send(()).is_ok(), "the drop outlasted the lookup");
+    }
 
     #[tokio::test]
     async fn panicking_blocking_task_returns_none() {

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use crate::model::nodes::NodeId;
 
@@ -21,6 +22,8 @@ pub(super) struct AddressTable {
     forwards: BTreeMap<IpAddr, (NodeId, bool)>,
     /// The answers that replace the true ones. An empty one stands for an unknown name.
     records: BTreeMap<String, Vec<IpAddr>>,
+    /// How long lookups take, for the names that are slow to resolve.
+    pub(super) lookup_delays: BTreeMap<String, Duration>,
 }
 
 impl AddressTable {
@@ -123,6 +126,12 @@ impl super::Testbed {
             Some(ips) => records.insert(name.to_owned(), ips.to_vec()),
             None => records.remove(name),
         };
+    }
+
+    /// Makes every lookup of a name take this long.
+    pub(crate) fn delay_dns(&self, name: &str, delay: Duration) {
+        let delays = &mut self.network.lock().addresses.lookup_delays;
+        delays.insert(name.to_owned(), delay);
     }
 
     /// Returns whether the packets of one member to an address lead to another member.

@@ -87,7 +87,13 @@ impl NodeRuntime for SimRuntime {
         let addrs: Vec<_> = ips.iter().map(|ip| SocketAddr::new(*ip, port)).collect();
         let addrs = Some(addrs).filter(|addrs| !addrs.is_empty());
         let unknown = || io::Error::new(ErrorKind::NotFound, "no member has this id");
-        Box::pin(std::future::ready(addrs.ok_or_else(unknown)))
+        let delay = net.addresses.lookup_delays.get(host).copied();
+        Box::pin(async move {
+            if let Some(delay) = delay {
+                sleep(delay).await;
+            }
+            addrs.ok_or_else(unknown)
+        })
     }
 
     fn host_name(&self) -> Option<String> {

@@ -156,6 +156,46 @@ fn cluster_survives_stale_and_missing_dns_answers() {
     }
 }
 
+#[test]
+fn cluster_forms_despite_slow_name_server() {
+    for has_names in [true, false] {
+        for_each_site(async |site| {
+            for name in NAMES {
+                site.network.delay_dns(name, secs(10));
+            }
+            let nodes = site.start_pair(has_names, &NAMES).await?;
+            wait_until_whole(&nodes, PRIVATE).await
+        });
+    }
+}
+
+#[test]
+fn slow_lookup_does_not_delay_other_contact_points() {
+    for_each_site(async |site| {
+        site.network.delay_dns("slow", LONG_FAULT);
+        let two = site.start("n2", None, &["slow", "n1"]).await?;
+        assert!(site.network.elapsed() < secs(1), "the start was delayed");
+        // The first dial must fail, so that joining takes a retry.
+        sleep(secs(3)).await;
+        let one = site.start("n1", None, &[]).await?;
+        wait_until_whole(&[one, two], PRIVATE).await
+    });
+}
+
+#[test]
+fn slow_lookup_does_not_delay_leave() {
+    for_each_site(async |site| {
+        site.network.delay_dns("slow", LONG_FAULT);
+        let nodes = site.start_pair(false, &["slow", "n1"]).await?;
+        wait_until_whole(&nodes, PRIVATE).await?;
+        let started = site.network.elapsed();
+        nodes[1].leave(secs(5)).await;
+        let took = site.network.elapsed() - started;
+        assert!(took < secs(1), "{took:?}");
+        Ok(())
+    });
+}
+
 /// Each node tests the address of the other, at the same time.
 #[test]
 fn pods_outlast_swapped_answers() {

@@ -19,7 +19,8 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
@@ -264,16 +265,37 @@ impl AddressWatcher {
         if is_final {
             return facts;
         }
-        let contacts = cluster().contacts;
-        let lookups = contacts.iter().map(|it| runtime.resolve(&it.host, it.port));
-        let addrs = join_all(lookups).await.into_iter().flatten().flatten();
-        self.lookups.contacts = addrs.map(|addr| addr.ip().to_canonical()).collect();
+        self.resolve_contacts(&cluster()).await;
         let facts = self.facts(&cluster());
         if choose(&facts).rule != Rule::Nothing || !self.bound.is_unspecified() {
             return facts;
         }
         self.lookups.default = routes::default_ip(&*runtime, self.bound).await;
         self.facts(&cluster())
+    }
+
+    /// Resolves contact points until one of them settles the route, so that a slow lookup doesn't
+    /// hold up the start. Later checks only stop early for the present address, which therefore
+    /// doesn't depend on the order of the answers.
+    async fn resolve_contacts(&mut self, cluster: &ClusterFacts) {
+        let runtime = Arc::clone(&self.clock.runtime);
+        let contacts = cluster.contacts.iter();
+        let mut lookups: FuturesUnordered<_> = contacts
+            .map(|contact| runtime.resolve(&contact.host, contact.port))
+            .collect();
+        while let Some(addrs) = lookups.next().await {
+            let ips = addrs.iter().flatten().map(|addr| addr.ip().to_canonical());
+            let ips: Vec<_> = ips.collect();
+            let sources = routes::towards(&*runtime, self.bound, &ips);
+            self.lookups.contacts.extend(ips);
+            let is_settled = match self.choice {
+                Some(current) => sources.contains(&current.ip),
+                None => !sources.is_empty(),
+            };
+            if is_settled {
+                return;
+            }
+        }
     }
 
     /// Applies the rule, and logs what is wrong.

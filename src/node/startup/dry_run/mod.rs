@@ -14,6 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use futures_util::future::join_all;
+
 pub use crate::driver::dry_run::clock_skew::ClockSkew;
 pub use crate::driver::dry_run::own_certificate::OwnCertificate;
 pub use crate::driver::dry_run::report::{DryRunAttempt, DryRunFailure, DryRunReport};
@@ -36,12 +38,16 @@ pub async fn dry_run_joins(mut config: NodeConfig) -> Result<DryRunReport, Start
     let (mut resources, in_use) = prepare_with_fallback_port(&config).await?;
     // A node waits for its name, but an operator wants to know about it.
     resources.address.take_resolve_error()?;
-    let mut contacts = Vec::new();
-    for point in &config.contact_points {
-        let runtime = &resources.dial_config.runtime;
-        let addrs = runtime.resolve(&point.host, point.port).await;
-        contacts.push((point.clone(), addrs));
-    }
+    let runtime = &resources.dial_config.runtime;
+    let points = &config.contact_points;
+    let lookups = points
+        .iter()
+        .map(|point| runtime.resolve(&point.host, point.port));
+    let contacts: Vec<_> = points
+        .iter()
+        .cloned()
+        .zip(join_all(lookups).await)
+        .collect();
     let names: BTreeMap<_, Vec<SocketAddr>> = contacts
         .iter()
         .filter_map(|(point, addrs)| Some((point.clone(), addrs.as_ref().ok()?.clone())))

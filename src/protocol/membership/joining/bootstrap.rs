@@ -7,7 +7,8 @@
 //!
 //! A dial to a host that is gone lasts until the handshake timeout. It must not delay the other
 //! addresses. So each dial that is silent for a second makes room for two more, and while the round
-//! waits for silent dials, it repeats those that failed at once or were busy.
+//! waits for silent dials, it repeats those that failed at once or were busy. It does the same
+//! while waiting for a slow lookup.
 //!
 //! DNS caches can hide the right addresses for a while. Therefore host names are also resolved at
 //! a fixed interval, and a new address starts a round at once.
@@ -124,7 +125,7 @@ enum ContactAttemptState {
     Silent,
     /// A node has authenticated, and the join runs.
     Joining,
-    /// The attempt is repeated at this time if the round still waits for a silent dial.
+    /// The attempt is repeated at this time if the round is still held up by then.
     Ended(ContactOutcome, Option<Timestamp>),
 }
 
@@ -245,10 +246,11 @@ impl ClusterBootstrap {
             }
         }
         let silent = self.silent_len();
+        let is_held_up = self.is_held_up();
         let mut busy = 0;
         for state in self.addrs.values_mut() {
             match *state {
-                Ended(_, Some(retry_at)) if silent > 0 && retry_at <= now => *state = Waiting,
+                Ended(_, Some(retry_at)) if is_held_up && retry_at <= now => *state = Waiting,
                 Dialing(_) | Silent | Joining => busy += 1,
                 Waiting | Ended(..) => {}
             }
@@ -280,12 +282,20 @@ impl ClusterBootstrap {
         outcome: ContactOutcome,
     ) {
         if let Some(state) = self.addrs.get_mut(&addr) {
-            // A dial that was silent is not repeated, because the round would never end.
+            // Silent dials are only repeated during a lookup, or the round would never end.
             let retry_at = match (*state, outcome) {
                 (_, ContactOutcome::Busy(until)) => Some(until.max(now + BACKOFF_MIN)),
                 (ContactAttemptState::Dialing(_), ContactOutcome::Unreachable) => {
                     Some(now + self.backoff)
                 }
+                (
+                    _,
+                    ContactOutcome::Unreachable
+                    | ContactOutcome::Refused {
+                        code: RefusalCode::Leaving,
+                        ..
+                    },
+                ) if !self.resolving.is_empty() => Some(now + self.backoff),
                 _ => None,
             };
             *state = ContactAttemptState::Ended(outcome, retry_at);
@@ -348,10 +358,10 @@ impl ClusterBootstrap {
     }
 
     pub(super) fn next_timeout(&self) -> Option<Timestamp> {
-        let has_silent = self.silent_len() > 0;
+        let is_held_up = self.is_held_up();
         let deadlines = self.addrs.values().filter_map(|state| match *state {
             ContactAttemptState::Dialing(silent_at) => Some(silent_at),
-            ContactAttemptState::Ended(_, retry_at) if has_silent => retry_at,
+            ContactAttemptState::Ended(_, retry_at) if is_held_up => retry_at,
             _ => None,
         });
         deadlines.chain(self.next_round).min()
@@ -368,6 +378,11 @@ impl ClusterBootstrap {
 
     pub(super) fn points(&self) -> &[ContactPoint] {
         &self.points
+    }
+
+    /// Returns whether the round is waiting for a lookup or a silent dial.
+    fn is_held_up(&self) -> bool {
+        !self.resolving.is_empty() || self.silent_len() > 0
     }
 
     fn silent_len(&self) -> usize {
