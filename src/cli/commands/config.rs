@@ -201,8 +201,8 @@ async fn start_errors(role: Role, loaded: &LoadedConfig) -> Vec<ErrorReport> {
     errors
 }
 
-/// Returns a warning if the advertised host has no address. It is no error, because the node starts
-/// and waits for the address.
+/// Returns a warning if the advertised host has no address. This isn't an error, since the node
+/// starts anyway and switches to the name once it resolves.
 fn unresolved_advertised_host(loaded: &LoadedConfig) -> Option<Diagnostic> {
     let host = loaded.node.advertised_host.as_deref()?;
     let error = (host, 0).to_socket_addrs().err()?;
@@ -212,7 +212,9 @@ fn unresolved_advertised_host(loaded: &LoadedConfig) -> Option<Diagnostic> {
     Some(Diagnostic {
         source: setting.source.clone(),
         setting: Some(setting.key),
-        text: format!("`{host}` has no address ({error}), so the node would wait for one"),
+        text: format!(
+            "`{host}` has no address ({error}), so the node would advertise one of its own until the name resolves"
+        ),
         remedy: "correct the name or the DNS".to_owned(),
     })
 }

@@ -157,6 +157,22 @@ fn cluster_survives_stale_and_missing_dns_answers() {
 }
 
 #[test]
+fn cluster_forms_if_only_ready_nodes_have_names() {
+    for_each_site(async |site| {
+        for name in NAMES {
+            site.network.set_dns(name, Some(&[]));
+        }
+        let nodes = site.start_pair(true, &NAMES).await?;
+        sleep(secs(1)).await;
+        for (node, name) in nodes.iter().zip(NAMES) {
+            assert!(node.is_ready(), "{name} is waiting for its name");
+            site.network.set_dns(name, None);
+        }
+        wait_until_whole(&nodes, PRIVATE).await
+    });
+}
+
+#[test]
 fn cluster_forms_despite_slow_name_server() {
     for has_names in [true, false] {
         for_each_site(async |site| {

@@ -255,12 +255,15 @@ impl Facts {
         !ip.is_loopback() || listens_on_loopback && self.peers != Peers::Remote
     }
 
-    /// A permanent refusal of a `Known` address ends the node, but the routes may have changed
-    /// since the last check. So the address is `Known` only if it stays the same after a refusal.
+    /// A name that points elsewhere casts doubt on the address. A missing name must not, since
+    /// service discovery often publishes a name only once its node is ready.
+    ///
+    /// A permanent refusal of a `Known` address stops the node, so that status requires that no
+    /// name is awaited and that the route has stayed the same after a refusal.
     fn status_of_route(&self, ip: IpAddr) -> AddressStatus {
-        if self.has_name() {
+        if self.usable_answers().next().is_some() {
             Unverified
-        } else if self.refused == Some(ip) || ip == self.bound {
+        } else if !self.has_name() && (self.refused == Some(ip) || ip == self.bound) {
             Known
         } else {
             Forwarded
@@ -479,7 +482,9 @@ mod tests {
             (&[], OWN, Forwarded, Route),
             (&[Refused(OWN)], OWN, Known, Route),
             (&[Current(OWN, Forwarded, Route), Lost(OWN), Offline], OWN, Unverified, Nothing),
-            (&[Answers(&[])], OWN, Unverified, Route),
+            (&[Answers(&[])], OWN, Forwarded, Route),
+            (&[Answers(&[]), Refused(OWN)], OWN, Forwarded, Route),
+            (&[Answers(&[]), Bound(OWN)], OWN, Forwarded, Route),
             (&[Contacts(&[])], PUBLIC, Forwarded, Route),
             (&[Contacts(&[]), AT_OWN], OWN, Forwarded, Route),
             (&[AT_PUBLIC], OWN, Forwarded, Route),
