@@ -203,6 +203,15 @@ impl Driver {
         spans
     }
 
+    /// Remembers the route to a peer that was just dialed, since it is known to work.
+    pub(super) fn record_route(&self, peer: SocketAddr) {
+        let source = self.clock.runtime.source_ip(peer.ip());
+        // A connection within this host says nothing about the network.
+        if let Some(source) = source.filter(|ip| *ip != peer.ip() && !ip.is_loopback()) {
+            self.shared.dial_results.lock().source = Some(source);
+        }
+    }
+
     /// Returns the hosts of the contact points that resolve to an address. The list is empty if the
     /// address came from a member.
     pub(super) fn host_names(&self, addr: SocketAddr) -> Vec<String> {

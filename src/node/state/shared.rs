@@ -64,8 +64,8 @@ pub(crate) struct NodeState {
 /// What the driver has learned from its dials, for the choice of the advertised address.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct DialResults {
-    /// The last address that has accepted a connection.
-    pub(crate) responder: Option<IpAddr>,
+    /// The address from which this node last connected to another host.
+    pub(crate) source: Option<IpAddr>,
     /// The last address of this node that a contact point could not dial back.
     pub(crate) refused: Option<IpAddr>,
 }

@@ -4,7 +4,7 @@
 //! host sends from its first address in the network of the target. If it has none there, it uses
 //! its default route, which leaves from its last address, and the packet is lost.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -20,6 +20,9 @@ pub(super) struct AddressTable {
     /// The addresses that a router forwards to a host. The flag is true if that also works from the
     /// host itself (hairpin NAT).
     forwards: BTreeMap<IpAddr, (NodeId, bool)>,
+    /// The hosts that have lost the route into their first network. They keep their addresses and
+    /// still receive datagrams.
+    unrouted: BTreeSet<NodeId>,
     /// The answers that replace the true ones. An empty one stands for an unknown name.
     records: BTreeMap<String, Vec<IpAddr>>,
     /// How long lookups take, for the names that are slow to resolve.
@@ -39,6 +42,10 @@ impl AddressTable {
         ip.is_loopback() || self.ips(node).contains(&ip)
     }
 
+    pub(super) fn has_route(&self, node: NodeId) -> bool {
+        !self.unrouted.contains(&node)
+    }
+
     /// Returns the address from which a host sends to `target`.
     pub(super) fn source(&self, node: NodeId, target: IpAddr) -> Option<IpAddr> {
         if self.is_local(node, target) {
@@ -47,7 +54,11 @@ impl AddressTable {
         let ips = self.ips(node);
         let direct = ips.iter().find(|ip| is_same_network(**ip, target));
         let default = ips.last().filter(|ip| ip.is_ipv4() == target.is_ipv4());
-        direct.or(default).copied()
+        if self.has_route(node) {
+            direct.or(default).copied()
+        } else {
+            default.copied().filter(|ip| !is_same_network(*ip, ips[0]))
+        }
     }
 
     /// Returns the host that gets the packets that `node` sends from `source` to `target`.
@@ -55,7 +66,8 @@ impl AddressTable {
         if self.is_local(node, target) {
             return Some(node);
         }
-        if !self.is_local(node, source) || !is_same_network(source, target) {
+        if !self.has_route(node) || !self.is_local(node, source) || !is_same_network(source, target)
+        {
             return None;
         }
         if let Some(&(to, has_hairpin)) = self.forwards.get(&target) {
@@ -103,6 +115,24 @@ impl super::Testbed {
         let mut net = self.network.lock();
         net.addresses.hosts[node.index()].retain(|own| *own != ip);
         net.record_host_event(node, &format!("loses the address {ip}"));
+    }
+
+    /// Removes a host's route into its first network, leaving only the default route into a second
+    /// one, if any. Its connections stall.
+    pub(crate) fn remove_route(&self, id: &str) {
+        let node = self.host(id);
+        let mut net = self.network.lock();
+        net.addresses.unrouted.insert(node);
+        net.record_host_event(node, "loses its route");
+    }
+
+    /// Undoes [`Self::remove_route`].
+    pub(crate) fn restore_route(&self, id: &str) {
+        let node = self.host(id);
+        let mut net = self.network.lock();
+        net.addresses.unrouted.remove(&node);
+        net.record_host_event(node, "regains its route");
+        net.resume_connections(crate::model::tcp::RetransmitMode::AfterBackoff);
     }
 
     /// Forwards all ports of an address to a host, instead of the address that it had before.

@@ -212,7 +212,7 @@ impl SimNet {
         Some((source, self.addresses.recipient(from, source, target)?))
     }
 
-    /// Returns whether both ends of a connection still have their addresses.
+    /// Returns whether both ends of a connection still have their addresses and routes.
     fn is_routed(&self, end: &SocketState) -> bool {
         let (dialer, source, target) = end.route;
         let host = self.addresses.recipient(dialer, source, target);
@@ -221,7 +221,7 @@ impl SimNet {
         } else {
             end.inbound.to
         };
-        host == Some(listener)
+        host == Some(listener) && self.addresses.has_route(listener)
     }
 
     /// Opens a port. Port 0 stands for any free port. The host's first address stands in for one
@@ -442,7 +442,8 @@ impl SimNet {
         to: SocketAddr,
     ) -> Result<Option<(Duration, Duration)>, ErrorKind> {
         let now = self.now();
-        let Some((_, host)) = self.route(node, to.ip()) else {
+        let route = self.route(node, to.ip());
+        let Some((_, host)) = route.filter(|(_, host)| self.addresses.has_route(*host)) else {
             return Ok(None);
         };
         if self.fabric.rejects(node, host) {

@@ -34,6 +34,7 @@ fn ip(text: &str) -> IpAddr {
 struct Site {
     network: Testbed,
     has_tls: bool,
+    has_udp: bool,
 }
 
 /// Runs a test with and without TLS.
@@ -42,7 +43,12 @@ fn for_each_site(test: impl AsyncFn(Site) -> TestResult<()>) {
         println!("TLS: {has_tls}");
         for_each_seed(seeds(1..=10), async |network| {
             drop(NAMES.map(|id| network.node(id)));
-            test(Site { network, has_tls }).await
+            test(Site {
+                network,
+                has_tls,
+                has_udp: true,
+            })
+            .await
         });
     }
 }
@@ -53,6 +59,7 @@ impl Site {
         let builder = self.network.node(id);
         let mut config = builder.bind(format!("0.0.0.0:{DEFAULT_PORT}")).config()?;
         config.tls.take_if(|_| !self.has_tls);
+        config.udp = self.has_udp;
         config.advertised_host = name.map(str::to_owned);
         let contact = |host| format!("{host}:{DEFAULT_PORT}").parse();
         config.contact_points = contacts.iter().map(contact).collect::<Result<_, _>>()?;
@@ -237,6 +244,34 @@ fn node_returns_to_regained_private_address() {
             site.network.remove_address(id, private);
             sleep(secs(gap)).await;
             site.network.add_address(id, private);
+            wait_until_whole(&nodes, PRIVATE).await
+        });
+    }
+}
+
+/// The first node has no contact point to confirm its address, and without UDP nothing else does.
+#[test]
+fn briefly_lost_route_keeps_address() {
+    for has_udp in [true, false] {
+        for_each_site(async |site| {
+            let site = Site { has_udp, ..site };
+            site.add_public_network();
+            let nodes = site.start_pair(false, &PRIVATE[..1]).await?;
+            wait_until_whole(&nodes, PRIVATE).await?;
+            let generations = || {
+                nodes
+                    .each_ref()
+                    .map(|node| node.local().record().generation)
+            };
+            let before = generations();
+            // The gaps are out of step with the address checks, so that some cover a check.
+            for id in NAMES.repeat(4) {
+                site.network.remove_route(id);
+                sleep(secs(2)).await;
+                site.network.restore_route(id);
+                sleep(Duration::from_millis(8_500)).await;
+            }
+            assert_eq!(generations(), before);
             wait_until_whole(&nodes, PRIVATE).await
         });
     }

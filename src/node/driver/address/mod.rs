@@ -49,7 +49,7 @@ const MEMBERS_MAX: usize = 8;
 #[derive(Default)]
 struct ClusterFacts {
     contacts: Vec<ContactPoint>,
-    /// The addresses of some members. Dead ones count, because they may be behind a partition.
+    /// The addresses of some live members.
     members: Vec<IpAddr>,
     /// The number of datagrams from members since the start.
     datagrams: u64,
@@ -61,10 +61,10 @@ impl ClusterFacts {
     fn of(node: &NodeState) -> Self {
         let mut dials = *node.dial_results.lock();
         let core = node.core();
-        let others = || core.members().skip(1);
-        let live = others().filter(|member| member.state().is_live());
-        let gone = others().filter(|member| !member.state().is_live());
-        let members = live.chain(gone).take(MEMBERS_MAX);
+        let others = core.members().skip(1);
+        let members = others
+            .filter(|member| member.state().is_live())
+            .take(MEMBERS_MAX);
         let received = core.stats().datagrams.received_by_kind;
         let is_accepted = core.joining().is_address_accepted();
         let own = core.local().record().addr.ip();
@@ -87,6 +87,7 @@ struct Lookups {
     error: Option<io::Error>,
     forwarded: Vec<IpAddr>,
     contacts: Vec<IpAddr>,
+    /// The address to fall back on, looked up only if the rule finds no other.
     default: Option<IpAddr>,
 }
 
@@ -259,8 +260,8 @@ impl AddressWatcher {
             _ if ip.is_loopback() => false,
             _ if !self.bound.is_unspecified() => true,
             Rule::Guess | Rule::Kept => true,
-            Rule::Name => local_answers <= 1,
-            Rule::Route | Rule::Nothing => false,
+            Rule::Name if local_answers <= 1 => true,
+            Rule::Name | Rule::Route | Rule::Nothing => !facts.routes.is_empty(),
         };
         if is_final {
             return facts;
@@ -334,27 +335,27 @@ impl AddressWatcher {
         local.extend(self.choice.map(|it| it.ip));
         local.extend(Some(self.bound).filter(|ip| !ip.is_unspecified()));
         local.retain(|ip| runtime.is_local_ip(*ip).unwrap_or(*ip == self.bound));
-        // Only the routes to members can tell a virtual IP from the end of a tunnel.
-        let mut contacts = lookups.contacts.clone();
-        contacts.retain(|ip| cluster.members.is_empty() || !routes::is_isolated(runtime, *ip));
-        let responder = cluster.dials.responder.filter(|ip| contacts.contains(ip));
-        let peers: Vec<_> = cluster.members.iter().copied().chain(responder).collect();
         let towards = |targets: &[IpAddr]| routes::towards(runtime, self.bound, targets);
+        // Contact points may be gone or be virtual IPs, so they only count until a node responds.
+        let mut sources = towards(&cluster.members);
+        let dialed_from = cluster.dials.source;
+        sources.extend(dialed_from.filter(|ip| routes::is_available(runtime, self.bound, *ip)));
+        if sources.is_empty() {
+            sources = towards(&lookups.contacts);
+        }
+        sources.extend(lookups.default);
+        let mut peer_ips = cluster
+            .members
+            .iter()
+            .chain(&dialed_from)
+            .chain(&lookups.contacts);
         Facts {
             bound: self.bound,
             literal: self.literal,
             forwarded: lookups.forwarded.clone(),
-            peer_routes: towards(&peers),
-            contact_routes: towards(&contacts),
+            routes: sources,
             answer_route: towards(answers.get(..1).unwrap_or_default()).pop(),
-            default: Some(self.bound)
-                .filter(|ip| local.contains(ip))
-                .or(lookups.default),
-            peers: if peers
-                .iter()
-                .chain(&lookups.contacts)
-                .any(|ip| !ip.is_loopback())
-            {
+            peers: if peer_ips.any(|ip| !ip.is_loopback()) {
                 Peers::Remote
             } else if lookups.contacts.is_empty() && !cluster.contacts.is_empty() {
                 Peers::Unknown

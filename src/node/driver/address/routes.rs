@@ -25,10 +25,10 @@ pub(super) fn towards(runtime: &dyn NodeRuntime, bound: IpAddr, targets: &[IpAdd
     usable_addrs(bound, sources)
 }
 
-/// Returns whether this host has the address, but no route into its network. It is a virtual IP
-/// that a router announces, or the end of a tunnel with a route for each peer.
-pub(super) fn is_isolated(runtime: &dyn NodeRuntime, ip: IpAddr) -> bool {
-    is_local(runtime, ip) && neighbour_source(runtime, ip).is_none()
+/// Returns whether the host still has this address, and a node on `bound` can advertise it.
+pub(super) fn is_available(runtime: &dyn NodeRuntime, bound: IpAddr, ip: IpAddr) -> bool {
+    let is_listening = bound.is_unspecified() || bound == ip;
+    is_listening && is_local(runtime, ip) && !usable_addrs(bound, [ip].into_iter()).is_empty()
 }
 
 /// Returns the address from which packets to `target` leave. If this host has the target, it may be

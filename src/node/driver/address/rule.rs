@@ -26,14 +26,11 @@ pub(super) struct Facts {
     pub(super) local: Vec<IpAddr>,
     /// The addresses of other hosts at which the node has reached itself.
     pub(super) forwarded: Vec<IpAddr>,
-    /// The source addresses of the routes to members, and to a contact point that has responded.
-    pub(super) peer_routes: Vec<IpAddr>,
-    /// The source addresses of the routes to all contact points.
-    pub(super) contact_routes: Vec<IpAddr>,
+    /// The source addresses from which this host reaches the cluster, best first. They include the
+    /// source of the last successful dial, so a route that leads nowhere can't replace it.
+    pub(super) routes: Vec<IpAddr>,
     /// The source address of the route to the first answer.
     pub(super) answer_route: Option<IpAddr>,
-    /// The address of this host if no route decides.
-    pub(super) default: Option<IpAddr>,
     pub(super) peers: Peers,
     /// The result of the previous check.
     pub(super) current: Option<Choice>,
@@ -136,20 +133,23 @@ impl Facts {
     fn working_address(&self, has_answer: bool) -> Option<IpAddr> {
         let current = self.current.filter(|it| self.is_usable(it.ip))?;
         let ip = current.ip;
-        let is_reached = self.has_datagrams || self.is_accepted;
+        let was_kept = current.rule == Rule::Kept;
         let stays = if self.current_forward().is_some() {
             // The host does not notice the end of a forward, so an earlier acceptance is no proof.
             self.has_datagrams || !has_answer && self.forwarded.contains(&ip)
         } else if !self.local.contains(&ip) {
             false
         } else if self.local_answer == Some(ip) {
-            is_reached || !has_answer
+            self.has_datagrams || self.is_accepted || !has_answer
+        } else if has_answer {
+            // An address from a route only stands in for the name.
+            false
+        } else if self.is_on_route(ip) {
+            self.has_datagrams || self.is_accepted || was_kept
         } else {
-            // An address from a route only stands in for the name, or for a network that was down.
-            let mut routes = self.peer_routes.iter();
-            let is_on_route = routes.len() == 0 || routes.any(|it| shares_prefix(*it, ip, SUBNET));
-            let was_reached = self.has_name() && current.rule == Rule::Kept;
-            !has_answer && is_on_route && (is_reached || was_reached)
+            // Datagrams outweigh the routes, except for a first guess that no route ever confirmed,
+            // such as a virtual IP.
+            self.has_datagrams && was_kept
         };
         stays.then_some(ip)
     }
@@ -186,11 +186,12 @@ impl Facts {
 
     /// Returns the address of this host from which it reaches the others.
     fn routed_address(&self) -> Option<IpAddr> {
-        let routes = self.peer_routes.iter().chain(&self.contact_routes);
         self.near_answer()
-            .or_else(|| self.best(routes.copied()))
+            .or_else(|| self.best(self.routes.iter().copied()))
             .or_else(|| self.current_local())
-            .or_else(|| self.default.filter(|ip| self.is_usable(*ip)))
+            .or_else(|| {
+                Some(self.bound).filter(|ip| self.local.contains(ip) && self.is_usable(*ip))
+            })
     }
 }
 
@@ -224,7 +225,7 @@ impl Facts {
     }
 
     /// Returns the present address if the host has it, and it is not loopback.
-    pub(super) fn current_local(&self) -> Option<IpAddr> {
+    fn current_local(&self) -> Option<IpAddr> {
         self.current_ip()
             .filter(|ip| self.local.contains(ip) && !ip.is_loopback())
     }
@@ -240,14 +241,16 @@ impl Facts {
             .filter(|ip| shares_prefix(*ip, answer, NETWORK))
     }
 
-    /// Returns the address from which both peers and contact points are reached, or else one of
-    /// them. The present address wins a tie, so that the order of an answer does not matter.
+    /// Prefers a candidate that is on a route to the cluster. The present address wins a tie, so
+    /// that the order of an answer does not matter.
     fn best(&self, candidates: impl Iterator<Item = IpAddr>) -> Option<IpAddr> {
-        candidates.min_by_key(|ip| {
-            let routes = [&self.peer_routes, &self.contact_routes];
-            let misses = routes.iter().filter(|it| !it.contains(ip)).count();
-            (misses, Some(*ip) != self.current_ip())
-        })
+        candidates.min_by_key(|ip| (!self.routes.contains(ip), Some(*ip) != self.current_ip()))
+    }
+
+    /// Returns whether the host reaches the cluster from this address's subnet, or not at all.
+    fn is_on_route(&self, ip: IpAddr) -> bool {
+        let is_near = |source: &IpAddr| shares_prefix(*source, ip, SUBNET);
+        self.routes.is_empty() || self.routes.iter().any(is_near)
     }
 
     fn is_usable(&self, ip: IpAddr) -> bool {
@@ -319,19 +322,18 @@ mod tests {
         Answers(&'static [IpAddr]),
         Bound(IpAddr),
         Configured(IpAddr),
-        Contacts(&'static [IpAddr]),
         Current(IpAddr, AddressStatus, Rule),
         Datagrams,
         Hairpin(IpAddr),
         Late,
         Lost(IpAddr),
-        Members(&'static [IpAddr]),
         /// The present address is a local one from the name.
         Named(IpAddr),
-        /// The host has no route and no default address.
+        /// The host has no routes.
         Offline,
         Others(Peers),
         Refused(IpAddr),
+        Routes(&'static [IpAddr]),
     }
     use Given::*;
 
@@ -342,10 +344,8 @@ mod tests {
             answers: None,
             local: vec![OWN, SECOND, PUBLIC, LOOPBACK, DEBIAN],
             forwarded: Vec::new(),
-            peer_routes: Vec::new(),
-            contact_routes: vec![OWN],
+            routes: vec![OWN],
             answer_route: Some(OWN),
-            default: Some(PUBLIC),
             peers: Peers::Remote,
             current: None,
             local_answer: None,
@@ -360,24 +360,23 @@ mod tests {
                 Answers(ips) => facts.answers = Some(ips.to_vec()),
                 Bound(ip) => facts.bound = ip,
                 Configured(ip) => facts.literal = Some(ip),
-                Contacts(routes) => facts.contact_routes = routes.to_vec(),
                 Current(ip, status, rule) => facts.current = Some(Choice { ip, status, rule }),
                 Datagrams => facts.has_datagrams = true,
                 Hairpin(ip) => facts.forwarded.push(ip),
                 Late => facts.is_starting = false,
                 Lost(ip) => facts.local.retain(|it| *it != ip),
-                Members(routes) => facts.peer_routes = routes.to_vec(),
                 Named(ip) => {
                     let (status, rule) = (Known, Name);
                     facts.current = Some(Choice { ip, status, rule });
                     facts.local_answer = Some(ip);
                 }
                 Offline => {
-                    facts.contact_routes.clear();
-                    (facts.answer_route, facts.default) = (None, None);
+                    facts.routes.clear();
+                    facts.answer_route = None;
                 }
                 Others(peers) => facts.peers = peers,
                 Refused(ip) => facts.refused = Some(ip),
+                Routes(routes) => facts.routes = routes.to_vec(),
             }
         }
         facts
@@ -413,8 +412,8 @@ mod tests {
             (&[Named(OWN), Answers(&[FAR]), Hairpin(FAR), Accepted], OWN, Known, Kept),
             (&[ROUTED, Answers(&[STALE]), Accepted, Late], OWN, Known, Kept),
             (&[Current(OWN, Known, Kept), Answers(&[INGRESS]), Late], OWN, Known, Kept),
-            (&[ROUTED, Contacts(&[PUBLIC]), Members(&[OWN]), Datagrams], OWN, Known, Kept),
-            (&[ROUTED, Contacts(&[PUBLIC]), Members(&[OWN])], OWN, Forwarded, Route),
+            (&[ROUTED, Routes(&[PUBLIC, OWN]), Datagrams], OWN, Known, Kept),
+            (&[ROUTED, Routes(&[PUBLIC, OWN])], OWN, Forwarded, Route),
             (&[FORWARD, Answers(&[INGRESS]), Datagrams], FAR, Forwarded, Kept),
             (&[FORWARD, Answers(&[INGRESS]), Hairpin(FAR)], FAR, Forwarded, Kept),
             (&[FORWARD, Answers(&[])], FAR, Forwarded, Guess),
@@ -448,6 +447,7 @@ mod tests {
             (&[Answers(&[DEBIAN]), Named(DEBIAN), Datagrams], OWN, Forwarded, Route),
             (&[Answers(&[DEBIAN]), Bound(OWN), Others(Peers::Unknown)], OWN, Known, Route),
             (&[Answers(&[DEBIAN]), Bound(DEBIAN), Offline], DEBIAN, Unverified, Nothing),
+            (&[Bound(DEBIAN), Offline, Others(Peers::Loopback)], DEBIAN, Known, Route),
             (&[Offline, Others(Peers::Loopback)], LOOPBACK, Known, Nothing),
             (&[Offline, Others(Peers::Unknown)], LOOPBACK, Unverified, Nothing),
             (&[Offline], LOOPBACK, Unverified, Nothing),
@@ -485,14 +485,15 @@ mod tests {
             (&[Answers(&[])], OWN, Forwarded, Route),
             (&[Answers(&[]), Refused(OWN)], OWN, Forwarded, Route),
             (&[Answers(&[]), Bound(OWN)], OWN, Forwarded, Route),
-            (&[Contacts(&[])], PUBLIC, Forwarded, Route),
-            (&[Contacts(&[]), AT_OWN], OWN, Forwarded, Route),
+            (&[Offline, AT_OWN], OWN, Known, Kept),
+            (&[Offline, Current(OWN, Forwarded, Route)], OWN, Forwarded, Route),
             (&[AT_PUBLIC], OWN, Forwarded, Route),
-            (&[AT_PUBLIC, Members(&[OWN]), Accepted, Datagrams], OWN, Forwarded, Route),
-            (&[AT_PUBLIC, Contacts(&[OWN, PUBLIC])], PUBLIC, Forwarded, Route),
-            (&[AT_PUBLIC, Contacts(&[PUBLIC, OWN]), Members(&[OWN])], OWN, Forwarded, Route),
-            (&[AT_OWN, Contacts(&[SECOND]), Members(&[SECOND]), Datagrams], OWN, Known, Kept),
-            (&[AT_OWN, Lost(OWN), Contacts(&[SECOND]), Datagrams], SECOND, Forwarded, Route),
+            (&[AT_PUBLIC, Accepted], OWN, Forwarded, Route),
+            (&[AT_PUBLIC, Datagrams], PUBLIC, Known, Kept),
+            (&[Current(PUBLIC, Forwarded, Route), Datagrams], OWN, Forwarded, Route),
+            (&[AT_PUBLIC, Routes(&[OWN, PUBLIC])], PUBLIC, Known, Kept),
+            (&[AT_OWN, Routes(&[SECOND])], OWN, Known, Kept),
+            (&[AT_OWN, Lost(OWN), Routes(&[SECOND]), Datagrams], SECOND, Forwarded, Route),
             (&[AT_OWN, Lost(OWN), Offline, Datagrams], OWN, Unverified, Nothing),
         ]);
     }
