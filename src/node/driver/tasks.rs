@@ -148,7 +148,8 @@ pub(crate) async fn accept(
                             let _ = results.send(accepted).await;
                             return;
                         }
-                        Ok(Err(None)) => return,
+                        // Port checks aren't refusals, even if they linger without sending.
+                        Ok(Err(None)) | Err(RefusalCode::HandshakeTimeout) => return,
                         Ok(Err(Some(error))) => error,
                         Err(code) => code.into(),
                     };

@@ -48,7 +48,8 @@ pub type BoxedStream = Box<dyn AsyncStream>;
 /// # Errors
 ///
 /// [`LinkError`], or `None` if the other end only checks the port. It has closed the connection
-/// without sending anything, or is a TLS client that is not a node.
+/// without sending anything, speaks another protocol such as HTTP, or is a TLS client that is not a
+/// node.
 pub async fn accept(
     stream: BoxedTcpStream,
     security: &TransportSecurity,
@@ -57,7 +58,8 @@ pub async fn accept(
     let sniffed = timeout(handshake_timeout, sniff::first_byte(&*stream))
         .await
         .map_err(|_| Some(RefusalCode::HandshakeTimeout.into()))?;
-    let (sniffed, correlation) = sniffed.map_err(|error| Some(unreachable(error)))?;
+    // Some load balancers end their checks with a reset.
+    let (sniffed, correlation) = sniffed.map_err(|_| None)?;
     let secured = accept_protocol(sniffed, stream, security, handshake_timeout).await;
     secured
         .map(|secured| secured.with_correlation(correlation))
@@ -87,8 +89,7 @@ async fn accept_protocol(
             sniff::refuse_tls(stream).await;
             Err(Some(RefusalCode::SecurityMismatch.into()))
         }
-        (SniffedProtocol::Nothing, _) => Err(None),
-        (SniffedProtocol::Other, _) => Err(Some(RefusalCode::ProtocolViolation.into())),
+        (SniffedProtocol::Nothing | SniffedProtocol::Other, _) => Err(None),
     }
 }
 

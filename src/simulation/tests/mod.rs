@@ -22,6 +22,7 @@ mod new_key;
 mod performance;
 mod quorum;
 mod quorum_availability;
+mod refusal_alert;
 mod retransmission;
 mod slow_links;
 mod suspension;

@@ -180,13 +180,18 @@ async fn plaintext_listener_sends_alert_to_tls_client() {
 #[tokio::test]
 async fn listener_does_not_respond_to_garbage() {
     for security in [TransportSecurity::Plain, TransportSecurity::tls()] {
-        for garbage in [&b"GET / HTTP/1.1\r\n"[..], &[0; 8], &[0x80, 0x2e, 1]] {
+        for garbage in [
+            &b"GET / HTTP/1.1\r\n"[..],
+            b"POST / HTTP/1.1\r\n",
+            &[0; 8],
+            &[0x80, 0x2e, 1],
+        ] {
             let mut node = TestListener::new(security.clone()).await;
             let mut peer = node.dial_raw().await;
             let result = node.accept();
             peer.write_all(garbage).await.unwrap();
             let (result, _node) = with_timeout(result).await;
-            assert_eq!(code(result), Some(RefusalCode::ProtocolViolation));
+            assert_eq!(code(result), None);
             let mut response = Vec::new();
             // A connection that is closed with unread bytes ends with a reset, which is an error
             // here, or with a normal end.
@@ -194,17 +199,6 @@ async fn listener_does_not_respond_to_garbage() {
             assert!(response.is_empty());
         }
     }
-    let mut node = TestListener::new(TransportSecurity::tls()).await;
-    let mut post = node.dial_raw().await;
-    let result = node.accept();
-    post.write_all(b"POST / HTTP/1.1\r\n").await.unwrap();
-    let mut response = Vec::new();
-    let _ = with_timeout(post.read_to_end(&mut response)).await;
-    assert!(response.is_empty(), "P alone is not the magic");
-    assert_eq!(
-        code(with_timeout(result).await.0),
-        Some(RefusalCode::ProtocolViolation)
-    );
 }
 
 #[tokio::test]

@@ -5,9 +5,9 @@
 //! |---|---|---|
 //! | TLS | 0x16, a TLS handshake record | the handshake |
 //! | TLS | [`FRAME_MAGIC`] | the frame `Refused(SecurityMismatch)`, then half-close and drain |
-//! | plaintext | the first byte of [`FRAME_MAGIC`] | frames |
+//! | plaintext | [`FRAME_MAGIC`] | frames |
 //! | plaintext | 0x16 | [`UNEXPECTED_MESSAGE`], then half-close and drain |
-//! | either | anything else | none; the connection is closed and counted |
+//! | either | anything else | none; the connection is closed like any other port check |
 //!
 //! No TLS 1.3 server answers a valid ClientHello with that alert. Therefore a TLS dialer knows its
 //! meaning (RFC 8446 §6.2).
@@ -31,7 +31,7 @@ pub const UNEXPECTED_MESSAGE: [u8; 7] = [0x15, 0x03, 0x03, 0x00, 0x02, 0x02, 0x0
 /// The protocol of a client, according to its first byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SniffedProtocol {
-    /// The first byte of [`FRAME_MAGIC`]. The client probably sends frames.
+    /// As much of [`FRAME_MAGIC`] as has arrived. The client probably sends frames.
     Frames,
     /// The client has closed the connection without sending anything.
     Nothing,
@@ -42,7 +42,7 @@ pub enum SniffedProtocol {
 }
 
 /// Waits for the first byte. It stays in the socket with the bytes that came with it. If there are
-/// enough bytes, they also give the connection its id. Nothing else after the first byte is read.
+/// enough bytes, they also give the connection its id.
 ///
 /// # Errors
 ///
@@ -55,7 +55,10 @@ pub async fn first_byte(
     let protocol = match (len, prefix[0]) {
         (0, _) => SniffedProtocol::Nothing,
         (_, TLS_HANDSHAKE) => SniffedProtocol::Tls,
-        (_, first) if first == FRAME_MAGIC[0] => SniffedProtocol::Frames,
+        // `POST`, `PRI` and `PROXY` share the magic's first byte.
+        _ if FRAME_MAGIC.starts_with(&prefix[..len.min(FRAME_MAGIC.len())]) => {
+            SniffedProtocol::Frames
+        }
         (_, _) => SniffedProtocol::Other,
     };
     Ok((protocol, CorrelationId::from_prefix(&prefix[..len])))

@@ -1,6 +1,6 @@
 //! Tests of the dashboard in a real browser.
 
-use crate::cli::daemon::log_flood::send_and_close;
+use crate::cli::daemon::log_flood::{INVALID_FRAME, send_and_close};
 use crate::cli::fixture::{
     BrokerFixture, BrokerProcess, BrokerSecurity, TIMEOUT, alive, all_but, request, wait_for_view,
 };
@@ -249,7 +249,7 @@ fn browser_dashboard_keeps_token_in_session_storage() {
 /// Each connection has another source port.
 fn assert_refusals_are_collapsed(page: &BrowserPage, fixture: &BrokerFixture) {
     for _ in 0..30 {
-        send_and_close(fixture.port(0), b"GET / HTTP/1.1\r\n\r\n");
+        send_and_close(fixture.port(0), INVALID_FRAME);
     }
     page.wait_for("#timeline li[data-kind='Refused']", "the last of 10");
     let lines =

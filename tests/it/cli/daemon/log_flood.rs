@@ -25,6 +25,8 @@ const FLOOD_CONNECTIONS: u64 = 1_200;
 /// The number of connections after which a test waits until they are counted. A node does not count
 /// a refusal if 128 results already wait for its loop.
 const BATCH_CONNECTIONS: u64 = 100;
+/// A frame of an unknown kind, which a plaintext node refuses as a `ProtocolViolation`.
+pub(crate) const INVALID_FRAME: &[u8] = b"PH\x01\xff\0\0\0\0";
 
 #[test]
 fn connection_flood_logging_is_rate_limited() {
@@ -93,7 +95,6 @@ fn flooded_broker() -> (BrokerFixture, BrokerProcess) {
     for (bytes, code) in [
         (&hello[..], "SecurityMismatch"),
         (&garbage[..], "HandshakeFailed"),
-        (&b"GET / HTTP/1.1\r\n\r\n"[..], "ProtocolViolation"),
     ] {
         for _ in 0..REPETITIONS {
             send_and_close(fixture.port(0), bytes);
@@ -109,6 +110,7 @@ fn flooded_broker() -> (BrokerFixture, BrokerProcess) {
     }
     for _ in 0..REPETITIONS {
         send_and_close(fixture.port(0), &[]);
+        send_and_close(fixture.port(0), b"GET / HTTP/1.1\r\n\r\n");
     }
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     for port in [fixture.port(0), fixture.port(0) + 1] {
@@ -146,7 +148,7 @@ fn connection_flood_does_not_evict_death_event() {
 
     for batch in 1..=FLOOD_CONNECTIONS / BATCH_CONNECTIONS {
         for _ in 0..BATCH_CONNECTIONS {
-            send_and_close(fixture.port(0), b"GET / HTTP/1.1\r\n\r\n");
+            send_and_close(fixture.port(0), INVALID_FRAME);
         }
         survivor.wait_for_refusals("ProtocolViolation", batch * BATCH_CONNECTIONS);
     }
