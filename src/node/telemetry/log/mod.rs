@@ -20,6 +20,7 @@ use phalanx_gossip::member::{Generation, Incarnation, MemberId};
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::{ErrorChain, Timestamp};
+use tracing::Level;
 use tracing::field::display;
 
 /// The maximum number of stored refusals. One attempt at all contact points causes fewer.
@@ -30,16 +31,28 @@ const REFUSALS_MAX: usize = 64;
 #[doc(hidden)]
 pub const STOP_LOG_TARGET: &str = "phalanx_node::stop";
 
+/// Logs at a level chosen at run time, which the `tracing` macros don't support.
+macro_rules! log_at {
+    ($level:expr, $($line:tt)+) => {
+        match $level {
+            Level::ERROR => tracing::error!($($line)+),
+            Level::WARN => tracing::warn!($($line)+),
+            Level::INFO => tracing::info!($($line)+),
+            _ => tracing::debug!($($line)+),
+        }
+    };
+}
+
 /// The log of one node.
 #[derive(Debug)]
 pub(crate) struct NodeLog {
     /// The id of the node. Each line about an event has it, because a program can run several
     /// nodes.
     node: MemberId,
-    limiter: LogLimiter<(&'static str, RefusalCode)>,
+    limiter: LogLimiter<(Level, &'static str, RefusalCode)>,
     /// Limits each kind of line separately for each member, so that a run of suspicions cannot
     /// hide a death.
-    member_limiter: LogLimiter<(MemberId, &'static str)>,
+    member_limiter: LogLimiter<(Level, &'static str, MemberId)>,
     /// The error behind the next refusal, so that one log line can have both.
     pending_error: Option<String>,
     /// The latest refusals by this node and by others.
@@ -95,7 +108,7 @@ impl NodeLog {
         let chain = ErrorChain(error);
         let correlation = error.correlation.map(display);
         if error.code == RefusalCode::HandshakeTimeout
-            && self.allow(now, "cannot open a link", error.code)
+            && self.allow(now, Level::INFO, "cannot open a link", error.code)
         {
             tracing::info!(%addr, error = %chain, correlation, "cannot open a link");
         } else {
@@ -112,7 +125,11 @@ impl NodeLog {
         advertised: SocketAddr,
     ) {
         let is_cut_off = advertised.ip().is_loopback() && !addr.ip().is_loopback();
-        let kind = ("loopback is advertised", RefusalCode::OwnAddress);
+        let kind = (
+            Level::WARN,
+            "loopback is advertised",
+            RefusalCode::OwnAddress,
+        );
         if is_cut_off && self.limiter.is_first(now, kind) {
             let remedy = if addr.is_ipv6() && advertised.is_ipv4() {
                 "set host to `::`"
@@ -141,7 +158,10 @@ impl NodeLog {
         remedy: &str,
     ) {
         self.report_suppressed(now);
-        if self.limiter.is_first(now, (what, RefusalCode::Unspecified)) {
+        if self
+            .limiter
+            .is_first(now, (Level::WARN, what, RefusalCode::Unspecified))
+        {
             tracing::warn!(%error, remedy, "{what}");
         }
     }
@@ -149,7 +169,7 @@ impl NodeLog {
     /// Logs that the loop was woken late. A pause of the process can cause that, and also a flood
     /// of messages.
     pub(crate) fn woken_late(&mut self, now: Timestamp) {
-        if self.allow(now, "woken late", RefusalCode::Unspecified) {
+        if self.allow(now, Level::INFO, "woken late", RefusalCode::Unspecified) {
             tracing::info!("the process was paused, so the node first reads the waiting messages");
         }
     }
@@ -159,6 +179,7 @@ impl NodeLog {
         if let Some(error) = self.pending_error.take()
             && self.allow(
                 now,
+                Level::WARN,
                 "a signed identity was refused",
                 RefusalCode::CertificateRejected,
             )
@@ -192,14 +213,15 @@ impl NodeLog {
         {
             details.severity = Severity::Info;
         }
+        let level = level_of(details.severity);
         if let Event::Refused { code, .. } = event
-            && !self.allow(now, details.message, *code)
+            && !self.allow(now, level, details.message, *code)
         {
             return false;
         }
         if let Some(member) = unstable_member(event) {
             self.report_suppressed(now);
-            let kind = (member.clone(), details.message);
+            let kind = (level, details.message, member.clone());
             if !self.member_limiter.allow(now, kind) {
                 return true;
             }
@@ -298,19 +320,25 @@ impl NodeLog {
         }
     }
 
-    /// Logs how many lines were suppressed in the windows that have ended.
+    /// Logs how many lines were suppressed in the windows that have ended, at those lines' level.
     pub(crate) fn report_suppressed(&mut self, now: Timestamp) {
-        for ((what, code), lines) in self.limiter.take_suppressed(now) {
-            tracing::warn!(lines, %code, "suppressed lines in the last minute: {what}");
+        for ((level, what, code), lines) in self.limiter.take_suppressed(now) {
+            log_at!(level, lines, %code, "suppressed lines in the last minute: {what}");
         }
-        for ((member, what), lines) in self.member_limiter.take_suppressed(now) {
-            tracing::warn!(lines, %member, "suppressed lines in the last minute: {what}");
+        for ((level, what, member), lines) in self.member_limiter.take_suppressed(now) {
+            log_at!(level, lines, %member, "suppressed lines in the last minute: {what}");
         }
     }
 
-    fn allow(&mut self, now: Timestamp, what: &'static str, code: RefusalCode) -> bool {
+    fn allow(
+        &mut self,
+        now: Timestamp,
+        level: Level,
+        what: &'static str,
+        code: RefusalCode,
+    ) -> bool {
         self.report_suppressed(now);
-        self.limiter.allow(now, (what, code))
+        self.limiter.allow(now, (level, what, code))
     }
 
     /// Writes one line with the fields of the event, and with the remedy for `refused`.
@@ -323,38 +351,38 @@ impl NodeLog {
         let parent = details
             .correlation
             .and_then(|_| tracing::Span::current().id());
-        macro_rules! line {
-            ($level:ident) => {
-                tracing::$level!(
-                    parent: parent,
-                    peer = details.peer.map(display),
-                    member = details.member.map(display),
-                    addr = details.addr.map(display),
-                    generation = details.generation.map(Generation::get),
-                    incarnation = details.incarnation.map(Incarnation::get),
-                    version = details.version,
-                    by = details.by.map(display),
-                    code = details.code.map(display),
-                    cause = details.cause.map(display),
-                    after = details.after.map(tracing::field::debug),
-                    correlation = details.correlation.map(display),
-                    error,
-                    acknowledged = details.acknowledged,
-                    cluster = details.cluster.map(|cluster| display(cluster.describe())),
-                    merged = details.merged.map(|merged| display(merged.describe())),
-                    node = %self.node,
-                    remedy,
-                    "{}",
-                    details.message
-                )
-            };
-        }
-        match details.severity {
-            Severity::Error => line!(error),
-            Severity::Warning => line!(warn),
-            Severity::Info => line!(info),
-            _ => line!(debug),
-        }
+        log_at!(
+            level_of(details.severity),
+            parent: parent,
+            peer = details.peer.map(display),
+            member = details.member.map(display),
+            addr = details.addr.map(display),
+            generation = details.generation.map(Generation::get),
+            incarnation = details.incarnation.map(Incarnation::get),
+            version = details.version,
+            by = details.by.map(display),
+            code = details.code.map(display),
+            cause = details.cause.map(display),
+            after = details.after.map(tracing::field::debug),
+            correlation = details.correlation.map(display),
+            error,
+            acknowledged = details.acknowledged,
+            cluster = details.cluster.map(|cluster| display(cluster.describe())),
+            merged = details.merged.map(|merged| display(merged.describe())),
+            node = %self.node,
+            remedy,
+            "{}",
+            details.message
+        );
+    }
+}
+
+const fn level_of(severity: Severity) -> Level {
+    match severity {
+        Severity::Error => Level::ERROR,
+        Severity::Warning => Level::WARN,
+        Severity::Info => Level::INFO,
+        _ => Level::DEBUG,
     }
 }
 

@@ -46,12 +46,30 @@ fn member_events_are_published_while_their_lines_are_limited() {
         }
     }
     let mut expected = member_events("2").map(|event| {
-        let kind = (MemberId::new("2").unwrap(), event.details().message);
+        let details = event.details();
+        let kind = (
+            level_of(details.severity),
+            details.message,
+            MemberId::new("2").unwrap(),
+        );
         (kind, 100 - LINES_MAX)
     });
     expected.sort();
     let suppressed = log.member_limiter.take_suppressed(Timestamp::ZERO + WINDOW);
     assert_eq!(suppressed, expected);
+}
+
+#[test]
+fn suppressed_lines_keep_their_level() {
+    let mut log = NodeLog::new(MemberId::new("1").unwrap());
+    for _ in 0..=LINES_MAX {
+        log.woken_late(Timestamp::ZERO);
+        log.set_pending_error("expired");
+        log.identity_refused(Timestamp::ZERO);
+    }
+    let suppressed = log.limiter.take_suppressed(Timestamp::ZERO + WINDOW);
+    let levels = BTreeSet::from_iter(suppressed.iter().map(|((level, ..), _)| *level));
+    assert_eq!(levels, BTreeSet::from([Level::INFO, Level::WARN]));
 }
 
 #[test]
