@@ -1,5 +1,5 @@
 //! [`QuicDialer`]: decides which connections for messages use QUIC. If QUIC does not reach a
-//! member, they use TCP.
+//! member, they use TCP. A connection keeps its transport, so only new ones retry QUIC.
 //!
 //! ```text
 //! member advertises QUIC? ──yes──> dial it, not for long ──secured──> QUIC
@@ -150,7 +150,7 @@ impl QuicDialer {
                 let error = ErrorChain(error);
                 tracing::warn!(
                     peer = %member, port, %error,
-                    "this member cannot be reached over QUIC, perhaps because a firewall blocks UDP; messages to it use TCP, and QUIC is tried again after {} s",
+                    "cannot reach this member over QUIC, perhaps because a firewall blocks UDP; falling back to TCP. Connections opened after {} s will try QUIC again",
                     delay.as_secs()
                 );
             }
