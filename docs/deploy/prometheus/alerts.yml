@@ -53,10 +53,11 @@ groups:
           summary: "{{ $labels.job }} is {{ $value }} separate clusters"
           description: "Its nodes have formed clusters that do not see each other. Clusters merge only through contact points."
           action: "The first line of phalanx members shows the cluster of each node. Add brokers of both clusters to the contact points of one node, and restart it. If the clusters should stay apart, scrape them under different jobs."
+      # Nodes are scraped at different moments, so single samples keep differing during a rolling restart.
       - alert: PhalanxViewsDiffer
         expr: >-
-          max by (job) (phalanx_members{state="alive"}) != min by (job) (phalanx_members{state="alive"})
-        for: 5m
+          max by (job) (max_over_time(phalanx_members{state="alive"}[2m])) != min by (job) (max_over_time(phalanx_members{state="alive"}[2m]))
+        for: 3m
         labels:
           severity: critical
         annotations:
@@ -132,9 +133,10 @@ groups:
           summary: "{{ $labels.instance }} does not get enough processor time"
           description: "The node has noticed that it is slow. It gives other members more time, so that it does not suspect them wrongly."
           action: "Check the processor limits of its container, and the other programs on the machine."
+      # The ignored codes are routine, or result from a node stopping in the middle of a handshake.
       - alert: PhalanxRefusals
         expr: >-
-          sum by (job, instance, code) (increase(phalanx_refusals_total{code!~"Busy|ConnectionClosed|JoinFirst|Leaving|NotPending"}[10m])) > 0 or sum by (job, instance, code) (phalanx_refusals_total{code!~"Busy|ConnectionClosed|JoinFirst|Leaving|NotPending"} unless phalanx_refusals_total offset 10m) > 0
+          sum by (job, instance, code) (increase(phalanx_refusals_total{code!~"Busy|ConnectionClosed|HandshakeTimeout|JoinFirst|Leaving|NotPending|Unreachable"}[10m])) > 0 or sum by (job, instance, code) (phalanx_refusals_total{code!~"Busy|ConnectionClosed|HandshakeTimeout|JoinFirst|Leaving|NotPending|Unreachable"} unless phalanx_refusals_total offset 10m) > 0
         labels:
           severity: warning
         annotations:

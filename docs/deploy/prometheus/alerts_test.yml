@@ -119,6 +119,11 @@ tests:
         values: '3x30'
       - series: 'phalanx_members{job="phalanx", instance="b:9600", state="alive"}'
         values: '3 3 3 1x30'
+      # A rolling restart, in which every scrape catches a different node with one member missing.
+      - series: 'phalanx_members{job="restarting", instance="c:9600", state="alive"}'
+        values: '10 9 10 9 10 9 10 9 10 9 10 9'
+      - series: 'phalanx_members{job="restarting", instance="d:9600", state="alive"}'
+        values: '9 10 9 10 9 10 9 10 9 10 9 10'
     alert_rule_test:
       - alertname: PhalanxViewsDiffer
         eval_time: 2m
@@ -245,6 +250,8 @@ tests:
     input_series:
       - series: 'phalanx_refusals_total{job="phalanx", instance="a:9600", code="SecurityMismatch"}'
         values: '_x15 1x60'
+      - series: 'phalanx_refusals_total{job="phalanx", instance="a:9600", code="Unreachable"}'
+        values: '_x10 1+1x60'
     alert_rule_test:
       - alertname: PhalanxRefusals
         eval_time: 14m
