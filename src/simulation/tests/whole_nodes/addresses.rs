@@ -1,4 +1,5 @@
-//! [`AddressFaults`]: wrong and late DNS answers, and hosts that lose, regain or add an address.
+//! [`AddressFaults`]: wrong and late DNS answers, hosts that lose, regain or add an address, and
+//! briefly lost routes.
 //!
 //! They have a random generator of their own, and run beside the faults of the chaos test. So the
 //! seed repeats them, but shrinking does not remove them.
@@ -18,6 +19,10 @@ use crate::{NodeId, Testbed};
 
 /// One of this many seeds has these faults. Their runs are long, because DNS caches are.
 const SEED_PERIOD: u64 = 6;
+/// The number of times a route is lost, in another one of [`SEED_PERIOD`] seeds.
+const LOST_ROUTES: u32 = 3;
+/// The maximum time for which a route is lost.
+const LOST_ROUTE_DURATION_MAX: Duration = secs(4);
 /// The longest lengths of faults. The last one outlasts the time for which a node distrusts DNS.
 const DURATIONS_MAX: [Duration; 3] = [secs(5), secs(20), secs(100)];
 /// The time in which a node notices that its address is right again, and joins there.
@@ -39,6 +44,8 @@ pub(super) enum Kind {
     ExtraAddress,
     /// The host loses its address in the network of the cluster, and regains it.
     LostAddress,
+    /// The host keeps its address, but loses the route into the network of the cluster.
+    LostRoute,
     /// The member's name has no address.
     MissingAnswer,
     /// The member's name has an unused address in the network of the cluster.
@@ -49,10 +56,32 @@ pub(super) enum Kind {
 
 impl AddressFaults {
     pub(super) fn draw(seed: u64, members: u32, has_names: bool) -> Self {
-        let mut drawn = Self::default();
-        if seed % SEED_PERIOD != 1 {
-            return drawn;
+        match seed % SEED_PERIOD {
+            1 => Self::draw_changes(seed, members, has_names),
+            4 => Self::draw_lost_routes(seed, members),
+            _ => Self::default(),
         }
+    }
+
+    fn draw_lost_routes(seed: u64, members: u32) -> Self {
+        let rng = &mut SimRng::new(seed, "routes");
+        let public = NodeId::first(members)
+            .filter(|_| rng.below(3) > 0)
+            .collect();
+        // Each fault gets its own slot, so that those of one host never overlap.
+        let slot = CHAOS_DURATION / LOST_ROUTES;
+        let faults = (0..LOST_ROUTES).map(|index| {
+            let start = slot * index + rng.up_to(slot / 2);
+            let end = start + secs(1) + rng.up_to(LOST_ROUTE_DURATION_MAX - secs(1));
+            let node = NodeId(rng.below(members as usize) as u32);
+            (start..=end, node, Kind::LostRoute)
+        });
+        let faults = faults.collect();
+        Self { public, faults }
+    }
+
+    fn draw_changes(seed: u64, members: u32, has_names: bool) -> Self {
+        let mut drawn = Self::default();
         let rng = &mut SimRng::new(seed, "addresses");
         let kinds = [
             Kind::ExtraAddress,
@@ -97,6 +126,18 @@ impl AddressFaults {
             let end = *window.end() + REJOIN_TIME;
             match kind {
                 Kind::LostAddress => outages.push((*window.start()..=end, *node)),
+                Kind::LostRoute => {
+                    // Until it has met a member, a node can only go by the remaining route.
+                    let is_new = |life: &Life| {
+                        let mut views = life.views.iter();
+                        life.id.member == *node
+                            && overlaps(&(life.started_at..=life.ended_at), window)
+                            && !views.any(|(at, view)| at < window.start() && view.len() > 1)
+                    };
+                    let may_move = self.public.contains(node) && lives.iter().any(is_new);
+                    let end = if may_move { end } else { *window.end() };
+                    outages.push((*window.start()..=end, *node));
+                }
                 Kind::WildcardAnswer => {
                     for (choice, member) in self.choices(lives).filter(|it| overlaps(&it.0, window))
                     {
@@ -167,6 +208,8 @@ impl Kind {
             (Self::ExtraAddress, false) => network.remove_address(id, ip([10, 0, 2], node)),
             (Self::LostAddress, true) => network.remove_address(id, ip([10, 0, 0], node)),
             (Self::LostAddress, false) => network.add_address(id, ip([10, 0, 0], node)),
+            (Self::LostRoute, true) => network.remove_route(id),
+            (Self::LostRoute, false) => network.restore_route(id),
             (Self::MissingAnswer, _) => answer(id, &[]),
             (Self::StaleAnswer, _) => answer(id, &[ip([10, 0, 3], node)]),
             (Self::WildcardAnswer, _) => answer("*", &[INGRESS]),
