@@ -1,6 +1,7 @@
 //! Connects to a management port, which may require a token.
 
 use std::env;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use http_body_util::Full;
@@ -14,11 +15,11 @@ use rustls::pki_types::ServerName;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 use tokio_rustls::TlsConnector;
 use zeroize::Zeroizing;
 
-use super::ClientErrorKind;
+use super::{ClientError, ClientErrorKind};
 use crate::term::error::ErrorReport;
 use phalanx_config::source::read_text;
 use phalanx_trust::read_certificates;
@@ -27,15 +28,45 @@ const TOKEN_VAR: &str = "PHALANX_ADMIN_TOKEN";
 const TOKEN_FILE_VAR: &str = "PHALANX_ADMIN_TOKEN_FILE";
 const CA_VAR: &str = "PHALANX_ADMIN_CA";
 
-/// Connects to a management port, with TLS if its address begins with `https`.
-pub(super) async fn open(base: &Uri) -> Result<SendRequest<Full<Bytes>>, ClientErrorKind> {
+/// A management port whose host has been resolved.
+pub(super) struct Endpoint<'a> {
+    pub(super) base: &'a Uri,
+    host: &'a str,
+    addrs: Vec<SocketAddr>,
+}
+
+/// Resolves a management port. Call this before starting a request's timeout, which would otherwise
+/// expire while the system resolver is still waiting to try its next name server.
+pub(super) async fn resolve(base: &Uri) -> Result<Endpoint<'_>, ClientError> {
     let host = base.host().unwrap_or_default().trim_matches(['[', ']']);
+    let is_https = base.scheme() == Some(&Scheme::HTTPS);
+    let port = base.port_u16().unwrap_or(if is_https { 443 } else { 80 });
+    let addrs = lookup_host((host, port))
+        .await
+        .map_err(|error| ClientError {
+            uri: base.clone(),
+            cause: ClientErrorKind::NoResponse(ErrorReport::new(
+                error.to_string(),
+                "check the host name in --admin",
+            )),
+        })?;
+    let addrs = addrs.collect();
+    Ok(Endpoint { base, host, addrs })
+}
+
+/// Connects to a management port, with TLS if its address begins with `https`.
+pub(super) async fn open(
+    endpoint: &Endpoint<'_>,
+) -> Result<SendRequest<Full<Bytes>>, ClientErrorKind> {
+    let Endpoint {
+        base,
+        host,
+        ref addrs,
+    } = *endpoint;
     let config = (base.scheme() == Some(&Scheme::HTTPS))
         .then(tls_config)
         .transpose()?;
-    let default_port = if config.is_some() { 443 } else { 80 };
-    let port = base.port_u16().unwrap_or(default_port);
-    let stream = TcpStream::connect((host, port)).await.map_err(|error| {
+    let stream = TcpStream::connect(&addrs[..]).await.map_err(|error| {
         let help = "check that the node is running, and that this is its management port (MANAGEMENT_SERVER_PORT)";
         ClientErrorKind::NoResponse(ErrorReport::new(error.to_string(), help))
     })?;

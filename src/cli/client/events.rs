@@ -8,7 +8,7 @@ use hyper::{Method, Uri};
 use tokio::time::{sleep, timeout};
 
 use super::sse_parser::{SseMessage, SseParser};
-use super::{ClientError, REQUEST_TIMEOUT, RESPONSE_LEN_MAX, send, with_timeout};
+use super::{ClientError, REQUEST_TIMEOUT, RESPONSE_LEN_MAX, resolve, send, with_timeout};
 use crate::term::escape;
 use crate::term::output::OutputFormat;
 
@@ -75,7 +75,8 @@ impl<'a> SseClient<'a> {
     async fn connect(&mut self) -> Result<(), ClientError> {
         let after = self.parser.last_id.as_deref().unwrap_or_default();
         let path = format!("/events?after={after}");
-        let request = send(self.base, Method::GET, &path, Bytes::new());
+        let endpoint = resolve(self.base).await?;
+        let request = send(&endpoint, Method::GET, &path, Bytes::new());
         let response = with_timeout(self.base, REQUEST_TIMEOUT, request).await?;
         self.body = Some(response.into_body());
         Ok(())
