@@ -304,7 +304,12 @@ fn advertised_address_follows_dns_change() {
         fs::write(&hosts, format!("{first_answer}\n")).unwrap();
         let second = network.start_pod(&fixture, 2, &security, Some("pod"));
         wait_for_log(&second, "no contact point responds");
-        assert!(!network.is_ready(2), "{first_answer}");
+        // Only a wrong answer holds back readiness, not a missing one.
+        assert_eq!(
+            network.is_ready(2),
+            first_answer.is_empty(),
+            "{first_answer}"
+        );
         let _first = network.start_pod(&fixture, 1, &security, None);
         if first_answer.contains("10.99") {
             wait_for_log(&second, "refused the join");
