@@ -207,7 +207,8 @@ impl EventLoop {
             MembershipOutput::ConnectFailed { .. } | MembershipOutput::HandOver { .. } => {
                 unreachable!("nobody connects for messages here")
             }
-            MembershipOutput::ConnectivityChecked(_)
+            MembershipOutput::BarrierPolled { .. }
+            | MembershipOutput::ConnectivityChecked(_)
             | MembershipOutput::VerifyChain { .. }
             | MembershipOutput::DryRunFinished(_) => {
                 unreachable!("this example runs no checks and no dry runs")

@@ -294,6 +294,16 @@ pub fn frame_seeds() -> Vec<Vec<u8>> {
             view: 3,
             origin: ClusterOrigin([5; 16]),
         }),
+        request(Request::Barrier {
+            generation: 2,
+            metadata: 3,
+            is_draining: true,
+        }),
+        reply(Reply::BarrierStatus {
+            is_confirmed: true,
+            has_messages: false,
+            members: vec![(4, 2)],
+        }),
         request(Request::Unknown),
         reply(Reply::Unsupported),
         Frame::Unknown { kind: 0xff, len: 3 },

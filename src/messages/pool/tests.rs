@@ -357,9 +357,8 @@ fn leave_waits_for_work_until_deadline() {
     let leave = || PoolOutput::Node(PoolNodeTask::Leave(LATER + LEAVE_TIMEOUT_MIN));
     let mut idle = pool();
     idle.leave(LATER);
-    assert!(!idle.is_shut_down());
     idle.shutdown();
-    assert!(idle.is_shut_down());
+    assert_eq!(idle.connections().count(), 0);
     assert_eq!(outputs(&mut idle), [], "handlers may be at work");
     idle.finish_leave(START);
     assert_eq!(outputs(&mut idle), [leave()]);
@@ -373,10 +372,10 @@ fn leave_waits_for_work_until_deadline() {
         let stopped = checkout(waiter(1, LATER), Err(stopped("")));
         let shutdown = PoolOutput::Shutdown(dialed(1));
         assert_eq!(outputs(&mut pool), [dial("d"), stopped, shutdown]);
-        assert!(!pool.is_shut_down());
+        assert_eq!(pool.connections().count(), 1);
         if closes_in_time {
             pool.handle_closed(dialed(1));
-            assert!(pool.is_shut_down());
+            assert_eq!(pool.connections().count(), 0);
             pool.finish_leave(START);
         } else {
             assert_eq!(pool.next_timeout(), Some(LATER));

@@ -52,6 +52,8 @@ pub enum SessionEvent {
     CallCancelled(InboundCallId),
     /// A stream that had nothing to read now has bytes, its end, or an error.
     Readable(StreamId),
+    /// The peer has answered the pings of [`MessageSession::flush`](super::MessageSession::flush).
+    Flushed,
     /// Bytes have arrived after [`SessionEvent::Stalled`].
     Resumed,
     /// The peer's settings have arrived.

@@ -33,9 +33,6 @@ pub const SEGMENT_LEN_MAX: usize = 64 * 1024;
 pub const PAYLOAD_LEN_MAX: usize = SEGMENT_LEN_MAX + 2 * 1024;
 /// The longest subject, in bytes. The shortest has one byte.
 pub const SUBJECT_LEN_MAX: usize = 255;
-/// The beginning of the subjects that nodes themselves handle, such as `phalanx/barrier`.
-/// Applications cannot handle them.
-pub const RESERVED_SUBJECTS: &str = "phalanx/";
 /// The longest text about a handler's failure, in bytes. A longer text is cut.
 pub const FAILURE_LEN_MAX: usize = 1024;
 

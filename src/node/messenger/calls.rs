@@ -10,7 +10,6 @@ use super::pool::ChannelPool;
 use crate::transport::messages::MessageChannel;
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::MessageError;
-use phalanx_messages::wire::RESERVED_SUBJECTS;
 use phalanx_time::Timestamp;
 
 impl MessagingState {
@@ -35,10 +34,8 @@ impl MessagingState {
         payload: Bytes,
         wants_reply: bool,
     ) -> Result<Bytes, MessageError> {
-        // The node's own calls are not work of the application, and a leave needs them to the end.
-        let work = (!subject.starts_with(RESERVED_SUBJECTS)).then(|| self.begin_work());
-        let _work = work
-            .transpose()
+        let _work = self
+            .begin_work()
             .inspect_err(|error| self.recorder.record_failure(error))?;
         self.call(self.attempts(to, timeout), subject, payload, wants_reply)
             .await

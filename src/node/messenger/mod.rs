@@ -61,17 +61,16 @@ use blocking::warn_if_blocking;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 pub use phalanx_messages::MessageError;
-use phalanx_messages::wire::RESERVED_SUBJECTS;
 use phalanx_messages::{
     CertFingerprint, ConnectionPool, DeliveryStatus, PoolConnectionId, PoolNodeTask,
 };
 use pool::ChannelPool;
-use registry::{HandlerRegistry, is_application_subject};
+use registry::{HandlerRegistry, is_valid_subject};
 pub(crate) use request::VerifiedSender;
 use stats::RequestRecorder;
 
 /// The text of the panic if a handler is registered for a subject that cannot have one.
-const NOT_A_SUBJECT: &str = "a subject has 1 to 255 bytes, and does not begin with phalanx/";
+const NOT_A_SUBJECT: &str = "subject must be 1 to 255 bytes";
 
 /// Sends messages to members, opens streams to them, and registers handlers for their messages and
 /// streams. Clones are cheap. A messenger does not keep the node running. After the node has
@@ -128,8 +127,7 @@ impl Messenger {
     ///
     /// # Panics
     ///
-    /// If the subject is empty, is longer than 255 bytes, or begins with `phalanx/`, because nodes
-    /// handle such subjects themselves.
+    /// If the subject is empty or longer than 255 bytes.
     #[doc(alias = "rpc")]
     #[doc(alias = "serve")]
     pub fn handle<H, F>(&self, subject: &str, handler: H) -> HandlerGuard
@@ -138,7 +136,7 @@ impl Messenger {
         H: Fn(Request) -> F + Send + Sync + 'static, // `handle_with` takes state
         F: Future<Output: IntoReply> + Send + 'static,
     {
-        assert!(is_application_subject(subject), "{NOT_A_SUBJECT}");
+        assert!(is_valid_subject(subject), "{NOT_A_SUBJECT}");
         let shared = Arc::new((subject.to_owned(), handler));
         let boxed = Box::new(move |request| {
             let shared = Arc::clone(&shared);
@@ -168,8 +166,7 @@ impl Messenger {
     ///
     /// # Panics
     ///
-    /// If the subject is empty, is longer than 255 bytes, or begins with `phalanx/`, because nodes
-    /// handle such subjects themselves.
+    /// If the subject is empty or longer than 255 bytes.
     pub fn handle_with<S, H, F>(&self, subject: &str, state: S, handler: H) -> HandlerGuard
     where
         S: Clone + Send + Sync + 'static,
@@ -188,8 +185,7 @@ impl Messenger {
     ///
     /// # Panics
     ///
-    /// If the subject is empty, is longer than 255 bytes, or begins with `phalanx/`, because nodes
-    /// handle such subjects themselves.
+    /// If the subject is empty or longer than 255 bytes.
     ///
     /// # Examples
     ///
@@ -210,7 +206,7 @@ impl Messenger {
         H: Fn(IncomingStream) -> F + Send + Sync + 'static, // `handle_streams_with` takes state
         F: Future<Output: IntoReply> + Send + 'static,
     {
-        assert!(is_application_subject(subject), "{NOT_A_SUBJECT}");
+        assert!(is_valid_subject(subject), "{NOT_A_SUBJECT}");
         let shared = Arc::new((subject.to_owned(), handler));
         let boxed = Box::new(move |stream| {
             let shared = Arc::clone(&shared);
@@ -229,7 +225,7 @@ impl Messenger {
     ///
     /// # Panics
     ///
-    /// If the subject is empty, is longer than 255 bytes, or begins with `phalanx/`.
+    /// If the subject is empty or longer than 255 bytes.
     pub fn handle_streams_with<S, H, F>(&self, subject: &str, state: S, handler: H) -> HandlerGuard
     where
         S: Clone + Send + Sync + 'static,
@@ -554,20 +550,6 @@ impl MessagingState {
         Messenger(Arc::clone(self))
     }
 
-    /// Registers an internal handler for a [`RESERVED_SUBJECTS`] subject, until the node stops.
-    pub(super) fn handle_reserved(
-        &self,
-        subject: &str,
-        respond: impl Fn(&MemberId, &[u8]) -> Vec<u8> + Send + Sync + 'static,
-    ) {
-        debug_assert!(subject.starts_with(RESERVED_SUBJECTS), "{subject}");
-        let handler = Box::new(move |request: Request| {
-            let reply = respond(request.sender(), request.payload());
-            Box::pin(std::future::ready(Ok(reply.into()))) as handler_queue::HandlerFuture
-        });
-        self.registry.handle(subject, handler).forever();
-    }
-
     /// Admits work that the application starts. A leave waits until the guard is dropped.
     ///
     /// A closed node admits work only while a handler runs, because the handler may need it.
@@ -746,17 +728,15 @@ struct MessageDispatcher {
 }
 
 impl MessageDispatcher {
-    /// Returns whether this node refuses new work for a subject. Reserved subjects are never
-    /// refused.
-    fn is_closed(&self, subject: &str) -> bool {
-        let is_closed = self.is_closed.as_ref().is_some_and(|it| *it.borrow());
-        is_closed && !subject.starts_with(RESERVED_SUBJECTS)
+    /// Returns whether this node refuses new work from the sender.
+    fn is_closed(&self) -> bool {
+        self.is_closed.as_ref().is_some_and(|it| *it.borrow())
     }
 }
 
 impl IncomingHandler for MessageDispatcher {
     fn call(&self, call: IncomingCall) {
-        if self.is_closed(call.subject()) {
+        if self.is_closed() {
             call.refuse(RemoteFailure::Refused(RefusalCode::Leaving))
         } else {
             self.messaging.registry.call(&self.sender, call)
@@ -764,7 +744,7 @@ impl IncomingHandler for MessageDispatcher {
     }
 
     fn stream(&self, stream: messages::OfferedStream) {
-        if self.is_closed(stream.subject()) {
+        if self.is_closed() {
             stream.refuse(RemoteFailure::Refused(RefusalCode::Leaving))
         } else {
             self.messaging.registry.stream(&self.sender, stream)

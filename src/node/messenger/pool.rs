@@ -30,6 +30,8 @@ pub(crate) struct ChannelPool {
     state: Mutex<PoolState>,
     /// Notifies [`ChannelPool::run_timers`] that something is due earlier than it expects.
     deadline_moved: Notify,
+    /// Notifies [`ChannelPool::flush`] that a connection has opened.
+    channel_opened: Notify,
     /// Notifies [`ChannelPool::shutdown`] that a connection has ended.
     channel_closed: Notify,
 }
@@ -105,6 +107,7 @@ impl ChannelPool {
             tasks,
             state: Mutex::new(state),
             deadline_moved: Notify::new(),
+            channel_opened: Notify::new(),
             channel_closed: Notify::new(),
         }
     }
@@ -227,6 +230,23 @@ impl ChannelPool {
             state.routes.remove(to);
             state.pool.handle_opened(to, id, leaf);
         });
+        self.channel_opened.notify_waiters();
+    }
+
+    /// Waits for the calls that a member has already started. If there is no connection yet, the
+    /// member is assumed to be dialing, so the caller must set a timeout.
+    pub(crate) async fn flush(&self, member: &MemberId) {
+        let channels = loop {
+            let opened = self.channel_opened.notified();
+            let channels = self.lock().channels_to(member);
+            if !channels.is_empty() {
+                break channels;
+            }
+            opened.await;
+        };
+        for channel in channels {
+            channel.flush().await;
+        }
     }
 
     /// Records that a connection has stalled, or has resumed.
@@ -256,7 +276,7 @@ impl ChannelPool {
     /// ended.
     pub(super) async fn shutdown(&self) {
         self.feed(|pool, _| pool.shutdown());
-        while !self.lock().pool.is_shut_down() {
+        while self.lock().pool.connections().next().is_some() {
             self.channel_closed.notified().await;
         }
     }
@@ -312,6 +332,13 @@ impl ChannelPool {
 }
 
 impl PoolState {
+    fn channels_to(&self, member: &MemberId) -> Vec<MessageChannel> {
+        let connections = self.pool.connections().filter(|(to, _)| *to == member);
+        connections
+            .map(|(_, id)| self.channels[&id].clone())
+            .collect()
+    }
+
     fn notify_waiter(
         &mut self,
         caller: PoolWaiter,

@@ -13,7 +13,7 @@ use super::config::MessagingConfig;
 use super::handler_queue::{HandlerQueue, MessageHandler};
 use super::request::{HandlerError, IncomingStream, VerifiedSender};
 use crate::transport::messages::{self, IncomingCall, RemoteFailure};
-use phalanx_messages::wire::{RESERVED_SUBJECTS, SUBJECT_LEN_MAX};
+use phalanx_messages::wire::SUBJECT_LEN_MAX;
 
 /// A handler of streams.
 pub(super) type StreamHandler = dyn Fn(IncomingStream) -> StreamHandlerFuture + Send + Sync;
@@ -170,15 +170,9 @@ impl HandlerRegistry {
         });
     }
 
-    /// Returns the number of subjects of applications with a handler of messages, plus the number
-    /// of those with a handler of streams.
+    /// Returns the number of registered message and stream handlers.
     pub(super) fn len(&self) -> usize {
-        let tables = self.read();
-        tables
-            .iter()
-            .flat_map(BTreeMap::keys)
-            .filter(|subject| is_application_subject(subject))
-            .count()
+        self.read().iter().map(BTreeMap::len).sum()
     }
 
     /// Waits until no handler is active.
@@ -228,10 +222,8 @@ impl HandlerRegistry {
     }
 }
 
-/// Returns whether applications may register a handler for a subject.
-pub(super) fn is_application_subject(subject: &str) -> bool {
-    let has_length = !subject.is_empty() && subject.len() <= SUBJECT_LEN_MAX;
-    has_length && !subject.starts_with(RESERVED_SUBJECTS)
+pub(super) const fn is_valid_subject(subject: &str) -> bool {
+    !subject.is_empty() && subject.len() <= SUBJECT_LEN_MAX
 }
 
 impl HandlerGuard {
@@ -288,18 +280,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn applications_cannot_register_reserved_subjects() {
+    fn subject_length_is_limited() {
         for (subject, is_allowed) in [
             ("echo", true),
-            ("phalanx", true),
-            ("phalanxes/notice", true),
-            ("phalanx/barrier", false),
-            ("phalanx/", false),
             ("", false),
             (&"x".repeat(SUBJECT_LEN_MAX), true),
             (&"x".repeat(SUBJECT_LEN_MAX + 1), false),
         ] {
-            assert_eq!(is_application_subject(subject), is_allowed, "{subject:?}");
+            assert_eq!(is_valid_subject(subject), is_allowed, "{subject:?}");
         }
     }
 }

@@ -9,7 +9,6 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::api::events::EventStream;
-use crate::api::live_view;
 use crate::api::node::Node;
 use crate::config::{NodeConfig, TlsSource, membership_options};
 use crate::driver::address::{AddressWatcher, Rule};
@@ -246,17 +245,18 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundSockets) -> (Node, D
         core.handle_environment_change(clock.now(), first);
     }
     let (reloads, requests) = mpsc::channel(REQUESTS_MAX);
+    let (barrier_sender, barrier_polls) = mpsc::unbounded_channel();
     let mut shared = NodeState::new(
         clock.clone(),
         core,
         udp.as_ref().map(GossipSocket::errors).unwrap_or_default(),
         dial_config.quic.as_ref().map(|quic| quic.stats()),
         messaging,
+        barrier_sender,
     );
     shared.reloads = files.is_some().then_some(reloads);
     let shared = Arc::new(shared);
     *shared.rotation() = tls.map(CertRotation::new);
-    live_view::serve_barrier_requests(&shared);
     let reloader = files.map(|options| CertReloader {
         options,
         loaded: files_sha256,
@@ -287,6 +287,7 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundSockets) -> (Node, D
         dial_config,
         commands,
         node_tasks,
+        barrier_polls,
         late_threshold,
         cluster_size,
         reloader,

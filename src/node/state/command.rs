@@ -7,7 +7,9 @@ use tokio::sync::oneshot;
 
 use crate::error::ReloadError;
 use phalanx_gossip::member::MemberId;
-use phalanx_protocol::membership::{ConnectivityCheckError, Membership, PeerCheckReport};
+use phalanx_protocol::membership::{
+    BarrierOutcome, ConnectivityCheckError, Membership, PeerCheckReport, PropagationBarrier,
+};
 use phalanx_time::Timestamp;
 use phalanx_trust::TlsConfig;
 
@@ -22,6 +24,16 @@ pub(crate) enum DriverCommand {
     CheckConnectivity(Option<Vec<Vec<u8>>>, ConnectivityReplySender),
     /// Leave the cluster, and then stop. The time is the longest wait for open work.
     Leave(Duration),
+}
+
+/// Asks a member whether an update has reached it. This isn't a [`DriverCommand`] because a node
+/// still polls members after its last handle has been dropped.
+#[derive(Debug)]
+pub(crate) struct BarrierPoll {
+    pub(crate) member: MemberId,
+    pub(crate) barrier: PropagationBarrier,
+    pub(crate) timeout: Duration,
+    pub(crate) reply: oneshot::Sender<BarrierOutcome>,
 }
 
 /// A command for the state machine.

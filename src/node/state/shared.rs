@@ -11,7 +11,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, broadcast, mpsc, watch};
 
-use super::command::ReloadRequest;
+use super::command::{BarrierPoll, ReloadRequest};
 use super::connections::ConnectionTable;
 use super::quorum::QuorumPublisher;
 use crate::error::StopReason;
@@ -48,6 +48,7 @@ pub(crate) struct NodeState {
     pub(crate) dial_results: Mutex<DialResults>,
     pub(crate) contact_failures: Mutex<ContactFailures>,
     pub(crate) messaging: Arc<MessagingState>,
+    pub(crate) barrier_polls: mpsc::UnboundedSender<BarrierPoll>,
     pub(crate) live: LiveViewPublisher,
     pub(crate) quorum: QuorumPublisher,
     /// `None` if QUIC is not configured.
@@ -93,10 +94,12 @@ impl NodeState {
         datagram_errors: Arc<AtomicU64>,
         quic: Option<Arc<QuicStats>>,
         messaging: Arc<MessagingState>,
+        barrier_polls: mpsc::UnboundedSender<BarrierPoll>,
     ) -> Self {
         Self {
             clock,
             messaging,
+            barrier_polls,
             quic,
             live: LiveViewPublisher::new(&core),
             quorum: QuorumPublisher::default(),
@@ -364,7 +367,15 @@ mod tests {
         let options = MessagingConfig::default();
         let clock = NodeClock::start(Arc::new(SocketOptions::default()));
         let (messaging, _) = MessagingState::new(id, None, options, clock.clone());
-        Arc::new(NodeState::new(clock, core, Arc::default(), None, messaging))
+        let (polls, _) = mpsc::unbounded_channel();
+        Arc::new(NodeState::new(
+            clock,
+            core,
+            Arc::default(),
+            None,
+            messaging,
+            polls,
+        ))
     }
 
     #[tokio::test(start_paused = true)]

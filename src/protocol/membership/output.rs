@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use super::BarrierOutcome;
 use crate::admission::{JoinOutcome, LinkId, PeerInfo, VerificationId, VerifiedIdentity};
 use phalanx_gossip::member::{ContactPoint, MemberId};
 use phalanx_gossip::wire::correlation_id::CorrelationId;
@@ -17,6 +18,13 @@ pub use phalanx_gossip::event::Event;
 #[derive(Clone, Debug)]
 #[must_use]
 pub enum MembershipOutput {
+    /// Pass the outcome to the caller of [`super::Membership::poll_barrier`].
+    BarrierPolled {
+        /// The number that the caller chose for the poll.
+        poll: u64,
+        /// What the member replied.
+        outcome: BarrierOutcome,
+    },
     /// Try a TCP connection to this address, close it after `wait`, and pass the outcome to
     /// [`super::Membership::handle_port`]. Give up if there is no connection after
     /// [`PORT_CHECK_TIMEOUT`](phalanx_gossip::swim::PORT_CHECK_TIMEOUT).

@@ -382,8 +382,9 @@ impl SimWorld {
                 let (checker, mut context) = self.checker_context();
                 checker.handle_suppressed_event(&mut context, node, &event);
             }
-            // No scenario runs a connectivity check or a dry run, and no node sends messages.
-            MembershipOutput::ConnectFailed { .. }
+            // Scenarios don't drain, send messages, check connectivity or do dry runs.
+            MembershipOutput::BarrierPolled { .. }
+            | MembershipOutput::ConnectFailed { .. }
             | MembershipOutput::ConnectivityChecked(_)
             | MembershipOutput::DryRunFinished(_)
             | MembershipOutput::Wait(_) => {}

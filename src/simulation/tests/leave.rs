@@ -9,11 +9,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep};
 
 use super::secs;
-use crate::{FaultEffect, FaultRule, Latency, Testbed, for_each_seed};
+use crate::{FaultEffect, FaultRule, Latency, LossModel, Testbed, for_each_seed};
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::{DeliveryStatus, MessageError};
 use phalanx_node::transport::Transport;
-use phalanx_node::{HandlerError, Node, Request, StopReason};
+use phalanx_node::{AdminHandle, HandlerError, Node, NodeConfig, Request, StopReason};
 use phalanx_test_support::seeds;
 
 pub(super) type TestResult<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
@@ -37,6 +37,17 @@ fn for_each_setup(test: impl AsyncFn(Testbed, Setup) -> TestResult) {
     }
 }
 
+fn config(network: &Testbed, setup: Setup, number: usize) -> TestResult<NodeConfig> {
+    let mut config = network.node(number).config()?;
+    match setup {
+        Setup::Plaintext => config.tls = None,
+        Setup::Quic => config.transport = Transport::Quic,
+        Setup::Tcp => {}
+        Setup::WithoutUdp => config.udp = false,
+    }
+    Ok(config)
+}
+
 /// Starts the members 1 to `N`, which echo requests. The third one can be paused.
 pub(super) async fn cluster<const N: usize>(
     network: &Testbed,
@@ -45,13 +56,7 @@ pub(super) async fn cluster<const N: usize>(
     network.set_timer_slack(millis(10));
     let mut nodes = Vec::new();
     for number in 1..=N {
-        let mut config = network.node(number).config()?;
-        match setup {
-            Setup::Plaintext => config.tls = None,
-            Setup::Quic => config.transport = Transport::Quic,
-            Setup::Tcp => {}
-            Setup::WithoutUdp => config.udp = false,
-        }
+        let config = config(network, setup, number)?;
         nodes.push(match number {
             3 => network.spawn(3, Node::start(config)).await??,
             _ => Node::start(config).await?,
@@ -388,24 +393,72 @@ fn leave_reports_work_that_timeout_cuts_off() {
     }
 }
 
-/// The limit is 64 dials, so no smaller cluster shows it.
+#[test]
+fn leave_opens_no_connections() {
+    for_each_setup(async |network, setup| {
+        let [one, _others @ ..] = cluster::<4>(&network, setup).await?;
+        // Idle connections are opened as members are probed.
+        sleep(secs(10)).await;
+        let handshakes = AdminHandle::new(&one).handshakes();
+        one.set_metadata("state", "done").await?;
+        leave_cleanly(&one).await;
+        assert_eq!(AdminHandle::new(&one).handshakes(), handshakes);
+        Ok(())
+    });
+}
+
+/// A node keeps at most 70 idle connections, so it has to dial the remaining members.
 #[test]
 #[ignore = "large cluster"]
-fn leave_paces_its_dials() {
+fn last_metadata_reaches_unconnected_members() {
     for_each_seed(seeds([1]), async |network| {
-        let [one, others @ ..] = cluster::<70>(&network, Setup::Plaintext).await?;
+        let [others @ .., last] = cluster::<80>(&network, Setup::Plaintext).await?;
+        assert!(last.connections().len() < others.len());
         delay(&network, millis(5));
-        one.set_metadata("state", "done").await?;
-        let mut dials_max = 0;
-        let watch = async {
-            while one.health_check().await {
-                dials_max = dials_max.max(one.messenger().stats().waiting);
-                sleep(millis(1)).await;
+        last.set_metadata("state", "done").await?;
+        leave_cleanly(&last).await;
+        assert!(others.iter().all(|node| value(node, 80, "state").is_some()));
+        Ok(())
+    });
+}
+
+/// Retransmissions delay some requests, so the confirmation of the drain overtakes them.
+#[test]
+fn rolling_restart_under_loss_refuses_no_request() {
+    for_each_setup(async |network, setup| {
+        let [client, servers @ ..] = cluster::<4>(&network, setup).await?;
+        delay(&network, millis(20));
+        sleep(secs(5)).await;
+        let loss = FaultEffect::Lose(LossModel::percent(2));
+        network.add_rule(FaultRule::everywhere(None, loss));
+        let mut replies = Vec::new();
+        let load = async {
+            loop {
+                replies.push(client.messenger().request_each(&*client.live(), "echo", ""));
+                sleep(millis(10)).await;
             }
         };
-        tokio::join!(leave_cleanly(&one), watch);
-        assert_eq!(dials_max, 64);
-        assert!(others.iter().all(|node| value(node, 1, "state").is_some()));
+        let restarts = async {
+            for (number, server) in (2..).zip(&servers) {
+                sleep(millis(300)).await;
+                leave_cleanly(server).await;
+                let echo = |node: &Node| node.messenger().handle("echo", async |_| ()).forever();
+                let node = Node::start_with(config(&network, setup, number)?, echo).await?;
+                node.joined().await?;
+                tokio::spawn(async move { node.stopped().await });
+            }
+            TestResult::Ok(())
+        };
+        tokio::select! {
+            biased;
+            restarted = restarts => restarted?,
+            () = load => unreachable!("it is endless"),
+        }
+        for replies in replies {
+            for (member, reply) in replies.join_all().await {
+                assert!(reply.is_ok(), "{member}: {reply:?}");
+            }
+        }
         Ok(())
     });
 }

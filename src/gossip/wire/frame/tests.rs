@@ -103,6 +103,11 @@ pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
         request(Request::WantMetadata(vec![delta_request("1")])),
         request(Request::CheckPeers),
         request(Request::VerifyChain(vec![vec![1]; 16])),
+        request(Request::Barrier {
+            generation: 2,
+            metadata: 3,
+            is_draining: true,
+        }),
         reply(Reply::Ack { view: 9 }),
         reply(Reply::Same),
         reply(Reply::Digest(vec![DigestEntry {
@@ -115,6 +120,11 @@ pub(in crate::wire) fn one_of_each() -> Vec<Frame> {
         delta_frame(1, 2, "key"),
         peer_checks_frame(PEER_CHECKS_MAX),
         reply(Reply::Unsupported),
+        reply(Reply::BarrierStatus {
+            is_confirmed: true,
+            has_messages: true,
+            members: vec![(4, 2)],
+        }),
     ]
 }
 

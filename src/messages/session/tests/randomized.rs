@@ -430,6 +430,7 @@ impl RandomSessionRun {
                 }
                 SessionEvent::CallCancelled(_)
                 | SessionEvent::Readable(_)
+                | SessionEvent::Flushed
                 | SessionEvent::Resumed
                 | SessionEvent::SettingsReceived
                 | SessionEvent::Stalled

@@ -1,25 +1,26 @@
 //! The live view: the members that an application can give work to. Draining removes a node from
 //! the live views of all members.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, Sleep, sleep};
+use tokio::time::{Instant, Sleep, sleep, timeout};
 
 use super::node::Node;
 use super::traced_wait;
 use crate::error::NodeStopped;
-use crate::messenger::{DialLimit, MessageError};
+use crate::messenger::DialLimit;
+use crate::state::command::BarrierPoll;
 use crate::state::shared::{LatestView, NodeState, NodeStatus, wait_stopped};
-use phalanx_gossip::member::{Generation, MemberId};
+use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_protocol::membership::{BARRIER_SUBJECT, LiveView, Membership, PropagationBarrier};
+use phalanx_protocol::membership::{BarrierOutcome, LiveView, Membership, PropagationBarrier};
 
-/// The timeout of one confirmation request.
+/// How long to wait for one reply, or for the last calls of a member that has confirmed.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time without a reply after which a nearby member counts as silent.
 const SILENCE_TIMEOUT: Duration = Duration::from_millis(250);
@@ -61,7 +62,7 @@ phalanx_time::debug_as_text! { PropagationError; }
 /// How a propagation barrier treats a live member that does not reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SilentMembers {
-    /// It counts as confirmed.
+    /// It is reported as unconfirmed without being polled again.
     Skip,
     /// It is polled until it replies or is declared dead.
     Wait,
@@ -300,7 +301,8 @@ pub(crate) async fn poll_members(
     let dials = Arc::new(DialLimit::new(members, expiry.deadline() - Instant::now()));
     let mut requests = JoinSet::new();
     let mut requested = BTreeSet::new();
-    let mut confirmed = BTreeSet::new();
+    // Whether each finished request ended in a confirmation.
+    let mut finished = BTreeMap::new();
     // Only a joiner that got this node's view before the update can lack it.
     let mut has_early_joiner = true;
     loop {
@@ -308,19 +310,21 @@ pub(crate) async fn poll_members(
         let live: Vec<_> = PropagationBarrier::members(&shared.core()).collect();
         for member in &live {
             if requested.insert(member.clone()) {
-                let request = confirm(Arc::clone(shared), barrier, silent, member.clone());
-                let dials = Arc::clone(&dials);
-                requests.spawn(async move { dials.run(request).await });
+                let (shared, dials) = (Arc::clone(shared), Arc::clone(&dials));
+                let member = member.clone();
+                requests.spawn(async move {
+                    let request = confirm(&shared, barrier, silent, &member.0);
+                    let is_confirmed = dials.run(request).await;
+                    (member, is_confirmed)
+                });
             }
         }
-        let is_unconfirmed = |member: &&_| !confirmed.contains(*member);
-        let unconfirmed: Vec<_> = live.iter().filter(is_unconfirmed).collect();
         let is_stopped = shared.live.is_stopped();
-        let is_done = unconfirmed.is_empty() && !has_early_joiner;
+        let is_done = live.iter().all(|it| finished.contains_key(it)) && !has_early_joiner;
         if is_done || expiry.is_elapsed() || is_stopped {
+            let unconfirmed = live.iter().filter(|it| finished.get(*it) != Some(&true));
+            let mut unconfirmed: Vec<_> = unconfirmed.map(|(id, _)| id.clone()).collect();
             let acknowledged = live.len() - unconfirmed.len();
-            let mut unconfirmed: Vec<_> =
-                unconfirmed.into_iter().map(|(id, _)| id.clone()).collect();
             if is_stopped || has_early_joiner {
                 unconfirmed.push(shared.core().local().id().clone());
             }
@@ -331,7 +335,9 @@ pub(crate) async fn poll_members(
         }
         tokio::select! {
             biased;
-            Some(Ok(member)) = requests.join_next() => drop(confirmed.insert(member)),
+            Some(Ok((member, is_confirmed))) = requests.join_next() => {
+                finished.insert(member, is_confirmed);
+            }
             () = &mut expiry => {}
             // Members may have died or joined meanwhile.
             () = sleep(RETRY_DELAY_MAX) => {}
@@ -339,46 +345,56 @@ pub(crate) async fn poll_members(
     }
 }
 
-/// Polls a member until it confirms the barrier or replies that it is leaving. A leaving member
-/// starts no new work, so it does not need the update. Returns the member.
+/// Polls a member until it confirms the barrier. Returns `false` if it was skipped as silent.
 async fn confirm(
-    shared: Arc<NodeState>,
+    shared: &NodeState,
     barrier: PropagationBarrier,
     silent: SilentMembers,
-    member: (MemberId, Generation),
-) -> (MemberId, Generation) {
-    let messenger = shared.messaging.messenger();
-    let timeout = match silent {
-        SilentMembers::Skip => {
-            SILENCE_TIMEOUT + shared.round_trip(&member.0).unwrap_or_default() * SILENCE_ROUND_TRIPS
-        }
-        SilentMembers::Wait => CONFIRM_TIMEOUT,
+    member: &MemberId,
+) -> bool {
+    let distance = shared.round_trip(member).unwrap_or_default() * SILENCE_ROUND_TRIPS;
+    let reply_timeout = match silent {
+        SilentMembers::Skip => SILENCE_TIMEOUT + distance,
+        SilentMembers::Wait => CONFIRM_TIMEOUT + distance,
     };
     let mut delay = RETRY_DELAY;
     loop {
-        let request = barrier.request(&shared.core());
-        let reply = messenger.request_with_timeout(timeout, &member.0, BARRIER_SUBJECT, request);
-        let is_done = match reply.await {
-            Ok(reply) => PropagationBarrier::is_confirmed(&shared.core(), &reply),
-            Err(MessageError::Refused {
-                code: RefusalCode::Leaving,
-            }) => true,
-            Err(_) => silent == SilentMembers::Skip,
-        };
-        if is_done {
-            return member;
+        match poll_member(shared, barrier, member, reply_timeout).await {
+            BarrierOutcome::Confirmed { has_messages } => {
+                // Calls use a different connection, so the confirmation can overtake those that
+                // the member started while this node was still in its view.
+                if has_messages && matches!(barrier, PropagationBarrier::Draining(_)) {
+                    let flush = shared.messaging.pool.flush(member);
+                    let is_flushed = timeout(CONFIRM_TIMEOUT + distance, flush).await.is_ok();
+                    return is_flushed || silent == SilentMembers::Wait;
+                }
+                return true;
+            }
+            // A leaving member starts no new work, so it doesn't need the update.
+            BarrierOutcome::Failed(RefusalCode::Leaving) => return true,
+            BarrierOutcome::Failed(_) if silent == SilentMembers::Skip => return false,
+            BarrierOutcome::Failed(_) | BarrierOutcome::Pending => {}
         }
         sleep(delay).await;
         delay = RETRY_DELAY_MAX.min(delay * 2);
     }
 }
 
-/// Registers the handler that tells other members whether their update has reached this node.
-pub(crate) fn serve_barrier_requests(shared: &Arc<NodeState>) {
-    let weak = Arc::downgrade(shared);
-    let respond = move |from: &MemberId, request: &[u8]| match weak.upgrade() {
-        Some(shared) => PropagationBarrier::reply(&shared.core(), from, request),
-        None => Vec::new(),
-    };
-    shared.messaging.handle_reserved(BARRIER_SUBJECT, respond);
+/// Asks a member once whether it has passed the barrier.
+async fn poll_member(
+    shared: &NodeState,
+    barrier: PropagationBarrier,
+    member: &MemberId,
+    timeout: Duration,
+) -> BarrierOutcome {
+    let (reply, outcome) = oneshot::channel();
+    // If the driver has stopped, this drops `reply`.
+    let _ = shared.barrier_polls.send(BarrierPoll {
+        member: member.clone(),
+        barrier,
+        timeout,
+        reply,
+    });
+    let stopped = BarrierOutcome::Failed(RefusalCode::Unreachable);
+    outcome.await.unwrap_or(stopped)
 }

@@ -68,7 +68,7 @@ impl Messenger {
     ///
     /// # Panics
     ///
-    /// If the subject is empty, is longer than 255 bytes, or begins with `phalanx/`.
+    /// If the subject is empty or longer than 255 bytes.
     #[must_use]
     pub fn listener(&self, subject: &str) -> HttpListener {
         let (sender, incoming) = mpsc::channel(1);

@@ -81,6 +81,19 @@ impl MessageChannel {
         Ok(ByteStream::new(Arc::clone(&self.shared), id))
     }
 
+    /// Waits until the calls and streams that the peer has already sent have arrived, or until the
+    /// connection closes.
+    pub(crate) async fn flush(&self) {
+        let flushed = self.shared.flushed.notified();
+        let is_closed = self.shared.with(|state, now| {
+            state.session.flush(now);
+            state.session.close_reason().is_some()
+        });
+        if !is_closed {
+            flushed.await;
+        }
+    }
+
     /// Stops new requests and streams in both directions. The connection ends when all current ones
     /// have ended.
     pub fn shutdown(&self) {

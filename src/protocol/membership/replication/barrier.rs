@@ -1,12 +1,11 @@
-//! [`PropagationBarrier`] waits until an update of this node has reached all live members. Members
-//! poll each other over message connections, with the subject [`BARRIER_SUBJECT`]. The driver sends
-//! the requests and replies.
+//! [`PropagationBarrier`] finds out whether an update from this node has reached a member. The
+//! driver polls every live member with [`Membership::poll_barrier`] until all have confirmed.
 //!
 //! ```text
 //! A                                                        B
 //!  |--- generation, metadata version, whether A drains ---->|  does B have the update?
-//!  |<-- nothing --------------------------------------------|  not yet, so A asks again
-//!  |<-- the live members that B knows ----------------------|  yes
+//!  |<-- unconfirmed ----------------------------------------|  not yet, so A asks again
+//!  |<-- confirmed, with the live members that B knows ------|  yes
 //! ```
 //!
 //! Gossip spreads the update. The request itself changes nothing at B.
@@ -16,15 +15,20 @@
 //! a confirmation only if A knows all members that B knows, and A polls those too. After its
 //! confirmation, B sends only views that contain the update. A also waits for its own joiners.
 
-use crate::membership::Membership;
-use phalanx_gossip::member::{Generation, Lifecycle, MEMBER_ID_LEN_MAX, MemberId};
-use phalanx_gossip::swim::Member;
+use std::collections::BTreeMap;
 
-/// The subject of the requests between members.
-pub const BARRIER_SUBJECT: &str = "phalanx/barrier";
+use super::metadata::MetadataStore;
+use crate::membership::context::MembershipContext;
+use crate::membership::peers::{PeerTable, ReplyTo};
+use crate::membership::{Membership, MembershipOutput};
+use phalanx_gossip::member::{Generation, Lifecycle, MemberId};
+use phalanx_gossip::swim::{Member, Swim};
+use phalanx_gossip::wire::frame::{Reply, Request};
+use phalanx_gossip::wire::hash::id_hash;
+use phalanx_gossip::wire::refusal::RefusalCode;
 
-/// The length of a request in bytes.
-const REQUEST_LEN: usize = 17;
+/// The maximum encoded length of a member's id hash and generation.
+const ENTRY_LEN_MAX: usize = 9 + 9;
 
 /// An update of this node that must reach all live members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,56 +39,22 @@ pub enum PropagationBarrier {
     Draining(u64),
 }
 
+/// The result of one [`Membership::poll_barrier`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BarrierOutcome {
+    /// The member has the update.
+    Confirmed {
+        /// Whether the member has a message connection to this node, or is dialing one. If so, the
+        /// confirmation may have overtaken calls that the member started earlier.
+        has_messages: bool,
+    },
+    /// The update may not have reached the member, or a joiner that it knows of. Poll again later.
+    Pending,
+    /// The member couldn't be reached, refused the connection or didn't reply in time.
+    Failed(RefusalCode),
+}
+
 impl PropagationBarrier {
-    /// Returns the request for another member.
-    #[must_use]
-    pub fn request(self, membership: &Membership) -> Vec<u8> {
-        let generation = membership.local().record().generation.get();
-        let (metadata, is_draining) = match self {
-            Self::Metadata(version) => (version, 0),
-            Self::Draining(version) => (version, 1),
-        };
-        let numbers = [generation, metadata].map(u64::to_be_bytes);
-        [numbers.as_flattened(), &[is_draining]].concat()
-    }
-
-    /// Returns this node's reply to a request of another member. It is empty if this node does not
-    /// have the update yet.
-    #[must_use]
-    pub fn reply(membership: &Membership, from: &MemberId, request: &[u8]) -> Vec<u8> {
-        let mut reply = Vec::new();
-        if has_update(membership, from, request) && !Self::has_pending_join(membership) {
-            for member in live(membership) {
-                let id = member.id().as_str();
-                reply.extend(member.record().generation.get().to_be_bytes());
-                reply.push(u8::try_from(id.len()).expect("an id is short"));
-                reply.extend(id.as_bytes());
-            }
-        }
-        reply
-    }
-
-    /// Returns whether a reply confirms the update, and this node knows all members that its sender
-    /// knows.
-    #[must_use]
-    pub fn is_confirmed(membership: &Membership, mut reply: &[u8]) -> bool {
-        let is_acknowledged = !reply.is_empty();
-        while !reply.is_empty() {
-            let Some((id, generation, rest)) = split_member(reply) else {
-                return false;
-            };
-            let existing = find_member(membership, &id).map(Member::record);
-            let mut untrusted = membership.swim.view().untrusted();
-            let is_known = existing.is_some_and(|existing| existing.generation >= generation)
-                || untrusted.any(|record| record.id == id);
-            if !is_known {
-                return false;
-            }
-            reply = rest;
-        }
-        is_acknowledged
-    }
-
     /// Returns whether a joiner has this node's view, but is not among the members to poll yet.
     #[must_use]
     pub fn has_pending_join(membership: &Membership) -> bool {
@@ -94,52 +64,87 @@ impl PropagationBarrier {
     /// Returns the members to poll. These are all other live members, each with its generation,
     /// because a process loses the update when it restarts.
     pub fn members(membership: &Membership) -> impl Iterator<Item = (MemberId, Generation)> {
-        live(membership)
-            .skip(1)
-            .map(|member| (member.id().clone(), member.record().generation))
+        live(&membership.swim).map(|member| (member.id().clone(), member.record().generation))
+    }
+
+    pub(in crate::membership) const fn to_request(self, generation: Generation) -> Request {
+        let (Self::Metadata(metadata) | Self::Draining(metadata)) = self;
+        Request::Barrier {
+            generation: generation.get(),
+            metadata,
+            is_draining: matches!(self, Self::Draining(_)),
+        }
+    }
+
+    /// Returns whether this update from the given generation of a member has reached this node.
+    pub(in crate::membership) fn has_arrived(
+        self,
+        swim: &Swim,
+        metadata: &MetadataStore,
+        from: &MemberId,
+        generation: Generation,
+    ) -> bool {
+        let Some(record) = swim.member(from.as_str()).map(Member::record) else {
+            return false;
+        };
+        let known = metadata.get(from).map_or(0, |known| known.version);
+        record.generation == generation
+            && match self {
+                Self::Metadata(version) => known >= version,
+                Self::Draining(version) => {
+                    known >= version && record.lifecycle != Lifecycle::Active
+                }
+            }
     }
 }
 
-/// Returns the live members, beginning with this node.
-fn live(membership: &Membership) -> impl Iterator<Item = &Member> {
-    let others = membership
-        .swim
-        .members()
-        .filter(|member| member.state().is_live());
-    std::iter::once(membership.swim.local()).chain(others)
-}
-
-/// Returns a member with this id. It can be this node.
-fn find_member<'a>(membership: &'a Membership, id: &MemberId) -> Option<&'a Member> {
-    Some(membership.local())
-        .filter(|local| local.id() == id)
-        .or_else(|| membership.swim.member(id.as_str()))
-}
-
-fn has_update(membership: &Membership, from: &MemberId, request: &[u8]) -> bool {
-    // A later version may append fields.
-    let Some(request) = request.first_chunk::<REQUEST_LEN>() else {
-        return false;
+/// Tells a member whether its update has reached this node.
+pub(in crate::membership) fn reply(
+    context: &mut MembershipContext<'_>,
+    table: &PeerTable,
+    reply_to: ReplyTo,
+    from: &MemberId,
+    has_update: bool,
+) {
+    let is_confirmed = has_update && !context.admission.has_pending_join();
+    let has_messages = table.messages_len(from) > 0;
+    let members = if is_confirmed {
+        let entry = |member: &Member| (member.id_hash(), member.record().generation.get());
+        context.live().map(entry).collect()
+    } else {
+        Vec::new()
     };
-    let (numbers, is_draining) = request.split_at(REQUEST_LEN - 1);
-    let (numbers, _) = numbers.as_chunks();
-    let [generation, metadata] = [numbers[0], numbers[1]].map(u64::from_be_bytes);
-    let Some(existing) = find_member(membership, from).map(Member::record) else {
-        return false;
+    let part = |members| Reply::BarrierStatus {
+        is_confirmed,
+        has_messages,
+        members,
     };
-    let known = membership.metadata(from).map_or(0, |known| known.version);
-    existing.generation.get() == generation
-        && known >= metadata
-        && (is_draining == [0] || existing.lifecycle != Lifecycle::Active)
+    reply_to.send_list(context, members, |_| ENTRY_LEN_MAX, part);
 }
 
-/// Splits the first member from a reply.
-fn split_member(reply: &[u8]) -> Option<(MemberId, Generation, &[u8])> {
-    const { assert!(MEMBER_ID_LEN_MAX <= u8::MAX as usize) };
-    let (generation, rest) = reply.split_first_chunk()?;
-    let (len, rest) = rest.split_first()?;
-    let (id, rest) = rest.split_at_checked(usize::from(*len))?;
-    let id = MemberId::new(str::from_utf8(id).ok()?).ok()?;
-    let generation = Generation::new(u64::from_be_bytes(*generation));
-    Some((id, generation, rest))
+/// Returns whether this node knows every member listed in a reply, so that it polls them too.
+pub(in crate::membership) fn knows_all(swim: &Swim, members: &[(u64, u64)]) -> bool {
+    let known: BTreeMap<_, _> = std::iter::once(swim.local())
+        .chain(swim.members())
+        .map(|member| (member.id_hash(), member.record().generation.get()))
+        .collect();
+    members.iter().all(|(id, generation)| {
+        let mut untrusted = swim.view().untrusted();
+        known.get(id).is_some_and(|known| known >= generation)
+            || untrusted.any(|record| id_hash(record.id.as_str()) == *id)
+    })
+}
+
+/// Reports the outcome of a poll to the driver.
+pub(in crate::membership) fn finish(
+    context: &mut MembershipContext<'_>,
+    poll: u64,
+    outcome: BarrierOutcome,
+) {
+    context.emit(MembershipOutput::BarrierPolled { poll, outcome });
+}
+
+/// Returns the other live members.
+fn live(swim: &Swim) -> impl Iterator<Item = &Member> {
+    swim.members().filter(|member| member.state().is_live())
 }

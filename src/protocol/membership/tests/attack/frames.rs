@@ -147,6 +147,15 @@ fn attack_with_reply(
             replace(cluster, &["Ack"], example, values);
             cluster.request(RequestOwner::Probe(probe), Request::Ping);
         }
+        Reply::BarrierStatus { .. } => {
+            replace(cluster, &["BarrierStatus"], example, values);
+            let request = Request::Barrier {
+                generation: 0,
+                metadata: 0,
+                is_draining: false,
+            };
+            cluster.request(RequestOwner::Barrier(0), request);
+        }
         Reply::Digest(_) | Reply::Same | Reply::Unsupported => {
             replace(cluster, &["Digest", "Same"], example, values);
             cluster.start_sync();
@@ -308,6 +317,15 @@ pub(super) fn forge(mut frame: Frame, values: &mut BoundaryValues) -> Vec<Frame>
 fn forge_request(request: &mut Request, values: &mut BoundaryValues) {
     match request {
         Request::CheckPeers | Request::Ping | Request::Unknown => {}
+        Request::Barrier {
+            generation,
+            metadata,
+            is_draining,
+        } => {
+            *generation = values.number(values.attacker.generation.get());
+            *metadata = values.number(0);
+            *is_draining = values.flip();
+        }
         Request::VerifyChain(chain) => *chain = values.chain(),
         Request::Sync { view, origin } => {
             *view = values.number(*view);
@@ -346,6 +364,16 @@ fn forge_reply(id: u64, mut body: Reply, values: &mut BoundaryValues) -> Vec<Fra
     let mut last = true;
     match &mut body {
         Reply::Ack { view } => *view = values.number(*view),
+        Reply::BarrierStatus {
+            is_confirmed,
+            members,
+            ..
+        } => {
+            let known = |it: &mut BoundaryValues| (it.id_hash(), it.number(0));
+            let count = values.count(&[HASHES_MAX / 4]);
+            *members = values.list(count, known, |it| (it.rng.random(), u64::MAX));
+            (*is_confirmed, last) = (values.flip(), values.flip());
+        }
         Reply::Digest(_) => return digest_frames(id, digest(values)),
         Reply::Identities(entries) => {
             entries.extend(entries.first().cloned().filter(|_| values.flip()));
