@@ -559,14 +559,16 @@ impl Node {
     ///    metadata. After that, they fail with
     ///    [`MessageError::NodeStopped`](crate::MessageError::NodeStopped) or
     ///    [`MetadataError::NotRunning`].
-    /// 3. If it has changed its metadata, it waits until all live members have the last version.
+    /// 3. If it has changed its metadata in the last five seconds, it waits until all live members
+    ///    have the latest version.
     /// 4. It waits until its streams have ended, and its replies have arrived.
     /// 5. It tells the members that it leaves. This takes a round trip, or five probe timeouts if
     ///    too few acknowledge it, which is half a second by default.
     ///
-    /// `timeout` limits the first four steps together. Steps 2 to 4 wait for a silent member if
-    /// there are messages or changed metadata for it, or a connection for messages. They go on when
-    /// it is declared dead, and the messages for it have failed.
+    /// `timeout` limits the first four steps together. A silent member only delays steps 2 to 4 if
+    /// there are messages, streams or recently changed metadata for it, or if it was sent a reply in
+    /// the last second. The wait ends when the member is declared dead. An idle node therefore
+    /// leaves within about two seconds, whether or not all members respond.
     ///
     /// Returns [`StopReason::Left`], or [`StopReason::LeaveTimedOut`] if the timeout has cut work
     /// off, which is also logged. A node that was already stopping returns the reason for that.

@@ -5,20 +5,24 @@
 //! |---|---|---|
 //! | 1. drain | the members that reply have confirmed it | is accepted |
 //! | 2. close | its handlers and its own calls have ended | only while a handler runs |
-//! | 3. metadata | all live members have its last change | is refused |
+//! | 3. metadata | all live members have any recent change | is refused |
 //! | 4. shutdown | its streams have ended, and its replies have arrived | is refused |
 //! | 5. announce | enough members have acked its `left` record | is refused |
 //!
 //! The metadata follows the work because handlers may change it, and precedes the announcement
 //! because nobody fetches the metadata of a member that has left. The pool has the deadline, at
 //! which it skips to the announcement.
+//!
+//! A silent member may only be paused, so steps 3 and 4 wait for it if it could still be missing
+//! something recent. Older metadata and replies are assumed to have arrived, which lets an idle
+//! node leave promptly.
 
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::Driver;
 use crate::api::live_view::{SilentMembers, poll_members};
@@ -30,23 +34,12 @@ use phalanx_protocol::membership::{Membership, PropagationBarrier};
 use phalanx_time::Timestamp;
 
 /// The facts about a leave that decide its result.
+#[derive(Default)]
 pub(super) struct LeaveProgress {
     has_begun: bool,
-    /// The version of this node's metadata that no live member can miss. At first, it is the one
-    /// with which the node has started, because no live view has the node without that.
+    /// The newest version of this node's metadata that the leave doesn't have to wait for.
     propagated_version: Arc<AtomicU64>,
     has_timed_out: bool,
-}
-
-impl LeaveProgress {
-    /// Creates the state of a node that starts with this version of its metadata.
-    pub(super) fn new(metadata_version: u64) -> Self {
-        Self {
-            has_begun: false,
-            propagated_version: Arc::new(metadata_version.into()),
-            has_timed_out: false,
-        }
-    }
 }
 
 impl Driver {
@@ -59,6 +52,9 @@ impl Driver {
             self.feed(Membership::drain);
             let propagated = Arc::clone(&self.leave.propagated_version);
             let shared = Arc::clone(&self.shared);
+            if shared.core().is_metadata_settled(self.clock.now()) {
+                propagated.store(shared.metadata_version(), Ordering::Relaxed);
+            }
             self.background.spawn(prepare(shared, timeout, propagated));
         }
     }
@@ -98,25 +94,26 @@ impl Driver {
 /// Runs the steps before the announcement.
 async fn prepare(shared: Arc<NodeState>, timeout: Duration, propagated_version: Arc<AtomicU64>) {
     let messaging = &shared.messaging;
-    let first_version = propagated_version.load(Ordering::Relaxed);
+    let began = Instant::now();
+    let settled_version = propagated_version.load(Ordering::Relaxed);
     // A silent member sends no work, and at worst gets a refusal that it can retry. Half of the
     // time is kept for the work that the node accepts in this step.
-    let draining = PropagationBarrier::Draining(first_version);
+    let draining = PropagationBarrier::Draining(settled_version);
     let expiry = pin!(sleep(timeout / 2));
-    poll_members(&shared, draining, SilentMembers::Skip, expiry).await;
+    let drained = poll_members(&shared, draining, SilentMembers::Skip, expiry).await;
 
     messaging.close();
     messaging.finish_work().await;
 
     // A silent member may only be paused, and could never fetch the metadata later.
     let version = shared.metadata_version();
-    if version > first_version {
+    if version > settled_version {
         let metadata = PropagationBarrier::Metadata(version);
         let never = pin!(sleep(Duration::MAX));
         poll_members(&shared, metadata, SilentMembers::Wait, never).await;
     }
     propagated_version.store(version, Ordering::Relaxed);
 
-    messaging.shutdown().await;
+    messaging.shutdown(&drained.unconfirmed, began).await;
     messaging.pool.feed(ConnectionPool::finish_leave);
 }

@@ -42,6 +42,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 
 pub use config::{MESSAGE_LEN_MAX, MessagingConfig};
 pub(crate) use fanout::DialLimit;
@@ -648,9 +649,10 @@ impl MessagingState {
         }
     }
 
-    /// Waits until the streams have ended, and the other members have received all replies.
-    pub(super) async fn shutdown(&self) {
-        self.pool.shutdown().await;
+    /// Waits until the streams have ended, and the other members have received all replies. See
+    /// [`ChannelPool::shutdown`] for the arguments.
+    pub(super) async fn shutdown(&self, silent: &[MemberId], since: Instant) {
+        self.pool.shutdown(silent, since).await;
         // Another thread may have started a handler at the moment at which the node was closed.
         self.finish_work().await;
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::fanout::DialLimit;
 use super::stats::RequestStats;
@@ -21,6 +21,9 @@ use phalanx_messages::{
     PoolOutput, PoolWaiter,
 };
 use phalanx_time::Timestamp;
+
+/// How long a reply or the end of a stream is assumed to need to reach its member.
+const DELIVERY_TIME: Duration = Duration::from_secs(1);
 
 /// The node's connections for messages.
 pub(crate) struct ChannelPool {
@@ -274,9 +277,18 @@ impl ChannelPool {
 
     /// Refuses new requests, and waits until the requests and streams of all connections have
     /// ended.
-    pub(super) async fn shutdown(&self) {
+    ///
+    /// A `silent` member won't confirm that, so its connections are only waited for if they carried
+    /// a reply or stream shortly before `since`, or later.
+    pub(super) async fn shutdown(&self, silent: &[MemberId], since: Instant) {
         self.feed(|pool, _| pool.shutdown());
-        while self.lock().pool.connections().next().is_some() {
+        let is_recent = |at| since.saturating_duration_since(at) < DELIVERY_TIME;
+        let must_wait = |state: &PoolState| {
+            state.pool.connections().any(|(to, id)| {
+                !silent.contains(to) || state.channels[&id].served_until().is_some_and(is_recent)
+            })
+        };
+        while must_wait(&self.lock()) {
             self.channel_closed.notified().await;
         }
     }

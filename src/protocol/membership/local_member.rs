@@ -227,7 +227,8 @@ impl LocalNode {
     /// Ends the leave if its deadline has passed.
     pub(super) fn handle_timeout(&mut self, context: &mut MembershipContext<'_>) {
         if self.leave_deadline.is_some_and(|at| at <= context.now) {
-            self.finish_leave(context, 0);
+            let acknowledged = context.swim.leave_acks();
+            self.finish_leave(context, acknowledged);
         }
     }
 

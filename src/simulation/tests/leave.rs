@@ -334,6 +334,57 @@ fn unchanged_metadata_waits_for_no_silent_member() {
 }
 
 #[test]
+fn idle_node_leaves_promptly_beside_silent_member() {
+    for_each_setup(async |network, setup| {
+        let [one, two, three] = cluster(&network, setup).await?;
+        one.set_metadata("state", "serving").await?;
+        sleep(secs(4)).await;
+        three.messenger().request(&id(1), "echo", "").await?;
+        sleep(secs(2)).await;
+        one.messenger().request(&id(3), "echo", "").await?;
+        network.pause(3);
+        let began = Instant::now();
+        let reason = one.leave(TIMEOUT).await;
+        assert!(began.elapsed() < secs(2), "{:?}", began.elapsed());
+        assert_eq!(reason, StopReason::Left { acknowledged: 1 });
+        assert_eq!(value(&two, 1, "state").as_deref(), Some("serving"));
+        Ok(())
+    });
+}
+
+#[test]
+fn recent_reply_reaches_silent_member() {
+    for_each_setup(async |network, setup| {
+        let [one, two] = cluster(&network, setup).await?;
+        let slow = async |_| sleep(millis(100)).await;
+        let _slow = one.messenger().handle("slow", slow);
+        let mut replies = two.messenger().request_each([id(1)], "slow", "");
+        sleep(millis(80)).await;
+        let cut = network.add_rule(FaultRule::everywhere(None, FaultEffect::Cut));
+        sleep(millis(200)).await;
+        let heal = async {
+            sleep(secs(1)).await;
+            network.remove_rule(cut);
+        };
+        tokio::join!(leave_cleanly(&one), heal);
+        replies.next().await.ok_or("no outcome")?.1?;
+        Ok(())
+    });
+}
+
+#[test]
+fn timed_out_leave_counts_acknowledgements() {
+    for_each_seed(seeds(1..=5), async |network| {
+        let [one, _two, _three] = cluster(&network, Setup::Tcp).await?;
+        network.pause(3);
+        one.set_metadata("position", "1").await?;
+        let reason = one.leave(secs(1)).await;
+        assert_eq!(reason, StopReason::LeaveTimedOut { acknowledged: 1 });
+        Ok(())
+    });
+}
+
+#[test]
 fn drain_waits_for_last_metadata() {
     for_each_seed(seeds(1..=5), async |network| {
         let [one, two] = cluster(&network, Setup::Tcp).await?;

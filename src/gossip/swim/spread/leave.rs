@@ -71,6 +71,10 @@ impl LeaveAnnouncer {
         self.unacked.remove(&index);
     }
 
+    pub(crate) const fn acks(&self) -> usize {
+        self.acks
+    }
+
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
         self.next_at
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
-use tokio::time::timeout_at;
+use tokio::time::{Instant, timeout_at};
 
 use super::shared::SharedSession;
 use super::stream::ByteStream;
@@ -135,6 +135,12 @@ impl MessageChannel {
             bytes_out: state.bytes_out,
             rtt: state.session.rtt(),
         }
+    }
+
+    /// Returns when the last stream or inbound call ended. While one is open, this is in the future.
+    pub(crate) fn served_until(&self) -> Option<Instant> {
+        let until = self.shared.lock().session.served_until()?;
+        Some(self.shared.instant(until))
     }
 
     /// Sends a request and waits for the reply, or sends a message and waits until a handler's

@@ -23,6 +23,7 @@ mod fetches;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use rand::seq::IteratorRandom;
 use serde::Serialize;
@@ -42,6 +43,10 @@ use phalanx_gossip::wire::frame::{PAGE_LEN_MAX, Reply};
 use phalanx_gossip::wire::metadata::{MetadataDelta, MetadataDeltaRequest};
 use phalanx_gossip::wire::update::{RecordRef, decode_record};
 use phalanx_time::Timestamp;
+
+/// How long after publication a version is assumed to have reached every member. Replication takes
+/// a fraction of this, and a member that stays silent for this long is about to be declared dead.
+const SETTLE_TIME: Duration = Duration::from_secs(5);
 
 /// The metadata of a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -116,6 +121,11 @@ impl MetadataStore {
     /// Returns the newest metadata of this node.
     pub(in crate::membership) const fn local(&self) -> &MemberMetadata {
         &self.local
+    }
+
+    /// See [`Membership::is_metadata_settled`](crate::membership::Membership::is_metadata_settled).
+    pub(in crate::membership) fn is_settled(&self, now: Timestamp) -> bool {
+        !self.has_unpublished() && self.publish_at + SETTLE_TIME <= now
     }
 
     pub(in crate::membership) fn next_timeout(&self) -> Option<Timestamp> {
