@@ -77,6 +77,8 @@ impl Driver {
                 unconfirmed_metadata,
                 "the leave timed out, so this node gives up its unfinished work"
             );
+            // Work that went on during the announcement would make the warning inaccurate.
+            shared.messaging.cancel_work();
         }
         self.feed(|core, now| core.leave(now, deadline));
     }

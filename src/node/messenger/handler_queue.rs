@@ -36,8 +36,9 @@ pub(super) type HandlerFuture = Pin<Box<dyn Future<Output = Result<Bytes, Handle
 pub(super) struct QueuedCall {
     call: IncomingCall,
     sender: Arc<VerifiedSender>,
-    /// True if the sender knows that the message is accepted.
-    is_accepted: bool,
+    /// Set once the sender knows that the message is accepted. From then on it counts as an active
+    /// handler, because stopping would lose it.
+    accepted: Option<watch::Receiver<bool>>,
 }
 
 /// A message that is being handled.
@@ -99,7 +100,7 @@ impl HandlerQueue {
         let mut job = QueuedCall {
             call,
             sender,
-            is_accepted: false,
+            accepted: None,
         };
         let mut state = self.lock();
         if state.is_closed {
@@ -114,12 +115,12 @@ impl HandlerQueue {
         state.prune();
         let len = job.call.payload_len();
         if !job.call.wants_reply() && state.unaccepted == 0 && state.can_accept(len, &self.limits) {
-            job.is_accepted = job.call.accept_queued();
+            job.accept(&self.stop);
         }
         if !job.call.park() {
             return;
         }
-        if job.is_accepted {
+        if job.is_accepted() {
             state.accepted += 1;
             state.accepted_len += len;
         }
@@ -134,7 +135,7 @@ impl HandlerQueue {
         state.is_closed = true;
         state.unaccepted = 0;
         let waiting = std::mem::take(&mut state.waiting);
-        let (accepted, others) = waiting.into_iter().partition(|job| job.is_accepted);
+        let (accepted, others) = waiting.into_iter().partition(|job| job.is_accepted());
         state.waiting = accepted;
         drop(state);
         let others: VecDeque<QueuedCall> = others;
@@ -166,7 +167,7 @@ impl HandlerQueue {
         }
     }
 
-    /// Finishes a message that was begun, and then handles the waiting ones.
+    /// Finishes a message that was begun, and then handles the queue until the node stops.
     async fn run_queue(
         self: Arc<Self>,
         mut begun: Option<RunningCall>,
@@ -179,6 +180,9 @@ impl HandlerQueue {
                     () = running.finish() => {}
                     _ = stop.wait_for(|stop| *stop) => {}
                 }
+            }
+            if *stop.borrow() {
+                return;
             }
             match self.next() {
                 Some(job) => begun = self.begin_async(job).await,
@@ -214,7 +218,7 @@ impl HandlerQueue {
         let mut state = self.lock();
         let next = state.waiting.pop_front();
         match &next {
-            Some(job) if job.is_accepted => {
+            Some(job) if job.is_accepted() => {
                 state.accepted -= 1;
                 state.accepted_len -= job.call.payload_len();
             }
@@ -222,7 +226,7 @@ impl HandlerQueue {
             Some(_) => {}
             None => state.running -= 1,
         }
-        while state.unaccepted > 0 && state.accept_next(&self.limits) {}
+        while state.unaccepted > 0 && state.accept_next(&self.limits, &self.stop) {}
         next
     }
 
@@ -244,8 +248,17 @@ impl QueuedCall {
         (request, self.call)
     }
 
+    /// Acknowledges a one-way message, unless its sender has gone.
+    fn accept(&mut self, stop: &watch::Sender<bool>) {
+        self.accepted = self.call.accept_queued().then(|| stop.subscribe());
+    }
+
+    const fn is_accepted(&self) -> bool {
+        self.accepted.is_some()
+    }
+
     const fn awaits_acceptance(&self) -> bool {
-        !self.is_accepted && !self.call.wants_reply()
+        !self.is_accepted() && !self.call.wants_reply()
     }
 }
 
@@ -258,7 +271,7 @@ impl HandlerQueueState {
 
     /// Accepts the first one-way message that awaits acceptance, or removes it if its sender has
     /// gone. Returns `false` if the limits do not allow it.
-    fn accept_next(&mut self, limits: &HandlerLimits) -> bool {
+    fn accept_next(&mut self, limits: &HandlerLimits, stop: &watch::Sender<bool>) -> bool {
         let first = self
             .waiting
             .iter()
@@ -270,8 +283,8 @@ impl HandlerQueueState {
         }
         self.unaccepted -= 1;
         let job = &mut self.waiting[first];
-        job.is_accepted = job.call.accept_queued();
-        if job.is_accepted {
+        job.accept(stop);
+        if job.is_accepted() {
             self.accepted += 1;
             self.accepted_len += len;
         } else {

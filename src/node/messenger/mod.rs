@@ -666,6 +666,13 @@ impl MessagingState {
         }
     }
 
+    /// Cancels all handlers, calls and streams, because the leave has timed out.
+    pub(super) fn cancel_work(&self) {
+        self.pool
+            .feed(|pool, _| pool.stop(RefusalCode::Leaving, String::new()));
+        self.registry.stop();
+    }
+
     /// Tells later callers that the node stops because the program has dropped it.
     pub(super) fn report_node_dropped(&self) {
         let reason = "its last `Node` was dropped, and a `Messenger` does not keep it running";
@@ -695,6 +702,7 @@ impl fmt::Debug for MessagingState {
 /// The unfinished work of a node, in both directions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct OpenWork {
+    /// Includes accepted one-way messages that are still queued.
     pub(super) handlers: usize,
     pub(super) calls: usize,
     pub(super) streams: usize,

@@ -27,7 +27,8 @@ pub(super) struct HandlerRegistry {
     /// One table for each [`HandlerKind`].
     tables: RwLock<[HandlerTable; 2]>,
     next_id: AtomicU64,
-    /// True after the node has stopped. All handlers end then. Each running handler has a receiver.
+    /// True after the node has stopped, which ends all handlers. Each running handler and each
+    /// accepted message in a queue holds a receiver.
     stop: watch::Sender<bool>,
 }
 
@@ -180,7 +181,7 @@ impl HandlerRegistry {
         self.stop.closed().await;
     }
 
-    /// Returns the number of active handlers.
+    /// Returns the number of running handlers and of accepted messages queued behind them.
     pub(super) fn running(&self) -> usize {
         self.stop.receiver_count()
     }

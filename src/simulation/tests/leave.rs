@@ -1,6 +1,7 @@
 //! A graceful leave of whole nodes loses nothing.
 
 use std::error::Error;
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -442,6 +443,30 @@ fn leave_reports_work_that_timeout_cuts_off() {
             Ok(())
         });
     }
+}
+
+#[test]
+fn timed_out_leave_reports_queued_messages_without_starting_them() {
+    for_each_seed(seeds(1..=3), async |network| {
+        let mut serial = config(&network, Setup::Tcp, 1)?;
+        serial.messaging.handlers_max = NonZeroUsize::MIN;
+        let one = Node::start(serial).await?;
+        let started = Arc::new(Mutex::new(0));
+        let job = async |started: Arc<Mutex<usize>>, _| {
+            *started.lock() += 1;
+            sleep(millis(400)).await;
+        };
+        let messenger = one.messenger();
+        let _job = messenger.handle_with("job", Arc::clone(&started), job);
+        for _ in 0..10 {
+            messenger.send(&id(1), "job", "").await?;
+        }
+        one.leave(secs(1)).await;
+        sleep(secs(1)).await;
+        assert_eq!(*started.lock(), 3);
+        assert_eq!(log_lines(&network, "handlers=8 "), 1);
+        Ok(())
+    });
 }
 
 #[test]
