@@ -21,6 +21,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
+use super::failures::FailureLog;
 use super::request::{HandlerError, Request, VerifiedSender};
 use crate::transport::messages::{IncomingCall, RemoteFailure, Responder};
 
@@ -45,6 +46,7 @@ pub(super) struct QueuedCall {
 struct RunningCall {
     future: HandlerFuture,
     responder: Responder,
+    sender: Arc<VerifiedSender>,
 }
 
 /// The limits on running and queued messages of one subject.
@@ -62,6 +64,7 @@ pub(super) struct HandlerLimits {
 pub(super) struct HandlerQueue {
     handler: Box<MessageHandler>,
     limits: HandlerLimits,
+    failures: FailureLog,
     stop: watch::Sender<bool>,
     state: Mutex<HandlerQueueState>,
 }
@@ -85,11 +88,13 @@ impl HandlerQueue {
     pub(super) fn new(
         handler: Box<MessageHandler>,
         limits: HandlerLimits,
+        failures: FailureLog,
         stop: watch::Sender<bool>,
     ) -> Self {
         Self {
             handler,
             limits,
+            failures,
             stop,
             state: Mutex::default(),
         }
@@ -152,7 +157,7 @@ impl HandlerQueue {
         let next = if job.call.is_long() {
             Some(job)
         } else {
-            let rest = self.begin(job).and_then(RunningCall::start);
+            let rest = self.begin(job).and_then(|call| call.start(&self.failures));
             if rest.is_some() {
                 tokio::spawn(self.run_queue(rest, stop));
                 return;
@@ -177,7 +182,7 @@ impl HandlerQueue {
             if let Some(running) = begun.take() {
                 tokio::select! {
                     biased;
-                    () = running.finish() => {}
+                    () = running.finish(&self.failures) => {}
                     _ = stop.wait_for(|stop| *stop) => {}
                 }
             }
@@ -208,6 +213,7 @@ impl HandlerQueue {
     fn handle(&self, request: Request, payload: Bytes, responder: Responder) -> RunningCall {
         let request = Request { payload, ..request };
         RunningCall {
+            sender: Arc::clone(&request.sender),
             future: (self.handler)(request),
             responder,
         }
@@ -310,12 +316,12 @@ impl HandlerQueueState {
 
 impl RunningCall {
     /// Polls the handler once. Returns the rest of the work, or `None` if the handler has ended.
-    fn start(mut self) -> Option<Self> {
+    fn start(mut self, failures: &FailureLog) -> Option<Self> {
         // This waker wakes nothing. Therefore the task that continues must first poll the handler.
         let mut cx = Context::from_waker(Waker::noop());
         match poll_guarded(&mut self.future, &mut cx) {
             Poll::Ready(reply) => {
-                self.responder.reply(reply);
+                self.reply(reply, failures);
                 None
             }
             Poll::Pending => Some(self),
@@ -323,15 +329,24 @@ impl RunningCall {
     }
 
     /// Polls the handler until it replies, or until its caller has gone.
-    async fn finish(mut self) {
+    async fn finish(mut self, failures: &FailureLog) {
         let reply = tokio::select! {
             biased;
             reply = poll_fn(|cx| poll_guarded(&mut self.future, cx)) => Some(reply),
             () = self.responder.cancelled() => None,
         };
         if let Some(reply) = reply {
-            self.responder.reply(reply);
+            self.reply(reply, failures);
         }
+    }
+
+    fn reply(self, reply: Result<Bytes, RemoteFailure>, failures: &FailureLog) {
+        if !self.responder.wants_reply()
+            && let Err(RemoteFailure::HandlerFailed(error)) = &reply
+        {
+            failures.record(&self.sender.id, error);
+        }
+        self.responder.reply(reply);
     }
 }
 

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `blocking` | the warning about handlers that block their thread |
 //! | `calls` | requests of this node: their connections, and their retries |
+//! | `failures` | the warning about handlers that fail on one-way messages |
 //! | `fanout` | calls to many members: their dials, their backlog and their outcomes |
 //! | `http` | servers and clients of HTTP and gRPC over streams |
 //! | `pool` | the open connections, and the callers that wait for one |
@@ -26,6 +27,7 @@
 mod blocking;
 mod calls;
 mod config;
+mod failures;
 mod fanout;
 mod handler_queue;
 #[cfg(feature = "http")]
@@ -125,6 +127,10 @@ impl Messenger {
     /// blocks for more than a second, the node logs a warning with the subject. It is dropped when
     /// its caller has gone. A panic counts as a failure. A handler with a [`Node`](crate::Node)
     /// keeps the node running.
+    ///
+    /// The sender of a one-way message never learns that its handler failed, so this node counts
+    /// the failure in [`MessagingStats::one_way_failures`] and logs a warning, at most once a minute
+    /// per subject.
     ///
     /// # Panics
     ///
@@ -534,8 +540,8 @@ impl MessagingState {
         let messaging = Self {
             local: local.clone(),
             options,
+            registry: Arc::new(HandlerRegistry::new(options, clock.clone())),
             pool: ChannelPool::new(ConnectionPool::new(local, certificate), clock, sender),
-            registry: Arc::new(HandlerRegistry::new(options)),
             recorder: RequestRecorder::default(),
             backlog: Arc::default(),
             warnings: Mutex::new(LogLimiter::new()),
@@ -570,6 +576,7 @@ impl MessagingState {
     pub(super) fn stats(&self) -> MessagingStats {
         MessagingStats {
             subjects: self.registry.len(),
+            one_way_failures: self.registry.one_way_failures(),
             requests: self.recorder.stats(),
             ..self.pool.stats()
         }

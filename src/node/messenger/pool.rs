@@ -84,6 +84,8 @@ pub struct MessagingStats {
     pub bytes_out: u64,
     /// The subjects that have a handler here.
     pub subjects: usize,
+    /// The one-way messages whose handler on this node returned an error or panicked.
+    pub one_way_failures: u64,
     /// The results of this node's requests and one-way messages.
     pub requests: RequestStats,
 }

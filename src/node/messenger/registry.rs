@@ -10,8 +10,10 @@ use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::watch;
 
 use super::config::MessagingConfig;
+use super::failures::FailureLog;
 use super::handler_queue::{HandlerQueue, MessageHandler};
 use super::request::{HandlerError, IncomingStream, VerifiedSender};
+use crate::runtime::clock::NodeClock;
 use crate::transport::messages::{self, IncomingCall, RemoteFailure};
 use phalanx_messages::wire::SUBJECT_LEN_MAX;
 
@@ -24,6 +26,8 @@ pub(super) type StreamHandlerFuture =
 /// The handlers by subject.
 pub(super) struct HandlerRegistry {
     options: MessagingConfig,
+    clock: NodeClock,
+    one_way_failures: Arc<AtomicU64>,
     /// One table for each [`HandlerKind`].
     tables: RwLock<[HandlerTable; 2]>,
     next_id: AtomicU64,
@@ -72,9 +76,11 @@ pub struct HandlerGuard {
 }
 
 impl HandlerRegistry {
-    pub(super) fn new(options: MessagingConfig) -> Self {
+    pub(super) fn new(options: MessagingConfig, clock: NodeClock) -> Self {
         Self {
             options,
+            clock,
+            one_way_failures: Arc::default(),
             tables: RwLock::default(),
             next_id: AtomicU64::new(0),
             stop: watch::Sender::new(false),
@@ -93,8 +99,10 @@ impl HandlerRegistry {
             handler(request)
         });
         let limits = self.options.limits();
-        let queue = Arc::new(HandlerQueue::new(handler, limits, self.stop.clone()));
-        let registered = RegisteredHandler::Messages(queue);
+        let count = Arc::clone(&self.one_way_failures);
+        let failures = FailureLog::new(subject, self.clock.clone(), count);
+        let queue = HandlerQueue::new(handler, limits, failures, self.stop.clone());
+        let registered = RegisteredHandler::Messages(Arc::new(queue));
         self.insert(HandlerKind::Messages, subject, registered, dropped)
     }
 
@@ -174,6 +182,10 @@ impl HandlerRegistry {
     /// Returns the number of registered message and stream handlers.
     pub(super) fn len(&self) -> usize {
         self.read().iter().map(BTreeMap::len).sum()
+    }
+
+    pub(super) fn one_way_failures(&self) -> u64 {
+        self.one_way_failures.load(Ordering::Relaxed)
     }
 
     /// Waits until no handler is active.

@@ -8,8 +8,34 @@ use tokio::time::sleep;
 use super::leave::{Setup, cluster, counter, id, log_lines, millis};
 use super::secs;
 use crate::for_each_seed;
-use phalanx_node::MessagingConfig;
+use phalanx_node::{HandlerError, MessagingConfig, Request};
 use phalanx_test_support::seeds;
+
+#[test]
+fn failed_one_way_handlers_are_counted_and_logged() {
+    for_each_seed(seeds([1]), async |network| {
+        let [one, two] = cluster(&network, Setup::Tcp).await?;
+        let _parse = two.messenger().handle("parse", async |request: Request| {
+            if request.payload() == "slow" {
+                sleep(millis(10)).await;
+            }
+            let _: u8 = str::from_utf8(request.payload())?.parse()?;
+            Ok::<_, HandlerError>(())
+        });
+        let messenger = one.messenger();
+        for (failures, warnings) in [(2, 1), (4, 2)] {
+            for payload in ["1", "fast", "slow"] {
+                messenger.send(&id(2), "parse", payload).await?;
+            }
+            // The caller of a request gets the error itself.
+            messenger.request(&id(2), "parse", "").await.unwrap_err();
+            sleep(secs(61)).await;
+            assert_eq!(two.messenger().stats().one_way_failures, failures);
+            assert_eq!(log_lines(&network, "invalid digit"), warnings);
+        }
+        Ok(())
+    });
+}
 
 #[test]
 fn failed_broadcasts_are_counted_and_logged() {
