@@ -1,7 +1,7 @@
 //! `phalanx broker` and `phalanx gateway`: run one node in the foreground until it is stopped.
 //!
 //! ```text
-//! configuration ── management port ── node ── serve ──┬── signal ─────── leave ── 0    a second signal: 130
+//! configuration ── management port ── node ── serve ──┬── signal ─────── leave ── 0    SIGINT meanwhile: 130
 //!      │2                │3             │3            └── refused for good ─────── 4
 //! ```
 
@@ -264,7 +264,7 @@ async fn serve(
             reason = node.stopped() => return exit_status(log, &reason),
             received = signals.next() => match received {
                 SignalAction::Shutdown(signal) => {
-                    tracing::info!(signal, "leaving the cluster; a second signal exits at once");
+                    tracing::info!(signal, "leaving the cluster; press Ctrl-C to exit immediately");
                     break;
                 }
                 SignalAction::Reload => reload(&node, configuration).await,
@@ -279,7 +279,7 @@ async fn serve(
     systemd::stopping().await;
     tokio::select! {
         reason = node.leave(LEAVE_TIMEOUT) => exit_status(log, &reason),
-        _ = signals.next_shutdown() => Ok(ExitStatus::Interrupted),
+        () = signals.next_interrupt() => Ok(ExitStatus::Interrupted),
     }
 }
 

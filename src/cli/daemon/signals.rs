@@ -4,6 +4,10 @@ use std::io;
 
 use crate::term::exit::{CommandError, ExitStatus};
 
+/// The name of the signal that Ctrl-C sends. Only this signal may cut a leave short: SIGTERM often
+/// arrives twice, once for the process group and once from a wrapper that forwards it.
+pub(crate) const INTERRUPT: &str = if cfg!(windows) { "Ctrl-C" } else { "SIGINT" };
+
 /// The signals that this process receives. As soon as this value exists, no signal ends the process
 /// by itself.
 pub(crate) struct SignalListener {
@@ -37,7 +41,7 @@ impl SignalListener {
     pub(crate) async fn next(&mut self) -> SignalAction {
         tokio::select! {
             _ = self.hangup.recv() => SignalAction::Reload,
-            _ = self.interrupt.recv() => SignalAction::Shutdown("SIGINT"),
+            _ = self.interrupt.recv() => SignalAction::Shutdown(INTERRUPT),
             _ = self.terminate.recv() => SignalAction::Shutdown("SIGTERM"),
         }
     }
@@ -53,7 +57,7 @@ impl SignalListener {
     /// Returns the next signal. Cancel safe.
     pub(crate) async fn next(&mut self) -> SignalAction {
         self.ctrl_c.recv().await;
-        SignalAction::Shutdown("Ctrl-C")
+        SignalAction::Shutdown(INTERRUPT)
     }
 }
 
@@ -70,6 +74,11 @@ impl SignalListener {
                 return signal;
             }
         }
+    }
+
+    /// Waits for [`INTERRUPT`], ignoring all other signals. Cancel safe.
+    pub(crate) async fn next_interrupt(&mut self) {
+        while self.next_shutdown().await != INTERRUPT {}
     }
 }
 

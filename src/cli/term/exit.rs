@@ -20,7 +20,7 @@ pub(crate) enum ExitStatus {
     NotRepeatable,
     /// 4: the cluster refused the node.
     Refused,
-    /// 130: a second signal stopped the node before it had left.
+    /// 130: SIGINT interrupted the node while it was leaving.
     Interrupted,
 }
 
@@ -67,7 +67,7 @@ pub(crate) const EXIT_CODES: [(u8, &str); 6] = [
         4,
         "a refusal keeps the node out of its cluster; standard error has the code and the remedy",
     ),
-    (130, "a second signal stopped the node before it had left"),
+    (130, "SIGINT interrupted the node while it was leaving"),
 ];
 
 /// Returns the exit codes as the end of the help.

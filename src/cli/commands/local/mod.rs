@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::run::runtime;
 use crate::daemon::nonblocking::NonBlockingWriter;
-use crate::daemon::signals::SignalListener;
+use crate::daemon::signals::{INTERRUPT, SignalListener};
 use crate::term::error::ErrorReport;
 use crate::term::exit::CommandError;
 use crate::term::exit::ExitStatus;
@@ -41,7 +41,7 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(8);
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// The interval at which the table is drawn.
 const DRAW_INTERVAL: Duration = Duration::from_millis(500);
-const LEAVING: &str = "the nodes leave; a second signal kills them";
+const LEAVING: &str = "the nodes are leaving; press Ctrl-C to kill them";
 
 /// Arguments of `phalanx local`.
 #[derive(Debug, clap::Args)]
@@ -209,8 +209,8 @@ impl LocalCluster<'_> {
         ))
     }
 
-    /// Makes all running nodes leave, and waits for them. Returns the time that it took. A second
-    /// signal kills them. `is_signaled` is true if the first signal has already come.
+    /// Makes all running nodes leave, and waits for them. Returns the time that it took. After a first
+    /// signal, SIGINT kills them. `is_signaled` is true if the first signal has already come.
     async fn leave(&mut self, mut is_signaled: bool) -> Result<Duration, CommandError> {
         let start = Instant::now();
         if is_signaled {
@@ -230,10 +230,11 @@ impl LocalCluster<'_> {
                 tokio::select! {
                     left = timeout_at(start + LEAVE_TIMEOUT, child.wait()) => break left,
                     signal = self.signals.next_shutdown() => {
-                        if is_signaled {
+                        if !is_signaled {
+                            self.err.write_line(LEAVING);
+                        } else if signal == INTERRUPT {
                             return Err(interrupted(signal));
                         }
-                        self.err.write_line(LEAVING);
                     }
                 }
                 is_signaled = true;

@@ -136,7 +136,16 @@ fn daemon_leaves_cluster_gracefully_on_signal() {
 }
 
 #[test]
-fn second_signal_stops_daemon_immediately() {
+fn second_sigint_stops_daemon_immediately() {
+    assert_eq!(exit_code_after_signalling_twice("INT"), Some(130));
+}
+
+#[test]
+fn second_sigterm_lets_daemon_finish_leaving() {
+    assert_eq!(exit_code_after_signalling_twice("TERM"), Some(0));
+}
+
+fn exit_code_after_signalling_twice(signal: &str) -> Option<i32> {
     let fixture = BrokerFixture::new(2);
     let security = fixture.certificates();
     let mut brokers = [0, 1].map(|id| {
@@ -157,14 +166,14 @@ fn second_signal_stops_daemon_immediately() {
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..2));
     // The paused broker does not confirm that the other one leaves.
     brokers[1].process.stop();
-    brokers[0].signal("TERM");
-    let leaving = "leaving the cluster; a second signal exits at once";
+    brokers[0].signal(signal);
+    let leaving = "leaving the cluster; press Ctrl-C to exit immediately";
     wait_until("it is leaving", TIMEOUT, || {
         let log = brokers[0].process.stderr();
         log.contains(leaving).then_some(()).ok_or(log)
     });
-    brokers[0].signal("TERM");
-    assert_eq!(brokers[0].wait().code(), Some(130));
+    brokers[0].signal(signal);
+    brokers[0].wait().code()
 }
 
 #[test]
