@@ -573,6 +573,9 @@ impl Node {
     /// Returns [`StopReason::Left`], or [`StopReason::LeaveTimedOut`] if the timeout has cut work
     /// off, which is also logged. A node that was already stopping returns the reason for that.
     ///
+    /// A reply counts as finished once it has been written to the socket. If the timeout expires
+    /// before it has arrived, `leave` can still return `Left`, and the caller gets an error.
+    ///
     /// Do not wait for `leave` in a handler, because `leave` waits for the handler. Spawn a task
     /// instead.
     ///
