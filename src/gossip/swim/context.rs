@@ -55,6 +55,15 @@ impl SwimContext {
         self.actions.pop_front()
     }
 
+    /// Moves the first `count` actions to the back of the queue.
+    pub(crate) fn postpone(&mut self, count: usize) {
+        self.actions.rotate_left(count);
+    }
+
+    pub(crate) fn action_count(&self) -> usize {
+        self.actions.len()
+    }
+
     pub(crate) fn has_actions(&self) -> bool {
         !self.actions.is_empty()
     }
