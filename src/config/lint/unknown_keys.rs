@@ -93,7 +93,7 @@ impl UnknownName {
         let (is_error, remedy) = if self.is_near_token() {
             let fallback = || self.did_you_mean(self.token_key(role));
             (true, hint.unwrap_or_else(fallback))
-        } else if self.is_in(&SECURITY_SECTIONS) {
+        } else if self.is_in_security_section() {
             let fallback = "remove it, or look up its name with `phalanx config env`";
             (true, hint.unwrap_or_else(|| fallback.to_owned()))
         } else if self.is_in(&CLIENT_SECURITY_SECTIONS) {
@@ -132,6 +132,17 @@ impl UnknownName {
         sections.any(|section| self.normalized.starts_with(section))
     }
 
+    /// Returns whether the name is in a security section, even if the section is misspelled. A
+    /// misspelled TLS switch doesn't count, as it can't be lost once the real one is set.
+    fn is_in_security_section(&self) -> bool {
+        let is_inside = |key: &SettingKey| {
+            let name = normalize(&key.path);
+            let mut sections = SECURITY_SECTIONS.iter();
+            sections.any(|section| name.starts_with(section)) && !key.is_tls_switch()
+        };
+        self.is_in(&SECURITY_SECTIONS) || self.misspelled_key().is_some_and(is_inside)
+    }
+
     fn did_you_mean(&self, key: &SettingKey) -> String {
         format!("did you mean {}?", suggestion(&self.source, key))
     }
@@ -162,11 +173,13 @@ impl UnknownName {
         key.expect("every section has both token settings")
     }
 
-    /// Returns whether the name mentions TLS or could hide the TLS switch. Our own TLS settings
-    /// count even if their `zeebe` prefix is misspelled or missing.
+    /// Returns whether the name mentions TLS, could hide the TLS switch or is a misspelling of it.
+    /// Our own TLS settings count even if their `zeebe` prefix is missing.
     fn may_enable_tls(&self, intended: Option<&SettingKey>) -> bool {
         let is_ours = intended.is_some_and(|key| key.security_name().is_some());
-        self.is_in(&SPRING_SOURCES) || ((self.is_in(&PRODUCTS) || is_ours) && self.mentions_tls())
+        self.is_in(&SPRING_SOURCES)
+            || self.misspelled_key().is_some_and(SettingKey::is_tls_switch)
+            || ((self.is_in(&PRODUCTS) || is_ours) && self.mentions_tls())
     }
 
     fn mentions_tls(&self) -> bool {
@@ -202,6 +215,10 @@ impl UnknownName {
             .trim_end_matches(|c: char| c.is_ascii_digit());
         let is_match = |key: &&SettingKey| {
             let last_part = key.path.rsplit('.').next().unwrap_or_default();
+            // On its own, `enabled` could be the switch for anything.
+            if last_part == "enabled" && !self.mentions_tls() {
+                return false;
+            }
             let sections = name.strip_suffix(&normalize(last_part));
             sections.is_some_and(|sections| strip_sections(sections).is_empty())
         };

@@ -74,6 +74,7 @@ fn unused_zeebe_setting_warns_without_suggestion() {
         "zeebe.broker.cluster.nodeIdProvider.type",
         "zeebe.broker.network.commandApi.port",
         "zeebe.broker.gateway.enable",
+        "zeebe.broker.gateway.enabled",
         "zeebe.broker.processLimit",
         "zeebe.broker.data.backup.azure.sasToken",
         "zeebe.broker.exporters.a.args.token",
@@ -116,6 +117,9 @@ fn unknown_key_in_security_section_is_always_rejected() {
         "zeebe.broker.network.security.peerIdentity.cn",
         "zeebe.gateway.cluster.security.caPath",
         "management.server.ssl.bundle",
+        "zeebe.broker.network.securty.peerIdentity.dns",
+        "zeebe.gateway.clutser.security.clientAuth",
+        "management.server.tls.enabled",
     ] {
         for switch in [None, Some("false")] {
             for outcome in outcomes(path, switch) {
@@ -168,6 +172,8 @@ fn possible_request_for_tls_is_rejected_until_switch_is_set() {
         "zeebe.broker.network.internalSslEnabled",
         "zeebe.broker.cluster.security.enabled",
         "zeebe.broker.netwrok.security.enabled",
+        "zeebe.broker.network.securty.enabled",
+        "zeebe.gateway.cluster.secuirty.enabled",
         "zebee.broker.network.security.enabled",
         "zeebe.broker.exporters.a.args.sslMode",
         "camunda.security.transport-layer-security.cluster.enabled",
