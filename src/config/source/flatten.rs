@@ -13,6 +13,8 @@ pub(crate) struct YamlLeaf<'n> {
     pub(crate) is_empty_list: bool,
     /// True for a key without a value, but not for `""`.
     pub(crate) is_null: bool,
+    /// True for any scalar, including `""`.
+    pub(crate) is_scalar: bool,
     pub(crate) at: FilePosition,
     /// The position of its name, or of the element of a list.
     pub(crate) name_at: FilePosition,
@@ -59,6 +61,7 @@ fn add<'n>(
         text,
         is_empty_list: matches!(node.content, YamlContent::Sequence(_)),
         is_null: matches!(node.content, YamlContent::Null),
+        is_scalar: matches!(node.content, YamlContent::Scalar(_)),
         at,
         name_at,
     });

@@ -233,7 +233,7 @@ impl<'a> ConfigSourceReader<'a> {
                         syntax: ValueSyntax::NullSection,
                     });
                 }
-            } else if !leaf.text.is_empty() {
+            } else if leaf.is_scalar {
                 let name = if path.is_empty() { "the file" } else { path };
                 let text = format!("{name} needs further keys, not a value");
                 let error = Diagnostic::new(None, &source, text, "write key: value");

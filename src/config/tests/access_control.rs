@@ -185,6 +185,23 @@ fn empty_security_setting_is_rejected() {
 }
 
 #[test]
+fn empty_string_for_section_is_rejected() {
+    for section in [
+        "zeebe.broker.network",
+        "zeebe.broker.network.security",
+        "zeebe.broker.network.security.peerIdentity",
+        "management.server.ssl",
+    ] {
+        let error = load_values(Role::Broker, &format!("{section}: ''"), &[]).unwrap_err();
+        assert!(
+            error.contains(&format!("{section} needs further keys")),
+            "{error}"
+        );
+        load_values(Role::Broker, &format!("{section}: {{}}"), &[]).unwrap();
+    }
+}
+
+#[test]
 fn required_client_certificate_needs_ca() {
     for certificate in ["", ", certificate: a, certificatePrivateKey: b"] {
         let yaml = format!("management.server.ssl: {{clientAuth: need{certificate}}}");
