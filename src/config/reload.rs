@@ -144,7 +144,9 @@ impl ReloadableConfig {
         // A join token in a contact point is for the whole node, and a new one needs a restart.
         let has_same_token = contact_token(&current) == contact_token(&settings);
         let is_contacts = |key: &str| key.ends_with(CONTACT_POINTS) && has_same_token;
-        let is_applied = |key: &str| is_reloadable(key) || is_contacts(key);
+        // TLS can't be switched at run time, so the settings that depend on it must wait too.
+        let has_same_switch = !changed.iter().any(|key| key.ends_with(".security.enabled"));
+        let is_applied = |key: &str| (has_same_switch && is_reloadable(key)) || is_contacts(key);
         let has_new_contacts = changed.iter().any(|key| is_contacts(key));
         let (applied, needs_restart): (Vec<_>, Vec<_>) =
             changed.into_iter().partition(|key| is_applied(key));

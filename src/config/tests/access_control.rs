@@ -367,3 +367,32 @@ async fn reload_rejects_emptied_security_setting() {
     }
     node.abort().await;
 }
+
+#[tokio::test]
+async fn reload_that_disables_tls_leaves_tls_settings_unapplied() {
+    let contacts = "zeebe.broker.cluster.initialContactPoints";
+    let yaml = format!(
+        "{RULES}: [a]\n\
+         zeebe.broker.network.security: {{enabled: true, certificateChainPath: a, privateKeyPath: b}}"
+    );
+    let running = load_yaml(Role::Broker, &yaml, &[]).unwrap().settings;
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("c.yaml");
+    let configuration = ReloadableConfig::new(Role::Broker, Some(&file), Vec::new(), running);
+    let builder = Node::builder().member_id("0").bind("127.0.0.1:0");
+    let node = builder.start().await.unwrap();
+
+    fs::write(&file, format!("{contacts}: 127.0.0.1:1")).unwrap();
+    let outcome = configuration.reload(&node, true).await.unwrap();
+    assert_eq!(outcome.applied, [contacts]);
+    assert!(outcome.needs_restart.iter().any(|key| key == RULES));
+
+    // The rules are still in force, so a bare key must not clear them.
+    fs::write(&file, yaml.replace("[a]", "")).unwrap();
+    let result = configuration.reload(&node, true).await;
+    assert!(
+        matches!(result, Err(ConfigReloadError::Config(_))),
+        "{result:?}"
+    );
+    node.abort().await;
+}
