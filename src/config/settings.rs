@@ -309,7 +309,9 @@ fn missing_unit_warning(
 
 /// Parses `text`. An error has the message and the remedy.
 fn parse(key: &SettingKey, text: &str) -> Result<SettingValue, (String, String)> {
-    if key.spec.is_secret {
+    // A secret may contain `$(`, but one that is only a `$(NAME)` reference would be easy to guess.
+    let is_reference = text.trim().starts_with("$(") && text.trim().ends_with(')');
+    if key.spec.is_secret && !is_reference {
         return Ok(SettingValue::Secret(text.into()));
     }
     let text = text.trim();

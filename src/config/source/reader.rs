@@ -280,7 +280,11 @@ impl<'a> ConfigSourceReader<'a> {
                 || (syntax == ValueSyntax::EmptyList && key.spec.is_list));
         if has_placeholder(text) {
             let text = "contains a ${…} placeholder, which Phalanx does not expand";
-            let remedy = format!("write the value itself, or pass it in {}", key.variable);
+            let remedy = if raw.source.is_file() {
+                format!("write the value itself, or pass it in {}", key.variable)
+            } else {
+                "write the value itself".to_owned()
+            };
             self.error(&raw, text, &remedy);
         } else if key.is_security_setting() && !raw.has_value() && !is_explicitly_unset {
             self.error(&raw, "is empty", key.empty_value_remedy());

@@ -73,6 +73,26 @@ fn placeholder_is_rejected_in_every_setting() {
 }
 
 #[test]
+fn placeholder_remedy_suggests_variable_only_in_file() {
+    let name = "ZEEBE_BROKER_CLUSTER_CLUSTERNAME";
+    let yaml = "zeebe.broker.cluster.clusterName: ${A}";
+    let error = load_values(Role::Broker, yaml, &[]).unwrap_err();
+    assert!(error.ends_with(&format!("pass it in {name}")), "{error}");
+    let error = load_values(Role::Broker, "", &[(name, "${A}")]).unwrap_err();
+    assert!(error.ends_with("write the value itself"), "{error}");
+}
+
+#[test]
+fn unexpanded_kubernetes_reference_is_rejected_as_token() {
+    for name in ["ZEEBE_BROKER_CLUSTER_TOKEN", "MANAGEMENT_SERVER_TOKEN"] {
+        let error = load_values(Role::Broker, "", &[(name, "$(HUSH_HUSH)")]).unwrap_err();
+        assert!(error.contains("was not replaced"), "{error}");
+        assert!(!error.contains("HUSH"), "{error}");
+        load_values(Role::Broker, "", &[(name, "8d6b$(ff1b2c0e4a7f93)")]).unwrap();
+    }
+}
+
+#[test]
 fn bare_key_means_unset() {
     for section in [Role::Broker, Role::Gateway] {
         for key in schema::keys_of(section) {
