@@ -4,25 +4,12 @@
 use std::fmt;
 
 use bincode::{BorrowDecode, Encode};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de};
 
 /// One run of a member. The number is the time of its start, in milliseconds since the Unix epoch.
 /// If the cluster knows a generation of this id that is as high or higher, the number is raised
 /// above it during the join.
-#[derive(
-    Clone,
-    Copy,
-    Debug,
-    Default,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Hash,
-    Serialize,
-    Deserialize,
-    Encode,
-)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(transparent)]
 pub struct Generation(u64);
 
@@ -58,6 +45,15 @@ impl Generation {
     #[must_use]
     pub const fn next(self) -> Self {
         Self::new(self.0.saturating_add(1))
+    }
+}
+
+impl<'de> Deserialize<'de> for Generation {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        match u64::deserialize(deserializer)? {
+            number if number <= Self::MAX.0 => Ok(Self(number)),
+            _ => Err(de::Error::custom("generation must be at most 2^53")),
+        }
     }
 }
 

@@ -5,7 +5,6 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use bincode::Encode;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The longest member id, in bytes of UTF-8.
@@ -26,7 +25,7 @@ pub const MEMBER_ID_LEN_MAX: usize = 64;
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Encode)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MemberId(Arc<str>);
 
 /// The reason why a text is not a [`MemberId`].

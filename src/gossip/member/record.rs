@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{Generation, Incarnation, MemberId, MemberState, MemberVersion};
 
 /// The data that a member publishes about itself. Only the member itself creates its records.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 pub struct MemberRecord {
     /// The id of the member.
     pub id: MemberId,
@@ -76,9 +76,7 @@ impl Lifecycle {
 ///
 /// For the roles of your application, such as `worker` or `api`, use the metadata instead. There
 /// will be no third role here.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Encode,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
     /// A node whose settings are in `zeebe.broker`.

@@ -4,17 +4,15 @@
 //! Decoding has a limit for memory, not for bytes. A sequence counts as `size_of::<T>() × len`. For
 //! this reason, the limit is a multiple of [`FRAME_LEN_MAX`].
 //!
+//! Types that `phalanx` exports must not implement bincode's traits, or replacing bincode would be a
+//! breaking change. Wire structs encode those fields with `#[bincode(with_serde)]` instead.
+//!
 //! One value can have several encodings, because a number can have a longer form than necessary.
 //! For this reason, always hash, compare and forward the received bytes, and never encode a
 //! received value again.
 
 use bincode::config::{Configuration, Limit, LittleEndian, Varint};
-use bincode::de::BorrowDecoder;
-use bincode::enc::Encoder;
-use bincode::{BorrowDecode, Encode, error};
-
-use super::refusal::RefusalCode;
-use crate::member::{Generation, MemberId};
+use bincode::{BorrowDecode, Encode};
 
 /// The longest payload of a frame, in bytes.
 pub const FRAME_LEN_MAX: usize = 512 * 1024;
@@ -83,41 +81,6 @@ pub fn truncate_str(text: &str, len_max: usize) -> &str {
         .rev()
         .filter(|end| text.is_char_boundary(*end));
     &text[..ends.next().unwrap_or_default()]
-}
-
-/// A code is encoded as its number.
-impl Encode for RefusalCode {
-    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), error::EncodeError> {
-        self.number().encode(encoder)
-    }
-}
-
-impl<'de, Context> BorrowDecode<'de, Context> for RefusalCode {
-    fn borrow_decode<D: BorrowDecoder<'de, Context = Context>>(
-        decoder: &mut D,
-    ) -> Result<Self, error::DecodeError> {
-        u16::borrow_decode(decoder).map(Self::from_number)
-    }
-}
-
-impl<'de, Context> BorrowDecode<'de, Context> for MemberId {
-    fn borrow_decode<D: BorrowDecoder<'de, Context = Context>>(
-        decoder: &mut D,
-    ) -> Result<Self, error::DecodeError> {
-        let id = Self::new(<&str>::borrow_decode(decoder)?);
-        id.map_err(|_| error::DecodeError::Other("not a member id"))
-    }
-}
-
-impl<'de, Context> BorrowDecode<'de, Context> for Generation {
-    fn borrow_decode<D: BorrowDecoder<'de, Context = Context>>(
-        decoder: &mut D,
-    ) -> Result<Self, error::DecodeError> {
-        match u64::borrow_decode(decoder)? {
-            number if number <= Self::MAX.get() => Ok(Self::new(number)),
-            _ => Err(error::DecodeError::Other("not a generation")),
-        }
-    }
 }
 
 #[cfg(test)]

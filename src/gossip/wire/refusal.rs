@@ -3,12 +3,12 @@
 
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 macro_rules! codes {
     ($( $(#[$doc:meta])+ $name:ident = $number:literal $kind:ident, )+) => {
         /// The reason for a refusal. Nodes send the number, and people read the name.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
         pub enum RefusalCode {
             $( $(#[$doc])+ $name, )+
@@ -152,6 +152,29 @@ codes! {
     CertificateRevoked = 43 permanent,
     /// The certificate is not trusted, but its owner will soon use one that is.
     CertificateOutdated = 44 transient,
+}
+
+/// Human-readable formats use the code's name, and binary formats use its number.
+impl Serialize for RefusalCode {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if serializer.is_human_readable() {
+            serializer.serialize_str(self.as_str())
+        } else {
+            serializer.serialize_u16(self.number())
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for RefusalCode {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        if !deserializer.is_human_readable() {
+            return u16::deserialize(deserializer).map(Self::from_number);
+        }
+        let name = String::deserialize(deserializer)?;
+        let code = Self::ALL.iter().find(|code| code.as_str() == name);
+        code.copied()
+            .ok_or_else(|| de::Error::custom(format!("unknown refusal code `{name}`")))
+    }
 }
 
 impl fmt::Display for RefusalCode {

@@ -9,6 +9,7 @@
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 
+use bincode::serde::Compat;
 use bincode::{BorrowDecode, Encode};
 
 use super::codec::{self, DecodeError};
@@ -183,7 +184,18 @@ pub fn encode_signed_body(body: &[u8], signature: &[u8]) -> Vec<u8> {
 /// Returns the bytes of a record for [`record_statement`].
 #[must_use]
 pub fn record_body(record: &MemberRecord) -> Vec<u8> {
-    codec::encode(record)
+    codec::encode(&(
+        record.id.as_str(),
+        record.generation.get(),
+        record.incarnation,
+        record.lifecycle,
+        record.addr,
+        record.udp,
+        record.role == Role::Gateway,
+        record.protocols,
+        record.metadata,
+        record.identity,
+    ))
 }
 
 /// Encodes an accusation as an update.
@@ -275,6 +287,7 @@ enum WireUpdate<'a> {
 #[derive(Encode, BorrowDecode)]
 struct WireAccusation<'a> {
     id: &'a str,
+    #[bincode(with_serde)]
     generation: Generation,
     incarnation: Incarnation,
     accuser: &'a str,
@@ -299,7 +312,7 @@ fn record_ref<'a>(
 ) -> Result<RecordRef<'a>, DecodeError> {
     let (
         id,
-        generation,
+        Compat(generation),
         incarnation,
         lifecycle,
         addr,

@@ -12,6 +12,7 @@ pub const DETAIL_LEN_MAX: usize = 400;
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 pub struct PeerCheckFailure {
     /// The code of the reason.
+    #[bincode(with_serde)]
     pub code: RefusalCode,
     /// True if the other end refused the sender of this frame, false if the sender itself has found
     /// the problem.
