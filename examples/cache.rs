@@ -176,7 +176,7 @@ impl Cache {
         let is_done = |reply: &_| {
             matches!(
                 reply,
-                Ok(_) | Err(NoHandler | NotAMember | Refused { code: Leaving })
+                Ok(_) | Err(NoHandler | NotAMember | Refused { code: Leaving, .. })
             )
         };
         loop {

@@ -215,13 +215,13 @@ mod tests {
     #[test]
     fn refusal_events_evict_only_other_refusals() {
         let log = log_with(1);
-        let refused = Event::Refused {
-            peer: "127.0.0.1:1".parse().unwrap(),
-            id: None,
-            code: RefusalCode::ProtocolViolation,
-            by_us: true,
-            correlation: None,
-        };
+        let refused = Event::refused(
+            "127.0.0.1:1".parse().unwrap(),
+            None,
+            RefusalCode::ProtocolViolation,
+            true,
+            None,
+        );
         let last = 1 + 2 * EVENTS_MAX as u64;
         for seq in 2..=last {
             log.push(seq, Timestamp::ZERO, &refused);

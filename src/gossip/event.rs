@@ -14,12 +14,15 @@ use crate::member::{ClusterOrigin, Generation, Incarnation, MemberId, MemberReco
 use crate::wire::correlation_id::CorrelationId;
 use crate::wire::refusal::RefusalCode;
 
+/// Defines [`Event`]. Struct variants are written `Name => constructor { … }` and must be marked
+/// `#[non_exhaustive]`, so other packages need the hidden constructor to create them.
 macro_rules! events {
     ($(
         $(#[doc = $doc:literal])+
+        $(#[non_exhaustive $($open:tt)?])?
         $name:ident
         $( ( $payload:ty ) )?
-        $( { $( $(#[doc = $about:literal])+ $field:ident: $of:ty, )+ } )?,
+        $( => $new:ident { $( $(#[doc = $about:literal])+ $(#[doc($hidden:ident)])? $field:ident: $of:ty, )+ } )?,
     )+) => {
         /// A change that a node reports.
         ///
@@ -43,10 +46,24 @@ macro_rules! events {
         #[derive(Clone, Debug, PartialEq, Eq)]
         #[non_exhaustive]
         pub enum Event {
-            $( $(#[doc = $doc])+ $name $( ( $payload ) )? $( { $( $(#[doc = $about])+ $field: $of, )+ } )?, )+
+            $(
+                $(#[doc = $doc])+
+                $(#[non_exhaustive $($open)?])?
+                $name
+                $( ( $payload ) )?
+                $( { $( $(#[doc = $about])+ $(#[doc($hidden)])? $field: $of, )+ } )?,
+            )+
         }
 
         impl Event {
+            $($(
+                #[doc(hidden)]
+                #[must_use]
+                pub const fn $new($( $field: $of ),+) -> Self {
+                    Self::$name { $( $field ),+ }
+                }
+            )?)+
+
             /// The name and the meaning of every event, by name.
             pub const ALL: &'static [(&'static str, &'static str)] =
                 &[$( (stringify!($name), concat!($($doc),+).trim_ascii_start()), )+];
@@ -63,7 +80,8 @@ macro_rules! events {
 events! {
     /// A node of another cluster responds at the address of a member. This node no longer looks for
     /// the member there.
-    AddressTaken {
+    #[non_exhaustive]
+    AddressTaken => address_taken {
         /// The address at which the other node has responded.
         addr: SocketAddr,
         /// The member that had it.
@@ -76,7 +94,8 @@ events! {
     /// A member's certificate has expired. The member gets no connection until it has a new one.
     CertificateExpired(MemberRecord),
     /// This node's cluster and another one have merged, because a contact point connects them.
-    ClustersMerged {
+    #[non_exhaustive]
+    ClustersMerged => clusters_merged {
         /// The older cluster, whose identity stays.
         older: ClusterOrigin,
         /// The other one.
@@ -85,7 +104,8 @@ events! {
         contact: Option<SocketAddr>,
     },
     /// A contact point refused this node.
-    JoinRefused {
+    #[non_exhaustive]
+    JoinRefused => join_refused {
         /// The address of the contact point.
         addr: SocketAddr,
         /// Why the contact point refuses the join.
@@ -100,12 +120,14 @@ events! {
         correlation: Option<CorrelationId>,
     },
     /// This node has left the cluster.
-    LeaveFinished {
+    #[non_exhaustive]
+    LeaveFinished => leave_finished {
         /// The number of members that acknowledged the leave.
         acknowledged: usize,
     },
     /// A member did not refute a suspicion in time, or a later generation has replaced it.
-    MemberDied {
+    #[non_exhaustive]
+    MemberDied => member_died {
         /// Its last record.
         record: MemberRecord,
         /// This node, because each member declares deaths itself. It is the member itself if a
@@ -122,7 +144,8 @@ events! {
     /// A suspected member responded. It is alive.
     MemberRefuted(MemberRecord),
     /// A member missed a probe. It is declared dead unless it refutes the suspicion in time.
-    MemberSuspected {
+    #[non_exhaustive]
+    MemberSuspected => member_suspected {
         /// Its record.
         record: MemberRecord,
         /// The member whose probe it missed.
@@ -134,7 +157,8 @@ events! {
     MemberUpdated(MemberRecord),
     /// This node has new metadata of a member. Of several quick changes, only the last one is
     /// certain to be reported.
-    MetadataChanged {
+    #[non_exhaustive]
+    MetadataChanged => metadata_changed {
         /// The member whose metadata has changed.
         id: MemberId,
         /// The new version, or 0 if a new generation of the member has no metadata.
@@ -147,7 +171,8 @@ events! {
     Ready,
     /// This node refused a connection, or the other end did. A node reports ten with the same code
     /// in a minute; `/refusals` counts all.
-    Refused {
+    #[non_exhaustive]
+    Refused => refused {
         /// The address of the other end.
         peer: SocketAddr,
         /// The member id that the other end gave, if it gave one.
@@ -160,7 +185,8 @@ events! {
         correlation: Option<CorrelationId>,
     },
     /// This node ends, because its cluster refused it or a later generation has replaced it.
-    Stopped {
+    #[non_exhaustive]
+    Stopped => stopped {
         /// Why the node cannot be a member.
         code: RefusalCode,
         /// The address of the node that refused last.
@@ -170,7 +196,8 @@ events! {
     },
     /// Either this node or a contact point has TLS, but not both. They are in separate clusters
     /// until all nodes have the same setting.
-    TlsModeMismatch {
+    #[non_exhaustive]
+    TlsModeMismatch => tls_mode_mismatch {
         /// The address of the contact point.
         addr: SocketAddr,
         /// True if this node has TLS.

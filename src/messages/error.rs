@@ -31,6 +31,7 @@ pub enum MessageError {
     /// The connection ended in the meantime. The member died or left, the connection was lost, or
     /// the member broke the protocol.
     #[error("the connection was closed ({delivery}): {code}: {}", code.help().line())]
+    #[non_exhaustive]
     Closed {
         /// Why the connection has ended.
         code: RefusalCode,
@@ -39,12 +40,14 @@ pub enum MessageError {
     },
     /// The handler failed or panicked.
     #[error("the handler failed: {message}")]
+    #[non_exhaustive]
     HandlerFailed {
         /// The handler's text, of at most 1 KiB.
         message: String,
     },
     /// A subject has 1 to 255 bytes. Nothing was sent.
     #[error("a subject of {len} bytes; it has 1 to {SUBJECT_LEN_MAX}")]
+    #[non_exhaustive]
     InvalidSubject {
         /// The number of bytes of the subject.
         len: usize,
@@ -56,6 +59,7 @@ pub enum MessageError {
     NoHandler,
     /// This node has stopped, or is about to.
     #[error("the node has stopped ({delivery}){}{reason}", if reason.is_empty() { "" } else { ": " })]
+    #[non_exhaustive]
     NodeStopped {
         /// States whether a handler may have received it.
         delivery: DeliveryStatus,
@@ -68,12 +72,14 @@ pub enum MessageError {
     /// The member refuses it, or too many messages for that member already wait here
     /// ([`RefusalCode::Busy`]).
     #[error("refused: {code}: {}", refusal_text(*code))]
+    #[non_exhaustive]
     Refused {
         /// Why the message was refused.
         code: RefusalCode,
     },
     /// The handler's reply is longer than a message may be.
     #[error("a reply of {len} bytes, above the maximum of {max}")]
+    #[non_exhaustive]
     ReplyTooLarge {
         /// Its length, in bytes.
         len: usize,
@@ -82,12 +88,14 @@ pub enum MessageError {
     },
     /// The timeout has expired.
     #[error("timed out ({delivery}); `Messenger::request_with_timeout` allows more time")]
+    #[non_exhaustive]
     TimedOut {
         /// States whether a handler may have received it.
         delivery: DeliveryStatus,
     },
     /// The payload is longer than this node or the member permits. Nothing was sent.
     #[error("a message of {len} bytes, above the maximum of {max}")]
+    #[non_exhaustive]
     TooLarge {
         /// Its length, in bytes.
         len: usize,
@@ -96,6 +104,7 @@ pub enum MessageError {
     },
     /// The member is unreachable at its address.
     #[error("the member cannot be reached: {code}: {}", code.help().line())]
+    #[non_exhaustive]
     Unreachable {
         /// Why the connection has failed.
         code: RefusalCode,
@@ -177,6 +186,55 @@ impl MessageError {
             RefusalCode::HandshakeTimeout | RefusalCode::Unreachable => Self::Unreachable { code },
             code => Self::Refused { code },
         }
+    }
+}
+
+// Other packages can't construct non-exhaustive variants directly.
+#[doc(hidden)]
+impl MessageError {
+    #[must_use]
+    pub const fn closed(code: RefusalCode, delivery: DeliveryStatus) -> Self {
+        Self::Closed { code, delivery }
+    }
+
+    #[must_use]
+    pub const fn handler_failed(message: String) -> Self {
+        Self::HandlerFailed { message }
+    }
+
+    #[must_use]
+    pub const fn invalid_subject(len: usize) -> Self {
+        Self::InvalidSubject { len }
+    }
+
+    #[must_use]
+    pub const fn node_stopped(delivery: DeliveryStatus, reason: String) -> Self {
+        Self::NodeStopped { delivery, reason }
+    }
+
+    #[must_use]
+    pub const fn refused(code: RefusalCode) -> Self {
+        Self::Refused { code }
+    }
+
+    #[must_use]
+    pub const fn reply_too_large(len: usize, max: usize) -> Self {
+        Self::ReplyTooLarge { len, max }
+    }
+
+    #[must_use]
+    pub const fn timed_out(delivery: DeliveryStatus) -> Self {
+        Self::TimedOut { delivery }
+    }
+
+    #[must_use]
+    pub const fn too_large(len: usize, max: usize) -> Self {
+        Self::TooLarge { len, max }
+    }
+
+    #[must_use]
+    pub const fn unreachable(code: RefusalCode) -> Self {
+        Self::Unreachable { code }
     }
 }
 

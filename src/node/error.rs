@@ -183,6 +183,7 @@ pub enum StartError {
     /// The system returns no random bytes.
     Entropy(io::Error),
     /// A setting is not valid.
+    #[non_exhaustive]
     Invalid {
         /// The setting that must be corrected.
         field: ConfigField,
@@ -190,6 +191,7 @@ pub enum StartError {
         source: ConfigFieldError,
     },
     /// A host name has no address.
+    #[non_exhaustive]
     Resolve {
         /// The setting with the name.
         field: ConfigField,
@@ -305,6 +307,7 @@ pub enum StopReason {
     Aborted,
     /// The host name on which the node listens has another address now. Start a new node, which
     /// binds it.
+    #[non_exhaustive]
     BindAddrChanged {
         /// The new address.
         ip: IpAddr,
@@ -312,17 +315,20 @@ pub enum StopReason {
     /// The node has left the cluster, but the timeout of the leave has cut work off. Handlers,
     /// messages or streams were still open, or a live member had not confirmed the last metadata.
     /// The log says which.
+    #[non_exhaustive]
     LeaveTimedOut {
         /// The number of members that acknowledged that it leaves.
         acknowledged: usize,
     },
     /// The node has finished its work, and has left the cluster.
+    #[non_exhaustive]
     Left {
         /// The number of members that acknowledged that it leaves.
         acknowledged: usize,
     },
     /// The cluster refused the node, the node does not trust the cluster, or a later generation of
     /// its member id is running.
+    #[non_exhaustive]
     Refused {
         /// Why the node cannot be a member.
         code: RefusalCode,
@@ -398,6 +404,7 @@ pub enum ReloadError {
     #[error(
         "the node would no longer trust any of the {members} members, so nothing has changed. Until all nodes have the new files, keep the old peerIdentity (Rust: peer_identity) rules alongside the new ones, and avoid --no-overlap (Rust: reload_tls_without_overlap)"
     )]
+    #[non_exhaustive]
     WouldDistrustAllMembers {
         /// The number of members.
         members: usize,

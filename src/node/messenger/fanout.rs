@@ -144,7 +144,7 @@ impl BroadcastBacklog {
         let (messages, bytes) = recipients.entry(to.clone()).or_default();
         if *messages == BACKLOG_MESSAGES_MAX || (*messages > 0 && *bytes + len > BACKLOG_LEN_MAX) {
             let code = RefusalCode::Busy;
-            return Err(MessageError::Refused { code });
+            return Err(MessageError::refused(code));
         }
         *messages += 1;
         *bytes += len;

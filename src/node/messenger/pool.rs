@@ -395,7 +395,4 @@ impl Drop for WaiterGuard<'_> {
     }
 }
 
-const STOPPED: MessageError = MessageError::NodeStopped {
-    delivery: DeliveryStatus::NotSent,
-    reason: String::new(),
-};
+const STOPPED: MessageError = MessageError::node_stopped(DeliveryStatus::NotSent, String::new());

@@ -62,17 +62,17 @@ mod tests {
         let message = String::new();
         let reason = String::new();
         let errors = [
-            MessageError::Closed { code, delivery },
-            MessageError::HandlerFailed { message },
-            MessageError::InvalidSubject { len },
+            MessageError::closed(code, delivery),
+            MessageError::handler_failed(message),
+            MessageError::invalid_subject(len),
             MessageError::NoHandler,
-            MessageError::NodeStopped { delivery, reason },
+            MessageError::node_stopped(delivery, reason),
             MessageError::NotAMember,
-            MessageError::Refused { code },
-            MessageError::ReplyTooLarge { len, max },
-            MessageError::TimedOut { delivery },
-            MessageError::TooLarge { len, max },
-            MessageError::Unreachable { code },
+            MessageError::refused(code),
+            MessageError::reply_too_large(len, max),
+            MessageError::timed_out(delivery),
+            MessageError::too_large(len, max),
+            MessageError::unreachable(code),
         ];
         assert!(MessageError::NAMES.is_sorted());
         let recorder = RequestRecorder::default();

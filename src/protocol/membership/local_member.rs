@@ -241,7 +241,7 @@ impl LocalNode {
         if self.stage != NodePhase::Stopped {
             self.stage = NodePhase::Stopped;
             self.leave_deadline = None;
-            context.report(Event::LeaveFinished { acknowledged });
+            context.report(Event::leave_finished(acknowledged));
         }
     }
 
@@ -254,11 +254,7 @@ impl LocalNode {
         correlation: Option<CorrelationId>,
     ) {
         self.stage = NodePhase::Stopped;
-        context.report(Event::Stopped {
-            code,
-            addr,
-            correlation,
-        });
+        context.report(Event::stopped(code, addr, correlation));
     }
 }
 

@@ -116,7 +116,7 @@ impl RunningNode {
     ) {
         use MemberState::{Alive, Dead, Left, Suspect};
         let (record, state, cause) = match event {
-            Event::MemberDied { record, by } => {
+            Event::MemberDied { record, by, .. } => {
                 let cause = match transcript.find(by.as_str()) {
                     Some(by) if by == observer => ChangeCause::SuspicionExpired,
                     _ if *by == record.id => ChangeCause::Replaced,
@@ -127,7 +127,7 @@ impl RunningNode {
             Event::MemberJoined(record) => (record, Alive, ChangeCause::Joined),
             Event::MemberLeft(record) => (record, Left, ChangeCause::Left),
             Event::MemberRefuted(record) => (record, Alive, ChangeCause::Refuted),
-            Event::MemberSuspected { record, by } => {
+            Event::MemberSuspected { record, by, .. } => {
                 let by = transcript.find(by.as_str());
                 (record, Suspect, ChangeCause::Accused(by))
             }

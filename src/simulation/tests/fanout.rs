@@ -84,7 +84,7 @@ fn broadcast_backlog_is_bounded_for_each_member() {
             let mut last = messenger.broadcast([id("3")], "news", vec![0; len]);
             let mut outcomes = messenger.broadcast([id("2"), id("3")], "news", "x");
             let code = RefusalCode::Busy;
-            let busy = Some((id("3"), Err(MessageError::Refused { code })));
+            let busy = Some((id("3"), Err(MessageError::refused(code))));
             assert_eq!(outcomes.next().await, busy);
             drop(outcomes);
             assert_eq!(received.recv().await, Some(()), "a drop cancels nothing");

@@ -457,10 +457,8 @@ pub(crate) fn report_left_as_dead(
 ) -> Option<MembershipOutput> {
     Some(match output {
         MembershipOutput::Event(Event::MemberLeft(record)) => {
-            MembershipOutput::Event(Event::MemberDied {
-                by: record.id.clone(),
-                record,
-            })
+            let by = record.id.clone();
+            MembershipOutput::Event(Event::member_died(record, by))
         }
         other => other,
     })

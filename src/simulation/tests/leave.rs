@@ -347,7 +347,16 @@ fn idle_node_leaves_promptly_beside_silent_member() {
         let began = Instant::now();
         let reason = one.leave(TIMEOUT).await;
         assert!(began.elapsed() < secs(2), "{:?}", began.elapsed());
-        assert_eq!(reason, StopReason::Left { acknowledged: 1 });
+        assert!(
+            matches!(
+                reason,
+                StopReason::Left {
+                    acknowledged: 1,
+                    ..
+                }
+            ),
+            "{reason:?}"
+        );
         assert_eq!(value(&two, 1, "state").as_deref(), Some("serving"));
         Ok(())
     });
@@ -380,7 +389,16 @@ fn timed_out_leave_counts_acknowledgements() {
         network.pause(3);
         one.set_metadata("position", "1").await?;
         let reason = one.leave(secs(1)).await;
-        assert_eq!(reason, StopReason::LeaveTimedOut { acknowledged: 1 });
+        assert!(
+            matches!(
+                reason,
+                StopReason::LeaveTimedOut {
+                    acknowledged: 1,
+                    ..
+                }
+            ),
+            "{reason:?}"
+        );
         Ok(())
     });
 }
@@ -545,9 +563,16 @@ fn isolated_node_leaves_within_a_second() {
         let [one, _two] = cluster(&network, setup).await?;
         network.partition(&[&[1], &[2]]);
         let began = Instant::now();
-        assert_eq!(
-            one.leave(TIMEOUT).await,
-            StopReason::Left { acknowledged: 0 }
+        let reason = one.leave(TIMEOUT).await;
+        assert!(
+            matches!(
+                reason,
+                StopReason::Left {
+                    acknowledged: 0,
+                    ..
+                }
+            ),
+            "{reason:?}"
         );
         assert!(began.elapsed() < secs(1), "{:?}", began.elapsed());
         Ok(())

@@ -503,11 +503,11 @@ fn atomic_update_is_reported_with_its_keys() {
     network.run_for(secs(2)).unwrap();
     let events = network.take_events(nodes[0]).into_iter().map(|it| it.1);
     let events: Vec<_> = events.filter(|it| it.name() == "MetadataChanged").collect();
-    let expected = Event::MetadataChanged {
-        id: MemberId::new("1").unwrap(),
-        version: 2,
-        keys: ["a", "b", "number"].map(str::to_owned).into(),
-    };
+    let expected = Event::metadata_changed(
+        MemberId::new("1").unwrap(),
+        2,
+        ["a", "b", "number"].map(str::to_owned).into(),
+    );
     assert_eq!(events, [expected]);
 }
 
@@ -522,11 +522,11 @@ fn restart_reports_unchanged_keys_too() {
     network.run_for(secs(20)).unwrap();
     let events = network.take_events(nodes[0]).into_iter().map(|it| it.1);
     let events: Vec<_> = events.filter(|it| it.name() == "MetadataChanged").collect();
-    let expected = Event::MetadataChanged {
-        id: MemberId::new("1").unwrap(),
-        version: 1,
-        keys: ["number", "role"].map(str::to_owned).into(),
-    };
+    let expected = Event::metadata_changed(
+        MemberId::new("1").unwrap(),
+        1,
+        ["number", "role"].map(str::to_owned).into(),
+    );
     assert_eq!(events, [expected]);
 }
 

@@ -98,7 +98,16 @@ fn leave_is_acknowledged_after_it_cancels_requests() {
         sleep(secs(1)).await;
         assert!(!call.is_finished());
         let left = nodes[0].leave(Duration::from_millis(200)).await;
-        assert_eq!(left, StopReason::LeaveTimedOut { acknowledged: 2 });
+        assert!(
+            matches!(
+                left,
+                StopReason::LeaveTimedOut {
+                    acknowledged: 2,
+                    ..
+                }
+            ),
+            "{left:?}"
+        );
         assert!(call.await?.is_err());
         Ok(())
     });
@@ -185,10 +194,10 @@ fn request_survives_only_short_partition() {
         (secs(2), Ok(())),
         (
             secs(30),
-            Err(MessageError::Closed {
-                code: RefusalCode::Unreachable,
-                delivery: DeliveryStatus::Unknown,
-            }),
+            Err(MessageError::closed(
+                RefusalCode::Unreachable,
+                DeliveryStatus::Unknown,
+            )),
         ),
     ] {
         for_each_seed(seeds(1..=3), async |network| {

@@ -87,7 +87,8 @@ async fn send_requests(node: Node) -> TestResult {
                         error,
                         MessageError::NodeStopped { .. }
                             | MessageError::Refused {
-                                code: RefusalCode::Leaving
+                                code: RefusalCode::Leaving,
+                                ..
                             }
                     );
                     let has_left = node.live().get(member.id()).is_none();

@@ -196,6 +196,7 @@ impl NodeLog {
             code,
             addr,
             correlation,
+            ..
         } = *event
         {
             self.stopped(code, addr, correlation);

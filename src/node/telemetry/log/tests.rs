@@ -22,15 +22,9 @@ fn member_events(id: &str) -> [Event; 6] {
     [
         Event::UdpUnreachable(record.id.clone()),
         Event::UdpReachable(record.id.clone()),
-        Event::MemberSuspected {
-            record: record.clone(),
-            by: by.clone(),
-        },
+        Event::member_suspected(record.clone(), by.clone()),
         Event::MemberRefuted(record.clone()),
-        Event::MemberDied {
-            record: record.clone(),
-            by,
-        },
+        Event::member_died(record.clone(), by),
         Event::MemberJoined(record),
     ]
 }
@@ -75,13 +69,13 @@ fn suppressed_lines_keep_their_level() {
 #[test]
 fn excess_refusals_are_not_published() {
     let mut log = NodeLog::new(MemberId::new("1").unwrap());
-    let refused = Event::Refused {
-        peer: ([10, 0, 0, 9], 40_000).into(),
-        id: None,
-        code: RefusalCode::UnknownIssuer,
-        by_us: true,
-        correlation: None,
-    };
+    let refused = Event::refused(
+        ([10, 0, 0, 9], 40_000).into(),
+        None,
+        RefusalCode::UnknownIssuer,
+        true,
+        None,
+    );
     for round in 0..100 {
         assert_eq!(log.event(Timestamp::ZERO, &refused), round < LINES_MAX);
     }

@@ -186,9 +186,7 @@ impl MessageChannel {
         self.shared.lock().session.check_len(payload.len())?;
         let deadline = self.shared.instant(deadline);
         let compressed = timeout_at(deadline, self.shared.compress(payload)).await;
-        compressed.map_err(|_| MessageError::TimedOut {
-            delivery: DeliveryStatus::NotSent,
-        })
+        compressed.map_err(|_| MessageError::timed_out(DeliveryStatus::NotSent))
     }
 
     /// Decompresses a reply. If that fails, it ends the connection, because this is the peer's
@@ -200,10 +198,7 @@ impl MessageChannel {
                     .session
                     .close_with_violation(now, ProtocolViolationError::Decompress)
             });
-            MessageError::Closed {
-                code: RefusalCode::ProtocolViolation,
-                delivery: DeliveryStatus::Unknown,
-            }
+            MessageError::closed(RefusalCode::ProtocolViolation, DeliveryStatus::Unknown)
         })
     }
 }
@@ -239,7 +234,5 @@ impl Drop for CancelOpenGuard<'_> {
 }
 
 /// The error of calls whose session task was dropped before it completed them.
-const TASK_DROPPED: MessageError = MessageError::Closed {
-    code: RefusalCode::Unreachable,
-    delivery: DeliveryStatus::Unknown,
-};
+const TASK_DROPPED: MessageError =
+    MessageError::closed(RefusalCode::Unreachable, DeliveryStatus::Unknown);

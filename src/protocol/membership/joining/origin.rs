@@ -135,11 +135,7 @@ impl ClusterOriginTracker {
         let is_recent = |at| now.saturating_since(at) < REPORT_INTERVAL_MIN;
         if are_distinct_clusters(now, ours, theirs) && !self.reported_at.is_some_and(is_recent) {
             self.reported_at = Some(now);
-            context.report(Event::ClustersMerged {
-                older,
-                newer: ours.max(theirs),
-                contact,
-            });
+            context.report(Event::clusters_merged(older, ours.max(theirs), contact));
         }
     }
 

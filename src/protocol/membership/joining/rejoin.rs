@@ -243,7 +243,7 @@ impl JoinCoordinator {
         let Some(member) = dead.or(live) else {
             return false;
         };
-        context.report(Event::AddressTaken { addr, member, by });
+        context.report(Event::address_taken(addr, member, by));
         true
     }
 

@@ -43,7 +43,7 @@ impl TlsMismatchTracker {
             if !self.reported_at.is_some_and(is_recent) {
                 self.reported_at = Some(context.now);
                 let has_tls = context.options.certificate.is_some();
-                context.report(Event::TlsModeMismatch { addr, has_tls });
+                context.report(Event::tls_mode_mismatch(addr, has_tls));
             }
         }
         is_mismatch

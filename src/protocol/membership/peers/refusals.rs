@@ -101,13 +101,13 @@ impl RefusalCounters {
             correlation,
         } = refused;
         if let Some(to_output) = to_output.filter(|_| !refused.is_routine()) {
-            context.emit(to_output(Event::Refused {
+            context.emit(to_output(Event::refused(
                 peer,
                 id,
                 code,
                 by_us,
                 correlation,
-            }));
+            )));
         }
         let fresh = RefusalStats {
             code,

@@ -150,11 +150,7 @@ fn redial_of_dead_member_never_joins_foreign_cluster() {
             !outputs_after.iter().any(is_refused),
             "{what}: the listener is not concerned"
         );
-        let reused = Event::AddressTaken {
-            addr: addr(2),
-            member: MemberId::new("2").unwrap(),
-            by: Some(OTHER),
-        };
+        let reused = Event::address_taken(addr(2), MemberId::new("2").unwrap(), Some(OTHER));
         let reported = if is_reused { vec![reused] } else { Vec::new() };
         assert_eq!(events(outputs_after), reported, "{what}");
         if !is_joined {

@@ -572,14 +572,11 @@ fn declare_dead_too(
     output: MembershipOutput,
     killer: Option<MemberId>,
 ) -> Option<MembershipOutput> {
-    let MembershipOutput::Event(Event::MemberSuspected { record, by }) = output else {
+    let MembershipOutput::Event(Event::MemberSuspected { record, by, .. }) = output else {
         return Some(output);
     };
-    let died = Event::MemberDied {
-        record: record.clone(),
-        by: killer.unwrap_or_else(|| by.clone()),
-    };
-    let suspected = Event::MemberSuspected { record, by };
+    let died = Event::member_died(record.clone(), killer.unwrap_or_else(|| by.clone()));
+    let suspected = Event::member_suspected(record, by);
     world.handle_output(node, MembershipOutput::Event(suspected));
     Some(MembershipOutput::Event(died))
 }
@@ -662,13 +659,10 @@ fn report_dead_as_alive(
     node: NodeId,
     output: MembershipOutput,
 ) -> Option<MembershipOutput> {
-    let MembershipOutput::Event(Event::MemberDied { record, by }) = output else {
+    let MembershipOutput::Event(Event::MemberDied { record, by, .. }) = output else {
         return Some(output);
     };
-    let died = Event::MemberDied {
-        record: record.clone(),
-        by,
-    };
+    let died = Event::member_died(record.clone(), by);
     world.handle_output(node, MembershipOutput::Event(died));
     Some(MembershipOutput::Event(Event::MemberJoined(record)))
 }
@@ -714,10 +708,8 @@ fn suspect_without_probe(
     let core = world.membership(node)?;
     let is_alive = |member: &&Member| member.state() == MemberState::Alive;
     let alive = core.swim().members().find(is_alive);
-    let suspected = alive.map(|alive| Event::MemberSuspected {
-        record: alive.record().clone(),
-        by: core.local().id().clone(),
-    });
+    let suspected = alive
+        .map(|alive| Event::member_suspected(alive.record().clone(), core.local().id().clone()));
     if let Some(suspected) = suspected {
         world.handle_output(node, MembershipOutput::Event(suspected));
     }

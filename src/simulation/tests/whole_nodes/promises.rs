@@ -432,7 +432,7 @@ impl Run<'_> {
         messages.filter_map(move |((_, to), message)| {
             let (at, outcome) = message.outcome.as_ref()?;
             let is_pair = (self.history.lives[message.sender].id, *to) == pair;
-            (is_pair && *outcome == Err(MessageError::Refused { code })).then_some(*at)
+            (is_pair && *outcome == Err(MessageError::refused(code))).then_some(*at)
         })
     }
 }

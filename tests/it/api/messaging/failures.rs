@@ -62,17 +62,9 @@ async fn failed_request_returns_specific_error(fixture: NodeFixture) {
             panic_without_hook()
         }),
     ];
-    let failed = |message: &str| MessageError::HandlerFailed {
-        message: message.to_owned(),
-    };
-    let too_large = MessageError::TooLarge {
-        len: 100_001,
-        max: 100_000,
-    };
-    let reply_too_large = MessageError::ReplyTooLarge {
-        len: 100_001,
-        max: 100_000,
-    };
+    let failed = |message: &str| MessageError::handler_failed(message.to_owned());
+    let too_large = MessageError::too_large(100_001, 100_000);
+    let reply_too_large = MessageError::reply_too_large(100_001, 100_000);
     let rows = [
         ("2", "nobody", 1, MessageError::NoHandler, NotSent),
         ("9", "echo", 1, MessageError::NotAMember, NotSent),
@@ -93,7 +85,7 @@ async fn failed_request_returns_specific_error(fixture: NodeFixture) {
         ),
         ("2", "echo", 100_001, too_large, NotSent),
         ("2", "long", 1, reply_too_large, Unknown),
-        ("2", "", 1, MessageError::InvalidSubject { len: 0 }, NotSent),
+        ("2", "", 1, MessageError::invalid_subject(0), NotSent),
     ];
     // The result is the same if the sender is another member or the node itself.
     for sender in [&one, &two] {
@@ -199,7 +191,7 @@ async fn handler_is_cancelled_when_caller_gives_up(fixture: NodeFixture) {
     loop {
         let started = counters.started();
         let request = messenger.request_with_timeout(timeout, &to, "never", "x");
-        let Err(MessageError::TimedOut { delivery }) = request.await else {
+        let Err(MessageError::TimedOut { delivery, .. }) = request.await else {
             panic!("the request does not time out");
         };
         if counters.started() > started && delivery == Unknown {

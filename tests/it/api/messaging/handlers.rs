@@ -213,7 +213,7 @@ async fn stream_handler_error_reaches_stream_opener(fixture: NodeFixture) {
     ] {
         let refused = timeout(TEST_TIMEOUT, messenger.open_stream(&to, subject)).await;
         let message = text.to_owned();
-        let expected = MessageError::HandlerFailed { message };
+        let expected = MessageError::handler_failed(message);
         assert_eq!(refused.unwrap().err(), Some(expected));
     }
 }
@@ -342,7 +342,7 @@ async fn leave_waits_for_requests_and_streams(fixture: NodeFixture) {
     timeout(TEST_TIMEOUT, drained).await.unwrap().unwrap();
     let code = RefusalCode::Leaving;
     let refused = async {
-        while stores.request(&id("0"), "quick", "").await != Err(MessageError::Refused { code }) {}
+        while stores.request(&id("0"), "quick", "").await != Err(MessageError::refused(code)) {}
     };
     timeout(TEST_TIMEOUT, refused).await.unwrap();
     assert!(!left.is_finished());
@@ -356,7 +356,17 @@ async fn leave_waits_for_requests_and_streams(fixture: NodeFixture) {
     feed.read_to_string(&mut text).await.unwrap();
     assert_eq!(text, "stored");
     let left = timeout(TEST_TIMEOUT / 2, left).await.unwrap();
-    assert_eq!(left.unwrap(), StopReason::Left { acknowledged: 1 });
+    let reason = left.unwrap();
+    assert!(
+        matches!(
+            reason,
+            StopReason::Left {
+                acknowledged: 1,
+                ..
+            }
+        ),
+        "{reason:?}"
+    );
     assert_eq!(stored.load(Ordering::SeqCst), 5);
 }
 

@@ -207,7 +207,17 @@ async fn idle_http_client_does_not_block_leave(fixture: NodeFixture) {
     let client = nodes[1].messenger().http_client("http");
     fetch(&client, "http://0/who").await.unwrap();
     let left = timeout(TEST_TIMEOUT / 2, nodes[1].leave(TEST_TIMEOUT)).await;
-    assert_eq!(left.unwrap(), StopReason::Left { acknowledged: 1 });
+    let reason = left.unwrap();
+    assert!(
+        matches!(
+            reason,
+            StopReason::Left {
+                acknowledged: 1,
+                ..
+            }
+        ),
+        "{reason:?}"
+    );
 }
 
 async fn http_client_reconnects_to_restarted_member(fixture: NodeFixture) {

@@ -24,9 +24,7 @@ over_all_transports!(
 
 /// The timeout of an operation that cannot succeed.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(200);
-const NOT_SENT: MessageError = MessageError::TimedOut {
-    delivery: DeliveryStatus::NotSent,
-};
+const NOT_SENT: MessageError = MessageError::timed_out(DeliveryStatus::NotSent);
 
 async fn last_stream_slot_is_usable(fixture: NodeFixture) {
     let options = MessagingConfig::default();

@@ -253,14 +253,14 @@ async fn peers_may_use_different_compression(fixture: NodeFixture) {
         let len = (4 << 20) + 1;
         let max = 4 << 20;
         let refused = send_request(&one, "2", "echo", vec![0; len]).await;
-        assert_eq!(refused, Err(MessageError::TooLarge { len, max }));
+        assert_eq!(refused, Err(MessageError::too_large(len, max)));
         let _grow = two
             .messenger()
             .handle("grow", move |_: Request| async move {
                 Ok::<_, HandlerError>(vec![0; len])
             });
         let refused = send_request(&one, "2", "grow", "").await;
-        assert_eq!(refused, Err(MessageError::ReplyTooLarge { len, max }));
+        assert_eq!(refused, Err(MessageError::reply_too_large(len, max)));
     }
 }
 

@@ -287,10 +287,7 @@ impl RandomCall {
         }
         let is_ok = result == Some(Ok(()));
         // On a busy machine, each new connection can time out before its first call arrives.
-        let closed = MessageError::Closed {
-            code: RefusalCode::ConnectionClosed,
-            delivery: DeliveryStatus::NotSent,
-        };
+        let closed = MessageError::closed(RefusalCode::ConnectionClosed, DeliveryStatus::NotSent);
         let has_used_all_retries = may_be_idle && result == Some(Err(closed));
         let may_fail = is_affected || self.cancel.is_some() || has_used_all_retries;
         assert!(is_ok || may_fail, "{self:?}");

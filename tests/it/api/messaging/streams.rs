@@ -75,7 +75,7 @@ async fn stream_supports_half_close(fixture: NodeFixture) {
     drop(stream);
     let refused = open(&one, "2", "full").await.err();
     let message = "queue full".to_owned();
-    assert_eq!(refused, Some(MessageError::HandlerFailed { message }));
+    assert_eq!(refused, Some(MessageError::handler_failed(message)));
     until(|| AdminHandle::new(&one).stats().messaging.streams == 0).await;
     until(|| AdminHandle::new(&two).stats().messaging.streams == 0).await;
 }

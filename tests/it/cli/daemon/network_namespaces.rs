@@ -481,10 +481,7 @@ async fn request_across_outages() {
         let third = nodes[2].local().id().clone();
         messenger.request(&third, "echo", "hello").await
     };
-    let lost = MessageError::Closed {
-        code: RefusalCode::Unreachable,
-        delivery: DeliveryStatus::Unknown,
-    };
+    let lost = MessageError::closed(RefusalCode::Unreachable, DeliveryStatus::Unknown);
     for (millis, expected) in [(500, Ok(())), (2_000, Ok(())), (30_000, Err(lost))] {
         assert!(call().await.is_ok());
         let cut = "table inet cut {\n chain input {\n  type filter hook input priority 0; policy drop;\n }\n}\n";

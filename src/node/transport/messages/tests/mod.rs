@@ -214,22 +214,16 @@ async fn calls_return_distinct_errors_in_both_directions() {
         assert_eq!(request("nobody").await, Err(MessageError::NoHandler));
         let failed = |message: &str| {
             let message = message.to_owned();
-            Err(MessageError::HandlerFailed { message })
+            Err(MessageError::handler_failed(message))
         };
         assert_eq!(request("fail").await, failed("no luck"));
         assert_eq!(request("drop").await, failed("the handler sent no reply"));
-        assert_eq!(
-            request("").await,
-            Err(MessageError::InvalidSubject { len: 0 })
-        );
+        assert_eq!(request("").await, Err(MessageError::invalid_subject(0)));
         let large = near
             .channel
             .send("echo", pattern((4 << 20) + 1), TEST_TIMEOUT);
         let max = 4 << 20;
-        assert_eq!(
-            large.await,
-            Err(MessageError::TooLarge { len: max + 1, max })
-        );
+        assert_eq!(large.await, Err(MessageError::too_large(max + 1, max)));
         assert_eq!(far.inbox.subjects.lock().unwrap().len(), 7);
     }
     let sent = dialer.channel.send("keep", pattern(10), TEST_TIMEOUT);
@@ -354,7 +348,7 @@ async fn connection_close_fails_all_waiters() {
     let (reply, read, ()) = tokio::join!(request, reading, ending);
     let code = RefusalCode::Leaving;
     let delivery = DeliveryStatus::Unknown;
-    assert_eq!(reply, Err(MessageError::Closed { code, delivery }));
+    assert_eq!(reply, Err(MessageError::closed(code, delivery)));
     assert_eq!(read, Err(StreamError::Closed(code)));
     let closed = dialer.task.await.unwrap();
     assert_eq!(
@@ -367,7 +361,7 @@ async fn connection_close_fails_all_waiters() {
         .send("echo", Bytes::new(), TEST_TIMEOUT)
         .await;
     let delivery = DeliveryStatus::NotSent;
-    assert_eq!(late, Err(MessageError::Closed { code, delivery }));
+    assert_eq!(late, Err(MessageError::closed(code, delivery)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -426,7 +420,7 @@ async fn silent_peer_fails_calls_as_not_sent() {
     let short = Duration::from_millis(10);
     let delivery = DeliveryStatus::NotSent;
     let timed_out = near.channel.request("x", pattern(10), short).await;
-    assert_eq!(timed_out, Err(MessageError::TimedOut { delivery }));
+    assert_eq!(timed_out, Err(MessageError::timed_out(delivery)));
     let closed = near.channel.request("x", pattern(10), TEST_TIMEOUT).await;
     let closed = closed.unwrap_err();
     assert!(matches!(closed, MessageError::Closed { .. }), "{closed}");

@@ -238,11 +238,11 @@ impl MetadataStore {
         }
         self.fetches.stop(id);
         let removed = self.by_member.remove(id)?;
-        context.report(Event::MetadataChanged {
-            id: id.clone(),
-            version: 0,
-            keys: changed_keys(Some(&removed), &Metadata::default()),
-        });
+        context.report(Event::metadata_changed(
+            id.clone(),
+            0,
+            changed_keys(Some(&removed), &Metadata::default()),
+        ));
         None
     }
 
@@ -270,11 +270,11 @@ impl MetadataStore {
         let keys = changed_keys(previous.as_ref(), &content.metadata.entries);
         let previous = previous.filter(|previous| previous.is_visible);
         if previous.as_ref().map(|it| stamp(&it.content)) != Some(record.metadata) {
-            context.report(Event::MetadataChanged {
-                id: id.clone(),
-                version: record.metadata.version,
+            context.report(Event::metadata_changed(
+                id.clone(),
+                record.metadata.version,
                 keys,
-            });
+            ));
         }
         if let Some(previous) = previous {
             content.succeed(previous.content);
