@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use phalanx::MessageError::{NoHandler, NotAMember, Refused};
 use phalanx::RefusalCode::Leaving;
-use phalanx::members::{Lifecycle, LiveChange};
+use phalanx::members::LiveChange;
 use phalanx::{HandlerError, LiveMember, LiveView, Member, MemberId, Node, Request};
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
@@ -133,7 +133,7 @@ impl Cache {
     }
 
     fn owns(&self, key: &str) -> bool {
-        self.live().owner(key).map(LiveMember::id) == Some(self.node.local().id())
+        self.live().owner(key).map(LiveMember::id) == Some(self.node.id())
     }
 
     /// Clears the cache whenever a member returns that had disappeared without draining.
@@ -143,7 +143,7 @@ impl Cache {
         let mut lost = BTreeSet::new();
         let is_active = |id: &MemberId| {
             let member = self.node.member(id);
-            member.is_none_or(|member| member.record().lifecycle == Lifecycle::Active)
+            member.is_none_or(|member| !member.is_leaving())
         };
         while views.changed().await.is_ok() {
             let live = self.live();

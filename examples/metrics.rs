@@ -22,7 +22,7 @@ pub(crate) async fn start_with_admin(
     // Bind first, so that a port conflict is reported before the node joins the cluster.
     let admin = AdminServer::bind(&options).await?;
     let addr = admin.addr().ok_or("the management port is disabled")?;
-    let (node, events) = Node::start_with_events(node.config()?).await?;
+    let (node, events) = node.start_with(Node::events).await?;
     let configuration = Arc::<ReloadableConfig>::default();
     tokio::spawn(admin.serve(node.clone(), events, configuration));
     Ok((node, addr))

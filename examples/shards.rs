@@ -114,8 +114,8 @@ impl ShardWorker {
         let messenger = self.node.messenger();
         let live = self.node.live();
         let requested_at = Instant::now();
-        let own = self.node.local();
-        let is_ours = |shard: &u8| live.owner([*shard]).map(LiveMember::id) == Some(own.id());
+        let own = self.node.id();
+        let is_ours = |shard: &u8| live.owner([*shard]).map(LiveMember::id) == Some(own);
         let ours: Vec<u8> = (0..SHARDS).filter(is_ours).collect();
         let mut requests = tokio::task::JoinSet::new();
         for member in live.iter() {
@@ -169,7 +169,7 @@ async fn nightly_report(node: Node) {
         let has_majority = node.quorum() == QuorumStatus::Majority;
         let view = node.live();
         let owner = view.owner("nightly-report").map(LiveMember::id);
-        if !has_majority || owner != Some(node.local().id()) {
+        if !has_majority || owner != Some(node.id()) {
             owner_since = None;
         } else if owner_since.get_or_insert_with(Instant::now).elapsed() >= TAKEOVER_DELAY {
             // Do one step of the job.

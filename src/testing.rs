@@ -96,10 +96,7 @@ pub fn node(id: impl ToString) -> NodeBuilder {
 /// If that takes longer than 30 s, or a node has ended. The text names both members.
 pub async fn wait_converged(nodes: &[impl Borrow<Node>]) {
     let nodes: Vec<&Node> = nodes.iter().map(Borrow::borrow).collect();
-    let ids: Vec<MemberId> = nodes
-        .iter()
-        .map(|node| node.local().record().id.clone())
-        .collect();
+    let ids: Vec<MemberId> = nodes.iter().map(|node| node.id().clone()).collect();
     for (node, id) in nodes.iter().zip(&ids) {
         let mut events = node.events();
         for other in &ids {

@@ -208,7 +208,7 @@ async fn start(
         }
         None => None,
     };
-    let started = Node::start_with_events(config.clone()).await;
+    let started = Node::start_with(config.clone(), Node::events).await;
     let (node, events) =
         started.map_err(|error| start_failure::from_start_error(&error, role, settings))?;
     let tcp = match &config.tls {

@@ -342,7 +342,7 @@ async fn reload_rejects_emptied_security_setting() {
     let configuration =
         ReloadableConfig::new(Role::Broker, Some(&file), Vec::new(), loaded.settings);
     let builder = Node::builder().member_id("0").bind("127.0.0.1:0");
-    let (node, _events) = Node::start_with_events(builder.config().unwrap())
+    let (node, _events) = Node::start_with(builder.config().unwrap(), Node::events)
         .await
         .unwrap();
     for empty in ["['']", "''", "", "~"] {

@@ -1,10 +1,12 @@
 //! The handles that applications and operators use to query and control a running node.
 
+// Rustdoc lists methods in declaration order, and `Node::builder` should come first.
+pub(crate) mod node;
+
 pub(crate) mod admin;
 pub(crate) mod events;
 pub(crate) mod live_view;
 pub(crate) mod member_changes;
-pub(crate) mod node;
 pub(crate) mod quorum;
 
 use std::panic::Location;

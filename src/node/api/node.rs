@@ -7,11 +7,14 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 
+use super::admin::AdminHandle;
 use super::events::EventStream;
 use super::traced_wait;
-use crate::config::trimmed_elements;
-use crate::error::{NodeStopped, ReloadError, StopReason};
+use crate::config::{NodeConfig, trimmed_elements};
+use crate::error::{NodeStopped, ReloadError, StartError, StopReason};
 use crate::messenger::Messenger;
+use crate::startup::builder::NodeBuilder;
+use crate::startup::start::start;
 use crate::state::command::{DriverCommand, ReloadOutcome, ReloadRequest};
 use crate::state::connections::ConnectionInfo;
 use crate::state::shared::{NodeState, wait_stopped};
@@ -78,6 +81,60 @@ impl WeakNode {
 }
 
 impl Node {
+    /// Returns a builder for a node.
+    ///
+    /// By default, the node listens on all IPv4 addresses without TLS, so anybody who reaches it can
+    /// join. It logs a warning unless you call [`NodeBuilder::tls`] or
+    /// [`NodeBuilder::explicit_plaintext`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let node = phalanx::Node::builder().member_id("1").start().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn builder() -> NodeBuilder {
+        NodeBuilder::new()
+    }
+
+    /// Starts a node. It binds its sockets, and then joins through its contact points in the
+    /// background. See [`Node::joined`]. Call it within a tokio runtime with time and I/O enabled.
+    ///
+    /// # Errors
+    ///
+    /// [`StartError`] has the cause. Nothing stays open.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let config = phalanx::NodeConfig::new("1".parse()?);
+    /// let node = phalanx::Node::start(config).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn start(config: NodeConfig) -> Result<Self, StartError> {
+        let (node, ()) = Self::start_with(config, |_| ()).await?;
+        Ok(node)
+    }
+
+    /// Like [`Node::start`], but calls `setup` before the node joins the cluster. See
+    /// [`NodeBuilder::start_with`].
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Node::start`], in which case `setup` isn't called.
+    pub async fn start_with<T>(
+        config: NodeConfig,
+        setup: impl FnOnce(&Self) -> T,
+    ) -> Result<(Self, T), StartError> {
+        start(config, setup).await
+    }
+
     pub(crate) fn new(shared: Arc<NodeState>, commands: mpsc::Sender<DriverCommand>) -> Self {
         Self { shared, commands }
     }
@@ -132,6 +189,21 @@ impl Node {
         })
     }
 
+    /// Returns whether the node is ready. See [`Node::joined`]. It is not ready while its
+    /// certificate is expired, while the machine has lost the advertised address, or while it is
+    /// alone and every contact point that responds refuses it.
+    #[must_use]
+    pub fn is_ready(&self) -> bool {
+        let is_member = self.shared.core().joining().is_ready();
+        is_member && !AdminHandle::new(self).is_certificate_expired()
+    }
+
+    /// Returns this node's member id.
+    #[must_use]
+    pub fn id(&self) -> &MemberId {
+        &self.shared.id
+    }
+
     /// Returns the node itself, as others see it.
     ///
     /// # Examples
@@ -139,7 +211,7 @@ impl Node {
     /// ```no_run
     /// # use phalanx_node as phalanx;
     /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
-    /// println!("this is member {}", node.local().id());
+    /// println!("this is generation {}", node.local().generation());
     /// # Ok(())
     /// # }
     /// ```
@@ -206,7 +278,7 @@ impl Node {
     /// # use phalanx_node as phalanx;
     /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
     /// if let Some(member) = node.member(&"2".parse()?) {
-    ///     println!("{} at {}", member.state(), member.record().addr);
+    ///     println!("{} at {}", member.state(), member.addr());
     /// }
     /// # Ok(())
     /// # }

@@ -90,7 +90,7 @@ const NOT_A_SUBJECT: &str = "subject must be 1 to 255 bytes";
 /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
 /// let messenger = node.messenger();
 /// let _echo = messenger.handle("echo", async |request: phalanx::Request| request.into_payload());
-/// let reply = messenger.request(node.local().id(), "echo", "hello").await?;
+/// let reply = messenger.request(node.id(), "echo", "hello").await?;
 /// assert_eq!(reply, "hello");
 /// # Ok(())
 /// # }

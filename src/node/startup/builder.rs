@@ -15,27 +15,6 @@ use phalanx_gossip::member::{ContactPointError, MemberId, Role};
 use phalanx_gossip::swim::SwimConfig;
 use phalanx_trust::{Secret, TlsConfig, TlsContext};
 
-impl Node {
-    /// Returns a builder for a node.
-    ///
-    /// By default, the node listens on all IPv4 addresses without TLS, so anybody who reaches it can
-    /// join. It logs a warning unless you call [`NodeBuilder::tls`] or
-    /// [`NodeBuilder::explicit_plaintext`].
-    ///
-    /// # Examples
-    ///
-    /// ```no_run
-    /// # use phalanx_node as phalanx;
-    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-    /// let node = phalanx::Node::builder().member_id("1").start().await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn builder() -> NodeBuilder {
-        NodeBuilder::new()
-    }
-}
-
 /// Builds a node from individual settings. It keeps the first error, and [`NodeBuilder::start`]
 /// reports it.
 ///
@@ -419,13 +398,16 @@ impl NodeBuilder {
         Node::start(self.config()?).await
     }
 
-    /// Starts the node, but first calls `register`, before any other member knows the node.
-    /// Register the handlers there. After [`NodeBuilder::start`], the node may already be live, and
-    /// early callers get [`MessageError::NoHandler`](crate::MessageError::NoHandler).
+    /// Starts the node, calling `setup` before any other member can reach it, and returns the node
+    /// together with whatever `setup` built.
+    ///
+    /// Use this to register handlers: after [`NodeBuilder::start`] the node may already be live, so
+    /// early callers could get [`MessageError::NoHandler`](crate::MessageError::NoHandler). Passing
+    /// [`Node::events`] subscribes to events from the very first one.
     ///
     /// # Errors
     ///
-    /// As [`NodeBuilder::start`]. Then `register` was not called.
+    /// Fails like [`NodeBuilder::start`], in which case `setup` isn't called.
     ///
     /// # Examples
     ///
@@ -433,14 +415,18 @@ impl NodeBuilder {
     /// # use phalanx_node as phalanx;
     /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
     /// let echo = async |request: phalanx::Request| request.into_payload();
-    /// let node = builder
-    ///     .start_with(|node| node.messenger().handle("echo", echo).forever())
+    /// let (node, guard) = builder
+    ///     .start_with(|node| node.messenger().handle("echo", echo))
     ///     .await?;
+    /// assert_eq!(guard.subject(), "echo");
     /// # Ok(())
     /// # }
     /// ```
-    pub async fn start_with(self, register: impl FnOnce(&Node)) -> Result<Node, StartError> {
-        Node::start_with(self.config()?, register).await
+    pub async fn start_with<T>(
+        self,
+        setup: impl FnOnce(&Node) -> T,
+    ) -> Result<(Node, T), StartError> {
+        Node::start_with(self.config()?, setup).await
     }
 
     fn record_error(&mut self, field: ConfigField, source: ConfigFieldError) {

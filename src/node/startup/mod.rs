@@ -2,4 +2,4 @@
 
 pub(crate) mod builder;
 pub mod dry_run;
-mod start;
+pub(crate) mod start;

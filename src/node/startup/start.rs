@@ -8,7 +8,6 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::api::events::EventStream;
 use crate::api::node::Node;
 use crate::config::{NodeConfig, TlsSource, membership_options};
 use crate::driver::address::{AddressWatcher, Rule};
@@ -35,52 +34,6 @@ use phalanx_trust::{CertLoadError, PeerClaims, TlsContext, VerifyError};
 
 /// The maximum number of commands that wait for the driver.
 const COMMANDS_MAX: usize = 8;
-
-impl Node {
-    /// Starts a node. It binds its sockets, and then joins through its contact points in the
-    /// background. See [`Node::joined`]. Call it within a tokio runtime with time and I/O enabled.
-    ///
-    /// # Errors
-    ///
-    /// [`StartError`] has the cause. Nothing stays open.
-    ///
-    /// # Examples
-    ///
-    /// ```no_run
-    /// # use phalanx_node as phalanx;
-    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-    /// let config = phalanx::NodeConfig::new("1".parse()?);
-    /// let node = phalanx::Node::start(config).await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub async fn start(config: NodeConfig) -> Result<Self, StartError> {
-        Self::start_with(config, |_| ()).await
-    }
-
-    /// Like [`Node::start`], but first calls `register`. See
-    /// [`NodeBuilder::start_with`](crate::NodeBuilder::start_with).
-    ///
-    /// # Errors
-    ///
-    /// As [`Node::start`]. Then `register` was not called.
-    pub async fn start_with(
-        config: NodeConfig,
-        register: impl FnOnce(&Self),
-    ) -> Result<Self, StartError> {
-        Ok(start(config, register).await?.0)
-    }
-
-    /// Like [`Node::start`], but also returns all events from the very start. [`Node::events`] has
-    /// only events after the call, and by then the node may already be ready.
-    ///
-    /// # Errors
-    ///
-    /// As [`Node::start`].
-    pub async fn start_with_events(config: NodeConfig) -> Result<(Self, EventStream), StartError> {
-        start(config, Self::events).await
-    }
-}
 
 impl NodeConfig {
     /// Does everything that can fail at the start of a node, but with free ports instead of the
@@ -195,7 +148,7 @@ fn random_id(runtime: &dyn NodeRuntime, role: Role) -> Result<MemberId, StartErr
 }
 
 /// Starts a node. `first` runs before the node does anything.
-async fn start<T>(
+pub(crate) async fn start<T>(
     config: NodeConfig,
     first: impl FnOnce(&Node) -> T,
 ) -> Result<(Node, T), StartError> {

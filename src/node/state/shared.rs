@@ -36,6 +36,7 @@ pub const EVENTS_MAX: usize = 1_024;
 /// The state that the driver and all handles share.
 #[derive(Debug)]
 pub(crate) struct NodeState {
+    pub(crate) id: MemberId,
     pub(crate) clock: NodeClock,
     core: Mutex<Membership>,
     events: broadcast::Sender<(Timestamp, Event)>,
@@ -97,6 +98,7 @@ impl NodeState {
         barrier_polls: mpsc::UnboundedSender<BarrierPoll>,
     ) -> Self {
         Self {
+            id: core.local().id().clone(),
             clock,
             messaging,
             barrier_polls,

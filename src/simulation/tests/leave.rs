@@ -537,7 +537,7 @@ fn rolling_restart_under_loss_refuses_no_request() {
                 sleep(millis(300)).await;
                 leave_cleanly(server).await;
                 let echo = |node: &Node| node.messenger().handle("echo", async |_| ()).forever();
-                let node = Node::start_with(config(&network, setup, number)?, echo).await?;
+                let (node, ()) = Node::start_with(config(&network, setup, number)?, echo).await?;
                 node.joined().await?;
                 tokio::spawn(async move { node.stopped().await });
             }

@@ -58,7 +58,7 @@ impl Program {
             };
             node.messenger().handle_streams("echo", echo).forever();
         };
-        let node = Node::start_with(config, register).await?;
+        let (node, ()) = Node::start_with(config, register).await?;
         let load = tokio::spawn(send_requests(node.clone()));
         Ok(Self {
             node,

@@ -60,10 +60,7 @@ async fn node_joins_when_dialing_from_another_address(fixture: NodeFixture) {
     for node in [&one, &two] {
         until_live(node, 2).await;
     }
-    assert_eq!(
-        one.member(two.local().id()).unwrap().record().addr,
-        advertised
-    );
+    assert_eq!(one.member(two.id()).unwrap().addr(), advertised);
 }
 
 /// With `{memberId}` in a rule, a certificate of the cluster can take only its own id.

@@ -32,7 +32,7 @@ node_tests!(Threads, [plaintext]: live_view_never_goes_backwards);
 const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn sees_live(node: &Node, other: &Node) -> bool {
-    node.live().get(other.local().id()).is_some()
+    node.live().get(other.id()).is_some()
 }
 
 async fn live_view_reflects_each_event(fixture: NodeFixture) {
@@ -137,7 +137,7 @@ async fn join_refusal_reason_reaches_every_waiting_caller(fixture: NodeFixture) 
         .await
         .unwrap();
     let messenger = refused.messenger();
-    let own = refused.local().id().clone();
+    let own = refused.id().clone();
     let _never = messenger.handle("never", async |_| std::future::pending::<()>().await);
     let _silent = messenger.handle_streams("silent", async |stream| {
         let _stream = stream.accept();
@@ -225,7 +225,7 @@ async fn draining_member_is_excluded_even_by_concurrent_joiners(fixture: NodeFix
             nodes[0]
                 .members()
                 .iter()
-                .any(|member| member.id() == draining.local().id())
+                .any(|member| member.id() == draining.id())
         );
         draining.leave(TEST_TIMEOUT).await;
         nodes.extend(joined);
@@ -245,7 +245,7 @@ async fn all_members_have_metadata_once_propagation_wait_returns(fixture: NodeFi
             .await
             .unwrap();
         for node in &nodes {
-            let metadata = node.metadata(nodes[1].local().id()).unwrap();
+            let metadata = node.metadata(nodes[1].id()).unwrap();
             assert_eq!(metadata.version, version);
             assert_eq!(node.live().with("value", &value.to_string()).count(), 1);
         }
@@ -274,8 +274,8 @@ async fn restarted_member_never_shows_stale_metadata(fixture: NodeFixture) {
             .wait_metadata_propagated(1, TEST_TIMEOUT)
             .await
             .unwrap();
-        let id = three.local().id().clone();
-        let generation = three.local().record().generation;
+        let id = three.id().clone();
+        let generation = three.local().generation();
         for node in &nodes {
             let view = node.live();
             let seen = view.get(&id).unwrap();
@@ -291,11 +291,7 @@ async fn restarted_member_never_shows_stale_metadata(fixture: NodeFixture) {
     }
     let empty = Metadata::default();
     assert_eq!(
-        *nodes[0]
-            .live()
-            .get(nodes[1].local().id())
-            .unwrap()
-            .metadata(),
+        *nodes[0].live().get(nodes[1].id()).unwrap().metadata(),
         empty
     );
 }
@@ -310,7 +306,7 @@ async fn live_view_never_goes_backwards(mut fixture: NodeFixture) {
     };
     let nodes = fixture.cluster(1..=2).await;
     let one = nodes[0].clone();
-    let two = nodes[1].local().id().clone();
+    let two = nodes[1].id().clone();
     let views = one.watch();
     let mut events = one.events();
     let versions = quick_or_full(10, 30);
@@ -390,7 +386,7 @@ async fn waiting_for_metadata_propagation_fails_outside_cluster(fixture: NodeFix
         .start()
         .await
         .unwrap();
-    let own = [node.local().id().clone()];
+    let own = [node.id().clone()];
     let short = Duration::from_millis(20);
     assert_eq!(
         node.wait_metadata_propagated(0, short)

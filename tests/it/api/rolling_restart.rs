@@ -142,7 +142,7 @@ impl Cluster {
         let contacts = others.iter().map(|other| other.node.addr());
         let builder = patient(builder).contact_points(contacts);
         let register = |node: &Node| {
-            let state = (Arc::clone(self), node.local().id().clone());
+            let state = (Arc::clone(self), node.id().clone());
             let handler = async |(cluster, id): (Arc<Self>, MemberId), request: Request| {
                 sleep(cluster.interval).await;
                 let message = (id, request.payload().to_vec());
@@ -152,7 +152,7 @@ impl Cluster {
             messenger.handle_with("work", state, handler).forever();
         };
         let builder = builder.metadata("role", "store");
-        let node = builder.start_with(register).await.unwrap();
+        let (node, ()) = builder.start_with(register).await.unwrap();
         let (cluster, own) = (Arc::clone(self), node.clone());
         let load = tokio::spawn(async move {
             tokio::join!(
@@ -174,7 +174,7 @@ impl Cluster {
         }
         let reason = node.leave(timeout).await;
         load.await.unwrap();
-        let id = node.local().id().clone();
+        let id = node.id().clone();
         for Program { node: other, .. } in others {
             assert_eq!(other.metadata(&id), node.metadata(&id));
             while other.member(&id).unwrap().state() != MemberState::Left {

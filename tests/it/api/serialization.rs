@@ -19,7 +19,7 @@ async fn members_and_events_serialize_without_secrets(fixture: NodeFixture) {
     let live = with_timeout(one.wait_until(|live| live.len() == 2))
         .await
         .unwrap();
-    let generation = two.local().record().generation;
+    let generation = two.local().generation();
     assert_eq!(
         to_value(&live).unwrap()[1],
         json!({

@@ -69,7 +69,7 @@ impl ConnectedNodes {
     }
 
     pub(super) fn server_id(&self) -> MemberId {
-        self.server.local().record().id.clone()
+        self.server.id().clone()
     }
 
     pub(super) async fn assert_echo(&self) {

@@ -33,7 +33,7 @@ pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Sends a request to the node's own handler. Returns the reply, or the text of the error.
 async fn request_self(node: &Node, subject: &str, payload: &str) -> String {
-    let to = node.local().record().id.clone();
+    let to = node.id().clone();
     let messenger = node.messenger();
     let reply = messenger.request(&to, subject, payload.to_owned());
     match timeout(TEST_TIMEOUT, reply).await.unwrap() {

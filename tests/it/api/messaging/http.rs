@@ -187,7 +187,7 @@ async fn uri_port_does_not_misroute_request(fixture: NodeFixture) {
     let known = nodes[0].wait_until(|live| live.len() == 3);
     timeout(TEST_TIMEOUT, known).await.unwrap().unwrap();
     let _servers = [&nodes[1], &third].map(|node| {
-        let name = node.local().id().to_string();
+        let name = node.id().to_string();
         serve(node, Router::new().route("/name", get(async || name)))
     });
     let client = nodes[0].messenger().http_client("http");

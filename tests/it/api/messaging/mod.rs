@@ -57,7 +57,7 @@ over_all_transports!(
 async fn messages_flow_regardless_of_dial_direction(fixture: NodeFixture) {
     let [one, two, three] = fixture.trio().await;
     let _echo = [&one, &two, &three].map(|node| {
-        let name = node.local().record().id.to_string();
+        let name = node.id().to_string();
         node.messenger().handle("echo", move |request: Request| {
             let payload = String::from_utf8_lossy(request.payload()).into_owned();
             let reply = format!("{name} received {payload} from {}", request.sender());
@@ -72,7 +72,7 @@ async fn messages_flow_regardless_of_dial_direction(fixture: NodeFixture) {
         (&two, "2"),
     ] {
         let reply = send_request(from, to, "echo", "x").await.unwrap();
-        let sender = from.local().record().id.clone();
+        let sender = from.id().clone();
         assert_eq!(reply, format!("{to} received x from {sender}"));
     }
     // Both ends use one connection for each pair.

@@ -77,7 +77,7 @@ async fn run(fixture: &NodeFixture, rng: &mut Pcg64, stop: ShutdownMode) {
         let to = &nodes[operation.to];
         operation.register(&to.messenger());
         let messenger = nodes[operation.from].messenger();
-        tasks.spawn(Arc::clone(operation).run(messenger, to.local().record().id.clone()));
+        tasks.spawn(Arc::clone(operation).run(messenger, to.id().clone()));
         if operation.number == stop_at {
             tasks.spawn(stop_node(nodes[VICTIM].clone(), stop));
         }

@@ -36,7 +36,7 @@ async fn requests_reach_member_restarted_at_new_address(fixture: NodeFixture) {
     assert_ne!(two.addr(), previous_addr);
     let _echo = two.messenger().handle("echo", echo);
     wait_converged(&[&one, &two]).await;
-    until(|| one.member(&id("2")).unwrap().record().addr == two.addr()).await;
+    until(|| one.member(&id("2")).unwrap().addr() == two.addr()).await;
     assert_eq!(call().await.unwrap(), "x");
     // The other direction works too.
     let _here = one.messenger().handle("echo", echo);

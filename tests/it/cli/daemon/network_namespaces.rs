@@ -478,7 +478,7 @@ async fn request_across_outages() {
     nodes[2].messenger().handle("echo", reply).forever();
     let call = async || {
         let messenger = nodes[0].messenger();
-        let third = nodes[2].local().id().clone();
+        let third = nodes[2].id().clone();
         messenger.request(&third, "echo", "hello").await
     };
     let lost = MessageError::closed(RefusalCode::Unreachable, DeliveryStatus::Unknown);

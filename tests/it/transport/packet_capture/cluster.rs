@@ -165,10 +165,7 @@ async fn capture_of_nodes(
 
 /// Sends a request from every node to every other one, and opens a stream to it.
 async fn exchange_messages(nodes: &[Node]) {
-    let ids: Vec<_> = nodes
-        .iter()
-        .map(|node| node.local().record().id.clone())
-        .collect();
+    let ids: Vec<_> = nodes.iter().map(|node| node.id().clone()).collect();
     let _handlers: Vec<_> = nodes
         .iter()
         .flat_map(|node| {
@@ -186,7 +183,7 @@ async fn exchange_messages(nodes: &[Node]) {
         })
         .collect();
     for node in nodes {
-        let others = ids.iter().filter(|id| **id != node.local().record().id);
+        let others = ids.iter().filter(|id| *id != node.id());
         for to in others {
             let messenger = node.messenger();
             let reply = messenger.request(to, "echo", SECRET).await.unwrap();
