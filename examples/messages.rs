@@ -4,40 +4,15 @@
 use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
-use phalanx::testing::DevCertificates;
-use phalanx::{MemberId, Node, Timestamp, TlsConfig};
+use phalanx::{MemberId, Node, testing};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 
-/// Makes certificates, and runs the three nodes. Returns the results, one per line.
+/// Runs three nodes and returns the results, one per line.
 pub(crate) async fn run() -> Result<Vec<String>, Box<dyn Error>> {
-    let directory = std::env::temp_dir().join(format!("phalanx-messages-{}", std::process::id()));
-    let names = ["1", "2", "3"].map(str::to_owned);
-    let files = DevCertificates::new(now()?)?.write_nodes(&directory, &names)?;
-    let mut nodes: Vec<Node> = Vec::new();
-    for (name, files) in names.iter().zip(files) {
-        let mut node = Node::builder()
-            .member_id(name)
-            .bind("127.0.0.1:0")
-            .tls(TlsConfig {
-                certificate_chain: files.certificate_chain,
-                private_key: files.private_key,
-                ..TlsConfig::default()
-            });
-        if let Some(contact) = nodes.first() {
-            node = node.contact_point(contact.addr());
-        }
-        let node = node.start().await?;
-        node.joined().await?;
-        nodes.push(node);
-    }
-    std::fs::remove_dir_all(&directory)?;
-    for node in &nodes {
-        // Gossip about a new member takes a moment to reach all others.
-        node.wait_until(|live| live.len() == nodes.len()).await?;
-    }
+    let nodes = testing::cluster(3).await;
     let [one, two, three] = &nodes[..] else {
         unreachable!("three were started");
     };
@@ -98,15 +73,6 @@ async fn exchange_messages(
     log.read_to_string(&mut summary).await?;
     results.push(summary);
     Ok(results)
-}
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "certificates are valid by the wall clock"
-)]
-fn now() -> Result<Timestamp, Box<dyn Error>> {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH)?;
-    Ok(Timestamp::ZERO + since_epoch)
 }
 
 #[tokio::main]

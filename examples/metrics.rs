@@ -3,11 +3,10 @@
 
 use std::error::Error;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::{Router, routing::get};
-use phalanx::admin::{AdminConfig, AdminServer, ReloadableConfig};
+use phalanx::admin::{AdminConfig, AdminServer};
 use phalanx::{Node, NodeBuilder};
 use prometheus::{IntCounter, Registry, TextEncoder};
 
@@ -23,8 +22,7 @@ pub(crate) async fn start_with_admin(
     let admin = AdminServer::bind(&options).await?;
     let addr = admin.addr().ok_or("the management port is disabled")?;
     let (node, events) = node.start_with(Node::events).await?;
-    let configuration = Arc::<ReloadableConfig>::default();
-    tokio::spawn(admin.serve(node.clone(), events, configuration));
+    tokio::spawn(admin.serve(node.clone(), events));
     Ok((node, addr))
 }
 

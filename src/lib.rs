@@ -19,8 +19,9 @@
 //!    was sent before.
 //! 2. The node joins in the background. [`Node::joined`] waits until it knows another member, or
 //!    has found none at its contact points. [`Node::wait_until`] waits for the members that you need.
-//! 3. [`Node::live`] returns the members to which you can give work, and [`Node::watch`] each newer
-//!    view. [`Node::events`] returns all events. [`Node::quorum`] returns the quorum status.
+//! 3. [`Node::live`] returns the members to which you can give work, and [`Node::member_changes`]
+//!    follows them as they come and go. [`Node::events`] returns all events, and
+//!    [`Node::quorum`] the quorum status.
 //! 4. [`Node::messenger`] sends messages to other members and opens streams to them.
 //! 5. Call [`Node::leave`] last in `main`. It waits until the others know that this node has left.
 //!
@@ -72,18 +73,19 @@
 //!
 //! | feature | adds |
 //! |---|---|
-//! | `admin` | [`admin`]: the management port and its dashboard |
+//! | `admin` | the management port and its dashboard |
 //! | `compression` | messages and streams compressed with gzip or Snappy |
 //! | `config` | `config::load`: the daemon's YAML file and `ZEEBE_…` variables |
-//! | `http` | [HTTP and gRPC by member id](http) |
-//! | `metrics` | [`metrics`]: metrics as values, as text, and in the registry of your program |
+//! | `http` | HTTP and gRPC by member id |
+//! | `metrics` | metrics as values, as text, and in the registry of your program |
 //! | `pkcs12` | PKCS#12 files and encrypted private keys |
 //! | `quic` | messages and streams over QUIC |
-//! | `simulation` | [`simulation`]: tests of your program on a simulated network, in virtual time |
+//! | `simulation` | tests of your program on a simulated network, in virtual time |
 //! | `system-roots` | the trusted certificates of the operating system |
-//! | `testing` | [`testing`]: clusters with TLS and new certificates, for tests |
+//! | `testing` | clusters with TLS and new certificates, for tests |
 //!
-//! No feature is on by default. The program `phalanx` is in the package `phalanx-cli`.
+//! No feature is on by default. Those that add types have a module of the same name. The program
+//! `phalanx` is in the package `phalanx-cli`.
 //!
 //! # For maintainers
 //!
@@ -93,6 +95,8 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+#[doc(no_inline)]
+pub use bytes::Bytes;
 #[doc(inline)]
 pub use phalanx_gossip::event::Event;
 #[doc(inline)]
@@ -109,7 +113,7 @@ pub use phalanx_node::transport::messages::ByteStream;
 pub use phalanx_node::{
     EventStream, HandlerError, HandlerGuard, IncomingStream, IntoReply, MemberChange,
     MessagingConfig, Messenger, Node, NodeBuilder, NodeConfig, NodeStopped, Request, StartError,
-    StopReason, StreamItem, wall_clock,
+    StopReason, StreamItem,
 };
 #[doc(inline)]
 pub use phalanx_protocol::membership::{LiveMember, LiveView, QuorumStatus};
@@ -131,9 +135,7 @@ pub mod admin {
     #[doc(inline)]
     pub use phalanx_admin::{AdminError, AdminServer};
     #[doc(inline)]
-    pub use phalanx_config::{
-        AdminConfig, AdminTlsConfig, ClientCertConfig, MetricsPort, ReloadableConfig,
-    };
+    pub use phalanx_config::{AdminConfig, AdminTlsConfig, ClientCertConfig, MetricsPort};
 }
 
 /// Loading the daemon's YAML file and `ZEEBE_…` environment variables.
@@ -143,34 +145,20 @@ pub mod config {
     pub use phalanx_config::{ConfigError, load_builder as load};
 }
 
-/// Errors of settings, files, texts and streams.
+/// Less common error types.
 ///
 /// [`StartError`], [`NodeStopped`], [`MessageError`] and [`HandlerError`] are on the first page.
 pub mod errors {
     #[doc(inline)]
-    pub use phalanx_gossip::member::{ContactPointError, HostError, MemberIdError, MetadataError};
-    #[doc(inline)]
-    pub use phalanx_gossip::swim::SwimConfigError;
-    #[doc(inline)]
-    pub use phalanx_gossip::wire::refusal_help::RefusalHelp;
+    pub use phalanx_gossip::member::{ContactPointError, MemberIdError, MetadataError};
     #[doc(inline)]
     pub use phalanx_messages::StreamError;
     #[doc(inline)]
     pub use phalanx_node::transport::tcp::BindError;
     #[doc(inline)]
-    pub use phalanx_node::{
-        ConfigField, ConfigFieldError, PropagationError, ReloadError, TokenLoadError,
-    };
+    pub use phalanx_node::{PropagationError, ReloadError, TokenLoadError};
     #[doc(inline)]
-    pub use phalanx_protocol::crypto::TokenError;
-    #[cfg(feature = "testing")]
-    #[doc(inline)]
-    pub use phalanx_trust::issue::IssueError;
-    #[doc(inline)]
-    pub use phalanx_trust::{
-        CertLoadError, CertLoadErrorKind, CertificateError, IdentityRuleError, NotCaReason,
-        PemError, VerifyError,
-    };
+    pub use phalanx_trust::CertLoadError;
 
     #[cfg(doc)]
     use crate::{HandlerError, MessageError, NodeStopped, StartError};
@@ -179,13 +167,7 @@ pub mod errors {
 /// Details of members and connections, and receivers for changes in the cluster.
 pub mod members {
     #[doc(inline)]
-    pub use phalanx_gossip::event::{EventDetails, Severity};
-    #[doc(inline)]
-    pub use phalanx_gossip::member::{
-        ClusterInfo, ClusterOrigin, Generation, IdentityDigest, Incarnation, Lifecycle,
-        MemberRecord, MemberVersion, Metadata, MetadataDigest, MetadataVersion, ProtocolRange,
-        Role,
-    };
+    pub use phalanx_gossip::member::{Generation, MemberRecord, Metadata, Role};
     #[doc(inline)]
     pub use phalanx_gossip::wire::correlation_id::CorrelationId;
     #[doc(inline)]
@@ -193,17 +175,15 @@ pub mod members {
         ConnectionInfo, DrainResult, LiveViewReceiver, MemberChanges, QuorumReceiver,
     };
     #[doc(inline)]
-    pub use phalanx_protocol::membership::{LiveChange, MemberMetadata, RefusalStats};
+    pub use phalanx_protocol::membership::{LiveChange, MemberMetadata};
 }
 
 /// The halves of a byte stream, the outcomes of a broadcast, and counters of messages and streams.
 pub mod messages {
     #[doc(inline)]
-    pub use phalanx_gossip::swim::RttHistogram;
-    #[doc(inline)]
     pub use phalanx_node::transport::messages::{StreamReader, StreamWriter};
     #[doc(inline)]
-    pub use phalanx_node::{MemberResults, MessagingStats, RequestStats};
+    pub use phalanx_node::{MemberResults, MessagingStats};
 }
 
 /// The measurements of a node, for Prometheus and others: [`Node::metrics`],
@@ -259,8 +239,7 @@ pub mod tls {
     pub use phalanx_node::transport::tls::parameters::TlsParameters;
     #[doc(inline)]
     pub use phalanx_trust::{
-        CertSource, ClientAuth, Fingerprint, HostnameVerification, IdentityRuleKind, InlinePem,
-        KeyPermissionPolicy, KeyStore, Passphrase, PeerIdentityConfig, PeerRole, Secret,
-        SystemRoots,
+        ClientAuth, HostnameVerification, InlinePem, KeyPermissionPolicy, KeyStore, Passphrase,
+        PeerIdentityConfig, Secret, SystemRoots,
     };
 }

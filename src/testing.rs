@@ -42,9 +42,9 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use crate::options::SwimConfig;
-use crate::{MemberId, MemberState, Node, NodeBuilder, wall_clock};
-#[doc(inline)]
-pub use phalanx_trust::{DevCertificates, DevNodeFiles};
+use crate::{MemberId, MemberState, Node, NodeBuilder};
+use phalanx_node::wall_clock;
+use phalanx_trust::DevCertificates;
 
 /// The CA that issues all certificates of this module, in this process.
 static CERTIFICATES: LazyLock<DevCertificates> =

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use crate::responses::MemberView;
 use crate::responses::{EventView, SnapshotView};
 use phalanx_gossip::event::Event;
-use phalanx_node::{EventStream, Node, StreamItem};
+use phalanx_node::{AdminHandle, EventStream, Node, StreamItem};
 use phalanx_time::Timestamp;
 
 /// The maximum number of buffered events, not counting refusals.
@@ -123,7 +123,7 @@ impl EventLog {
 
     /// Returns the whole view, and the number of the last event before it.
     pub(super) fn snapshot(&self, node: &Node) -> (u64, SnapshotView) {
-        let (seq, members) = node.snapshot();
+        let (seq, members) = AdminHandle::new(node).snapshot();
         let view = SnapshotView {
             id: self.id(seq),
             members: MemberView::all(&members),

@@ -207,7 +207,7 @@ async fn serve_http(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static
 /// This test uses the real clock, because it fills the accept queue of a real socket.
 #[cfg(test)]
 mod tests {
-    use phalanx_config::{AdminConfig, ReloadableConfig};
+    use phalanx_config::AdminConfig;
     use phalanx_node::Node;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpSocket;
@@ -234,7 +234,7 @@ mod tests {
         let config = builder.config().unwrap();
         let (node, events) = Node::start_with(config, Node::events).await.unwrap();
         let watched = node.clone();
-        let server = tokio::spawn(admin.serve(watched, events, Arc::<ReloadableConfig>::default()));
+        let server = tokio::spawn(admin.serve(watched, events));
         let mut clients = JoinSet::new();
         for _ in 0..CONNECTIONS_MAX + 100 {
             let mut idle = TcpStream::connect(addr).await.unwrap();

@@ -29,6 +29,7 @@ pub struct AdminConfig {
 impl AdminConfig {
     /// Returns whether there are CAs for client certificates. Then metrics need a certificate or
     /// the token on every address, unless they are public.
+    #[doc(hidden)]
     #[must_use]
     pub fn has_client_ca(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.clients.is_some())
@@ -36,6 +37,7 @@ impl AdminConfig {
 
     /// Returns the setting that is missing before the management port may use `ip`, or `None`.
     /// Loopback needs nothing.
+    #[doc(hidden)]
     #[must_use]
     pub fn missing_auth(&self, ip: IpAddr) -> Option<&'static str> {
         let is_protected = self.token.is_some() || ip.to_canonical().is_loopback();
@@ -44,6 +46,7 @@ impl AdminConfig {
 
     /// Returns the setting that is missing before the metrics port may use `ip`, or `None`. Metrics
     /// need a token or a certificate, unless they are public.
+    #[doc(hidden)]
     #[must_use]
     pub fn missing_metrics_auth(&self, ip: IpAddr) -> Option<&'static str> {
         let is_open = !self.metrics_public && !self.has_client_ca();

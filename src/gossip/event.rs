@@ -5,6 +5,7 @@
 //! from here. A new event needs a variant and an arm in [`Event::details`]. The documentation of
 //! the variant is its meaning.
 
+use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -38,7 +39,7 @@ macro_rules! events {
         /// # async fn example(event: phalanx::Event) -> Result<(), Box<dyn std::error::Error>> {
         /// match &event {
         ///     phalanx::Event::MemberJoined(record) => println!("welcome, {}", record.id),
-        ///     other => println!("{}", other.details().text),
+        ///     other => println!("{other}"),
         /// }
         /// # Ok(())
         /// # }
@@ -65,6 +66,7 @@ macro_rules! events {
             )?)+
 
             /// The name and the meaning of every event, by name.
+            #[doc(hidden)]
             pub const ALL: &'static [(&'static str, &'static str)] =
                 &[$( (stringify!($name), concat!($($doc),+).trim_ascii_start()), )+];
 
@@ -87,6 +89,7 @@ events! {
         /// The member that had it.
         member: MemberId,
         /// The cluster that has it now, if its name is the same.
+        #[doc(hidden)]
         by: Option<ClusterOrigin>,
     },
     /// No contact point responds. The node is alone in its cluster for now, and keeps trying.
@@ -97,8 +100,10 @@ events! {
     #[non_exhaustive]
     ClustersMerged => clusters_merged {
         /// The older cluster, whose identity stays.
+        #[doc(hidden)]
         older: ClusterOrigin,
         /// The other one.
+        #[doc(hidden)]
         newer: ClusterOrigin,
         /// The address of the contact point, if this node was an end of that connection.
         contact: Option<SocketAddr>,
@@ -272,6 +277,7 @@ pub struct EventDetails<'a> {
 
 impl Event {
     /// Returns the event as texts and fields.
+    #[doc(hidden)]
     #[must_use]
     pub fn details(&self) -> EventDetails<'_> {
         use Severity::{Debug, Error, Info, Warning};
@@ -467,9 +473,20 @@ texts(
     }
 }
 
+/// Describes the event in one sentence.
+impl fmt::Display for Event {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let details = self.details();
+        match details.code {
+            Some(code) => write!(f, "{}: {code}", details.text),
+            None => f.write_str(&details.text),
+        }
+    }
+}
+
 impl Serialize for Event {
-    /// Writes [`Event::name`] as `kind`, and the fields of [`Event::details`]. Fields that do not
-    /// apply are null.
+    /// Writes [`Event::name`] as `kind`, followed by the same set of fields for every event. Fields
+    /// that don't apply are null.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         #[derive(Serialize)]
         struct SerializedEvent<'a> {

@@ -113,6 +113,7 @@ pub enum MessageError {
 
 impl MessageError {
     /// Every [`Self::name`], in alphabetical order.
+    #[doc(hidden)]
     pub const NAMES: [&'static str; 11] = [
         "Closed",
         "HandlerFailed",

@@ -186,14 +186,17 @@ pub enum StartError {
     #[non_exhaustive]
     Invalid {
         /// The setting that must be corrected.
+        #[doc(hidden)]
         field: ConfigField,
         /// The problem with its value.
+        #[doc(hidden)]
         source: ConfigFieldError,
     },
     /// A host name has no address.
     #[non_exhaustive]
     Resolve {
         /// The setting with the name.
+        #[doc(hidden)]
         field: ConfigField,
         /// The host name that was looked up.
         host: String,
@@ -257,6 +260,7 @@ impl From<CertLoadError> for StartError {
 impl StartError {
     /// Returns the invalid field if it is in [`super::NodeConfig`]. [`CertLoadError`] names the
     /// settings of TLS.
+    #[doc(hidden)]
     #[must_use]
     pub const fn field(&self) -> Option<ConfigField> {
         match self {

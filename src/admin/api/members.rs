@@ -98,8 +98,9 @@ pub(super) async fn connections(
 }
 
 pub(super) async fn refusals(State(context): State<Arc<AdminState>>) -> Json<Vec<RefusalView>> {
-    let refusals = context.node.refusals();
-    let has_tls = AdminHandle::new(&context.node).has_tls();
+    let admin = AdminHandle::new(&context.node);
+    let refusals = admin.refusals();
+    let has_tls = admin.has_tls();
     let view = |refusal| RefusalView::new(refusal, has_tls);
     Json(refusals.into_iter().map(view).collect())
 }

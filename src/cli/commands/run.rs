@@ -143,7 +143,7 @@ async fn run_node(log: &Logger, role: Role, args: &RunArgs) -> Result<ExitStatus
     // The port responds only from here on, so a node that has reported to be ready always leaves
     // gracefully on a signal.
     if let Some(admin) = admin {
-        tokio::spawn(admin.serve(node.clone(), events, Arc::clone(&configuration)));
+        tokio::spawn(admin.serve_with_config(node.clone(), events, Arc::clone(&configuration)));
     }
     if needs_reload {
         reload(&node, &configuration).await;

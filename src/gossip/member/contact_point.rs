@@ -22,7 +22,11 @@ pub struct ContactPoint {
 pub enum ContactPointError {
     /// The host is not a name or an address.
     #[error(transparent)]
-    Host(#[from] HostError),
+    Host(
+        #[doc(hidden)]
+        #[from]
+        HostError,
+    ),
     /// There is no port.
     #[error("no port; write {host}:26502")]
     NoPort {

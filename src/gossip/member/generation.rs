@@ -36,12 +36,14 @@ impl Generation {
     /// Returns whether this is the highest generation. It is refused, because nothing could
     /// supersede it. All others are accepted, even if they are in the future, because clocks can be
     /// wrong.
+    #[doc(hidden)]
     #[must_use]
     pub const fn is_max(self) -> bool {
         self.0 >= Self::MAX.0
     }
 
     /// Returns the next generation.
+    #[doc(hidden)]
     #[must_use]
     pub const fn next(self) -> Self {
         Self::new(self.0.saturating_add(1))

@@ -69,6 +69,7 @@ impl MemberId {
     /// # Errors
     ///
     /// The same as those of [`MemberId::new`].
+    #[doc(hidden)]
     pub fn validate(text: &str) -> Result<(), MemberIdError> {
         if text.is_empty() {
             return Err(MemberIdError::Empty);

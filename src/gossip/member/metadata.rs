@@ -108,6 +108,7 @@ impl Metadata {
     }
 
     /// Returns the keys whose values differ, or that only one of the two has, in order.
+    #[doc(hidden)]
     #[must_use]
     pub fn diff(&self, other: &Self) -> Vec<String> {
         let changed = self.iter().filter(|(key, it)| other.get(key) != Some(it));

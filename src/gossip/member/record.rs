@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Generation, Incarnation, MemberId, MemberState, MemberVersion};
 
-/// The data that a member publishes about itself. Only the member itself creates its records.
+/// What a member had published about itself at the time of an [`Event`](crate::event::Event).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 pub struct MemberRecord {
     /// The id of the member.
@@ -17,28 +17,35 @@ pub struct MemberRecord {
     /// Its generation.
     pub generation: Generation,
     /// The version of the record within the generation.
+    #[doc(hidden)]
     pub incarnation: Incarnation,
     /// Whether it is active, draining or has left.
+    #[doc(hidden)]
     pub lifecycle: Lifecycle,
     /// The advertised address for TCP. If `udp` is true, it is also the one for UDP.
     pub addr: SocketAddr,
     /// True if it has a UDP socket.
+    #[doc(hidden)]
     pub udp: bool,
     /// The kind of node.
     pub role: Role,
     /// The protocol versions that it supports.
+    #[doc(hidden)]
     #[serde(skip)]
     pub protocols: ProtocolRange,
     /// The version and hash of its metadata.
+    #[doc(hidden)]
     #[serde(skip)]
     pub metadata: MetadataVersion,
     /// The hash of its signed identity, or `None` without TLS.
+    #[doc(hidden)]
     #[serde(skip)]
     pub identity: Option<IdentityDigest>,
 }
 
 impl MemberRecord {
     /// Returns the generation, incarnation and state of this record.
+    #[doc(hidden)]
     #[must_use]
     pub fn version(&self) -> MemberVersion {
         MemberVersion {

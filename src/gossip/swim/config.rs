@@ -162,6 +162,7 @@ impl SwimConfig {
     /// # Errors
     ///
     /// [`SwimConfigError`] for the first relation that is not true.
+    #[doc(hidden)]
     pub fn validate(&self) -> Result<(), SwimConfigError> {
         for (what, duration) in [
             ("failure_timeout", self.failure_timeout),
@@ -202,6 +203,7 @@ impl SwimConfig {
     /// Returns the actual probe interval, before local health changes it. It is `probe_interval`,
     /// or three times `probe_timeout` if that is longer, so that the ping of a relay fits into the
     /// rest of the interval.
+    #[doc(hidden)]
     #[must_use]
     pub fn effective_probe_interval(&self) -> Duration {
         self.probe_interval

@@ -35,6 +35,7 @@ pub const CONNECTION_PREFIX_LEN: usize = 1_024;
 
 impl CorrelationId {
     /// Calculates the id from random bytes.
+    #[doc(hidden)]
     #[must_use]
     pub fn from_random(random: &[u8]) -> Self {
         let hash = sha256(&[b"Phalanx correlation v1", random].concat());
@@ -42,6 +43,7 @@ impl CorrelationId {
     }
 
     /// Returns the id of a connection without TLS on which the dialer has sent this hello.
+    #[doc(hidden)]
     #[must_use]
     pub fn from_hello(hello: &Hello) -> Self {
         Self::from_random(&hello.nonce)
@@ -49,12 +51,14 @@ impl CorrelationId {
 
     /// Returns the id of a connection whose dialer begins with these bytes. Returns `None` if they
     /// are neither a ClientHello nor a [`Frame::Hello`], or too few.
+    #[doc(hidden)]
     #[must_use]
     pub fn from_prefix(bytes: &[u8]) -> Option<Self> {
         Self::from_client_hello(bytes).or_else(|| Self::from_frame(bytes))
     }
 
     /// Does the same as [`CorrelationId::from_prefix`], but only for TLS.
+    #[doc(hidden)]
     #[must_use]
     pub fn from_client_hello(bytes: &[u8]) -> Option<Self> {
         // This is true for a handshake record that begins with a ClientHello.

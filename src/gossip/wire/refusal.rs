@@ -26,6 +26,7 @@ macro_rules! codes {
 
             /// Returns the code with this number, or [`RefusalCode::Unspecified`] if this version
             /// does not know it.
+            #[doc(hidden)]
             #[must_use]
             pub const fn from_number(number: u16) -> Self {
                 match number { $( $number => Self::$name, )+ _ => Self::Unspecified }
@@ -45,6 +46,7 @@ macro_rules! codes {
 
             /// Returns the code with the right remedy. If there is a permanent cause, it is that
             /// code.
+            #[doc(hidden)]
             #[must_use]
             pub const fn root_cause(self, cause: Option<Self>) -> Self {
                 match cause {

@@ -35,6 +35,7 @@ impl RefusalHelp {
 
 impl RefusalCode {
     /// Returns the meaning of the code for humans, and a remedy.
+    #[doc(hidden)]
     #[must_use]
     pub const fn help(self) -> RefusalHelp {
         let (meaning, remedy, command) = row(self);

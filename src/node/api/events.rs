@@ -47,7 +47,7 @@ pub enum StreamItem {
 /// while let Some(item) = events.next().await {
 ///     match item {
 ///         StreamItem::Snapshot(members) => println!("{} members", members.len()),
-///         StreamItem::Event(event) => println!("{}", event.details().text),
+///         StreamItem::Event(event) => println!("{event}"),
 ///         _ => {}
 ///     }
 /// }
@@ -103,12 +103,14 @@ impl EventStream {
 
     /// Returns the number of events that the node had reported up to the last returned event, or up
     /// to the last [`StreamItem::Snapshot`].
+    #[doc(hidden)]
     #[must_use]
     pub fn position(&self) -> u64 {
         self.position
     }
 
     /// Returns the time of the last event returned.
+    #[doc(hidden)]
     #[must_use]
     pub fn at(&self) -> Timestamp {
         self.at

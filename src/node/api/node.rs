@@ -22,7 +22,7 @@ use phalanx_gossip::member::{ContactPoint, ContactPointError, MemberId, Metadata
 use phalanx_gossip::swim::Member;
 #[cfg(doc)]
 use phalanx_protocol::membership::Event;
-use phalanx_protocol::membership::{MemberMetadata, Membership, RefusalStats};
+use phalanx_protocol::membership::{MemberMetadata, Membership};
 use phalanx_time::Timestamp;
 use phalanx_trust::TlsConfig;
 
@@ -314,7 +314,7 @@ impl Node {
 
     /// Returns a snapshot, and then all new events. No event is missing between them.
     /// Unauthenticated peers can cause [`Event::Refused`], so there are at most ten with the same
-    /// code in a minute. [`Node::refusals`] counts all.
+    /// code in a minute. The metrics count all of them.
     ///
     /// # Examples
     ///
@@ -336,20 +336,6 @@ impl Node {
     #[must_use]
     pub fn events(&self) -> EventStream {
         EventStream::new(Arc::clone(&self.shared))
-    }
-
-    /// Returns the members, like [`Node::members`], and the number of events before this snapshot.
-    /// See [`EventStream::position`].
-    #[must_use]
-    pub fn snapshot(&self) -> (u64, Arc<[Member]>) {
-        let core = self.shared.core();
-        (self.shared.position(), self.shared.snapshot(&core))
-    }
-
-    /// Returns the refusals by this node and by others, by code.
-    #[must_use]
-    pub fn refusals(&self) -> Vec<RefusalStats> {
-        self.shared.core().refusals()
     }
 
     /// Returns the authenticated connections to other members and their encryption, by member.

@@ -87,6 +87,7 @@ pub struct MessagingStats {
     /// The one-way messages whose handler on this node returned an error or panicked.
     pub one_way_failures: u64,
     /// The results of this node's requests and one-way messages.
+    #[doc(hidden)]
     pub requests: RequestStats,
 }
 

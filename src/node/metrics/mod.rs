@@ -200,6 +200,7 @@ impl<R> MetricDefinition<R> {
     }
 }
 
+#[doc(hidden)]
 impl From<RttHistogram> for MetricValue {
     fn from(histogram: RttHistogram) -> Self {
         let mut cumulative = 0;

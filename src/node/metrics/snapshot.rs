@@ -29,7 +29,7 @@ impl MetricsSnapshot {
             members: node.members(),
             stats: admin.stats(),
             handshakes: admin.handshakes(),
-            refusals: node.refusals(),
+            refusals: admin.refusals(),
             certificates: admin.certificate_status(),
             is_ready: node.is_ready(),
             origin: admin.cluster().origin,

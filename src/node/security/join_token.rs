@@ -68,6 +68,7 @@ pub enum TokenLoadError {
         /// The file, if the token comes from one.
         file: Option<PathBuf>,
         /// The problem with the text.
+        #[doc(hidden)]
         source: TokenError,
     },
 }

@@ -124,7 +124,12 @@ impl ProxiedCluster {
         for node in &self.nodes {
             let waited = timeout(TEST_TIMEOUT, node.wait_until(is_complete)).await;
             let is_ok = matches!(waited, Ok(Ok(_)));
-            assert!(is_ok, "{:#?}, refused {:?}", self.views(), node.refusals());
+            assert!(
+                is_ok,
+                "{:#?}, refused {:?}",
+                self.views(),
+                AdminHandle::new(node).refusals()
+            );
         }
     }
 

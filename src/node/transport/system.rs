@@ -25,6 +25,7 @@ use phalanx_time::Timestamp;
 const DISCARD_PORT: u16 = 9;
 
 /// The operating system. Its sockets have these buffers.
+#[doc(hidden)]
 impl NodeRuntime for SocketOptions {
     fn wall_clock(&self) -> Timestamp {
         clock::wall_clock()

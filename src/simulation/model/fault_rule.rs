@@ -31,6 +31,7 @@ pub enum IpProtocol {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FaultRule {
     /// The paths on which packets are affected.
+    #[doc(hidden)]
     pub links: LinkSet,
     /// The protocol whose packets are affected, or `None` for all packets.
     pub protocol: Option<IpProtocol>,
@@ -38,8 +39,7 @@ pub struct FaultRule {
     pub effect: FaultEffect,
 }
 
-/// The effect of a rule on its packets. A [`LinkConfig`](crate::LinkConfig) can have most of these
-/// effects too, and its fields describe them in more detail.
+/// What a rule does to the packets it matches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FaultEffect {
@@ -68,6 +68,7 @@ pub enum FaultEffect {
 
 impl FaultRule {
     /// Returns a cut between all nodes that share no group.
+    #[doc(hidden)]
     #[must_use]
     pub fn partition(groups: &[&[NodeId]]) -> Self {
         Self {
@@ -93,6 +94,7 @@ impl FaultRule {
     }
 
     /// Returns whether no packet passes from one node to another while the rule is active.
+    #[doc(hidden)]
     #[must_use]
     pub fn blocks_all(&self, from: NodeId, to: NodeId) -> bool {
         self.blocks(from, to, IpProtocol::Tcp) && self.blocks(from, to, IpProtocol::Udp)

@@ -107,7 +107,7 @@ fn handlers_exist_before_node_is_live() {
     for_each_seed(seeds(1..=3), async |network| {
         let one = network.node(1).start().await?;
         let two = network.node(2).start_with(|node| {
-            assert_eq!(node.snapshot().0, 0, "nothing has happened yet");
+            assert_eq!(node.events().position(), 0, "nothing has happened yet");
             node.messenger().handle("hello", async |_| "hi").forever();
         });
         let request = async {

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use super::secs;
 use crate::for_each_seed;
 use phalanx_node::runtime::traits::NodeRuntime;
-use phalanx_node::{DEFAULT_PORT, Node};
+use phalanx_node::{AdminHandle, DEFAULT_PORT, Node};
 use phalanx_test_support::{repository, seeds};
 
 /// Returns the refusal codes that the alert ignores.
@@ -41,7 +41,7 @@ fn health_checks_are_not_refusals() {
                 assert_eq!(stream.read(&mut [0]).await.unwrap_or(0), 0);
             }
             sleep(secs(1)).await;
-            assert_eq!(node.refusals(), []);
+            assert_eq!(AdminHandle::new(&node).refusals(), []);
             Ok(())
         });
     }
@@ -66,7 +66,7 @@ fn rolling_restart_causes_only_ignored_refusals() {
             node
         };
         let assert_no_alert = |node: &Node| {
-            for refusal in node.refusals() {
+            for refusal in AdminHandle::new(node).refusals() {
                 assert!(ignored.contains(refusal.code.as_str()), "{refusal:?}");
             }
         };

@@ -18,10 +18,12 @@ use crate::x509::pem::PemError;
 #[non_exhaustive]
 pub struct CertLoadError {
     /// The source that failed to load.
+    #[doc(hidden)]
     pub cert_source: CertSource,
     /// Its file as an absolute path, or `None` for bytes in memory.
     pub file: Option<PathBuf>,
     /// The problem with the input.
+    #[doc(hidden)]
     pub kind: CertLoadErrorKind,
 }
 
@@ -199,6 +201,7 @@ impl CertLoadError {
     }
 
     /// Creates the error of a node whose own certificate every other node would refuse.
+    #[doc(hidden)]
     #[must_use]
     pub const fn unusable(cause: VerifyError) -> Self {
         Self::new(
@@ -234,6 +237,7 @@ impl CertLoadError {
     }
 
     /// Returns whether the files could be read, but nodes do not start with their contents.
+    #[doc(hidden)]
     #[must_use]
     pub const fn is_unusable(&self) -> bool {
         matches!(

@@ -157,6 +157,7 @@ impl Passphrase {
     /// # Errors
     ///
     /// [`CertLoadError`] if the file cannot be read.
+    #[doc(hidden)]
     pub fn secret(&self) -> Result<Secret, CertLoadError> {
         let file = match self {
             Self::Literal(secret) => return Ok(secret.clone()),
@@ -176,6 +177,7 @@ impl Passphrase {
 impl TlsConfig {
     /// Returns the SHA-256 of the contents of all files, which changes if any of them changes. A
     /// file that cannot be read counts as empty.
+    #[doc(hidden)]
     #[must_use]
     pub fn contents_sha256(&self) -> [u8; 32] {
         let digests = self.files().map(|(source, file)| {
@@ -229,6 +231,7 @@ impl TlsConfig {
     }
 
     /// Returns the file in which an operator lists CAs.
+    #[doc(hidden)]
     #[must_use]
     pub fn ca_file(&self) -> &Path {
         let store = self.key_store.as_ref().map(|store| &store.file);

@@ -43,6 +43,7 @@ pub struct PeerIdentityConfig {
 
 impl PeerIdentityConfig {
     /// Returns whether a rule binds certificates to member ids.
+    #[doc(hidden)]
     #[must_use]
     pub fn binds_ids(&self) -> bool {
         self.common_name

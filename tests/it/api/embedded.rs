@@ -7,8 +7,9 @@ use std::thread;
 use std::time::Duration;
 
 use phalanx::options::SwimConfig;
-use phalanx::testing::{self, DevCertificates};
+use phalanx::testing;
 use phalanx::{Event, EventStream, NodeBuilder, StreamItem};
+use phalanx_trust::DevCertificates;
 use rustls::crypto::CryptoProvider;
 use rustls::{ClientConfig, RootCertStore};
 use tempfile::TempDir;

@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use phalanx::options::{SwimConfig, Transport};
 use phalanx::simulation::for_each_seed;
-use phalanx::testing::DevCertificates;
 use phalanx::{
     DeliveryStatus, LiveView, MemberId, MemberState, MessageError, MessagingConfig, Node,
-    NodeBuilder, Request, StopReason, wall_clock,
+    NodeBuilder, Request, StopReason,
 };
+use phalanx_node::wall_clock;
 use phalanx_test_support::seeds;
+use phalanx_trust::DevCertificates;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
