@@ -1,12 +1,14 @@
 //! Three nodes in one process, over TLS with development certificates. They exchange a request and
-//! its reply, a message without a reply, and a stream.
+//! its reply, a message without a reply, a stream and a typed request.
 
 use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use phalanx::{MemberId, Node, testing};
+use phalanx::{HandlerError, HandlerGuard, MemberId, Messenger, Node, Request, testing};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 
@@ -72,7 +74,36 @@ async fn exchange_messages(
     let mut summary = String::new();
     log.read_to_string(&mut summary).await?;
     results.push(summary);
+
+    // Typed messages are a thin layer on top.
+    let sum = |numbers: Vec<i64>| async move { Ok(numbers.iter().sum::<i64>()) };
+    let _sum = serve(&three.messenger(), "sum", sum);
+    let sum: i64 = call(&one.messenger(), three.id(), "sum", &[1, 2, 3]).await?;
+    results.push(format!("the sum is {sum}"));
     Ok(results)
+}
+
+async fn call<T: Serialize, R: DeserializeOwned>(
+    messenger: &Messenger,
+    to: &MemberId,
+    subject: &str,
+    request: &T,
+) -> Result<R, Box<dyn Error>> {
+    let payload = serde_json::to_vec(request)?;
+    let reply = messenger.request(to, subject, payload).await?;
+    Ok(serde_json::from_slice(&reply)?)
+}
+
+fn serve<T, R, F>(messenger: &Messenger, subject: &str, handler: fn(T) -> F) -> HandlerGuard
+where
+    T: DeserializeOwned + Send + 'static,
+    R: Serialize,
+    F: Future<Output = Result<R, HandlerError>> + Send + 'static,
+{
+    messenger.handle(subject, move |request: Request| async move {
+        let request = serde_json::from_slice(request.payload())?;
+        Ok(serde_json::to_vec(&handler(request).await?)?)
+    })
 }
 
 #[tokio::main]

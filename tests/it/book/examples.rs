@@ -34,7 +34,7 @@ async fn messages_example_runs_as_documented() {
         without_whitespace(&fs::read_to_string(repository().join("examples/messages.rs")).unwrap());
     let page = MarkdownPage::open("docs/howto/messages.md");
     let shown: Vec<_> = page.text.split("```rust").skip(1).collect();
-    assert_eq!(shown.len(), 4);
+    assert_eq!(shown.len(), 6);
     for block in shown {
         let block = block.split("```").next().unwrap();
         assert!(
@@ -44,7 +44,10 @@ async fn messages_example_runs_as_documented() {
     }
     let output = messages::run().await.unwrap();
     let failed = "the handler failed: invalid digit found in string";
-    assert_eq!(output, ["42, dear 1", failed, "it rains", "3 lines"]);
+    assert_eq!(
+        output,
+        ["42, dear 1", failed, "it rains", "3 lines", "the sum is 6"]
+    );
 }
 
 #[tokio::test]
