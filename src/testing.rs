@@ -23,8 +23,9 @@
 //! [`node`] returns the builder of a node that may join all clusters of this module in the same
 //! process:
 //!
-//! ```no_run
-//! # async fn example() -> Result<(), phalanx::StartError> {
+//! ```
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), phalanx::StartError> {
 //! use phalanx::testing;
 //!
 //! let mut nodes = testing::cluster(3).await;

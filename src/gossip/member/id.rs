@@ -17,13 +17,14 @@ pub const MEMBER_ID_LEN_MAX: usize = 64;
 ///
 /// # Examples
 ///
-/// ```no_run
+/// ```
 /// # use phalanx_gossip::member as phalanx;
-/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// # fn example() -> Result<(), Box<dyn std::error::Error>> {
 /// let id: phalanx::MemberId = "api-1".parse()?;
 /// assert_eq!(id.as_str(), "api-1");
 /// # Ok(())
 /// # }
+/// # example().unwrap();
 /// ```
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MemberId(Arc<str>);

@@ -38,7 +38,7 @@ pub enum StreamItem {
 ///
 /// # Examples
 ///
-/// ```no_run
+/// ```
 /// # use phalanx_node as phalanx;
 /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
 /// use phalanx::StreamItem;
@@ -53,6 +53,7 @@ pub enum StreamItem {
 /// }
 /// # Ok(())
 /// # }
+/// # phalanx_node::doctest::with_leaving_node(example);
 /// ```
 pub struct EventStream {
     /// `None` while `next` has the reader.

@@ -38,7 +38,7 @@ impl Node {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(node: phalanx::Node) {
     /// use phalanx::MemberChange;
@@ -51,6 +51,7 @@ impl Node {
     ///     }
     /// }
     /// # }
+    /// # phalanx_node::doctest::with_leaving_node(example);
     /// ```
     #[doc(alias = "subscribe")]
     #[must_use]

@@ -166,13 +166,14 @@ impl Node {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
     /// node.joined().await?;
     /// println!("ready, with {} live members", node.live().len());
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_node(example);
     /// ```
     #[track_caller]
     pub fn joined(&self) -> impl Future<Output = Result<(), NodeStopped>> {
@@ -208,12 +209,13 @@ impl Node {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
     /// println!("this is generation {}", node.local().generation());
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_node(example);
     /// ```
     #[must_use]
     pub fn local(&self) -> Member {
@@ -224,13 +226,14 @@ impl Node {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
     /// let builder = phalanx::Node::builder().member_id("2").bind("127.0.0.1:0");
     /// let second = builder.contact_point(node.addr()).start().await?;
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_node(example);
     /// ```
     #[must_use]
     pub fn addr(&self) -> SocketAddr {
@@ -255,7 +258,7 @@ impl Node {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
     /// for member in node.members().iter() {
@@ -263,6 +266,7 @@ impl Node {
     /// }
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_node(example);
     /// ```
     #[doc(alias = "peers")]
     #[must_use]
@@ -274,7 +278,7 @@ impl Node {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
     /// if let Some(member) = node.member(&"2".parse()?) {
@@ -282,6 +286,7 @@ impl Node {
     /// }
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_node(example);
     /// ```
     #[must_use]
     pub fn member(&self, id: &MemberId) -> Option<Member> {
@@ -296,7 +301,7 @@ impl Node {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
     /// if let Some(round_trip) = node.round_trip(&"2".parse()?) {
@@ -304,6 +309,7 @@ impl Node {
     /// }
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_node(example);
     /// ```
     #[doc(alias = "rtt")]
     #[doc(alias = "latency")]
@@ -318,7 +324,7 @@ impl Node {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # mod phalanx { pub use phalanx_node::*; pub use phalanx_gossip::event::Event; }
     /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
     /// use phalanx::{Event, StreamItem};
@@ -331,6 +337,7 @@ impl Node {
     /// }
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_leaving_node(example);
     /// ```
     #[doc(alias = "subscribe")]
     #[must_use]
@@ -371,12 +378,13 @@ impl Node {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
     /// let reply = node.messenger().request(&"2".parse()?, "echo", "hello").await?;
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_node(example);
     /// ```
     #[must_use]
     pub fn messenger(&self) -> Messenger {
@@ -388,7 +396,7 @@ impl Node {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
     /// if let Some(metadata) = node.metadata(&"2".parse()?) {
@@ -396,6 +404,7 @@ impl Node {
     /// }
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_node(example);
     /// ```
     #[doc(alias = "tags")]
     #[doc(alias = "labels")]
@@ -417,12 +426,13 @@ impl Node {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
     /// node.set_metadata("http-port", "8080").await?;
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_node(example);
     /// ```
     #[doc(alias = "tags")]
     #[doc(alias = "labels")]
@@ -445,12 +455,13 @@ impl Node {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
     /// node.remove_metadata("http-port").await?;
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_node(example);
     /// ```
     pub async fn remove_metadata(&self, key: &str) -> Result<u64, MetadataError> {
         self.update_metadata([(key, None::<&[u8]>)]).await
@@ -459,13 +470,14 @@ impl Node {
     /// Changes several keys of this node's metadata atomically, so that members see all of the
     /// changes or none. `None` removes a key. Returns the version of the metadata.
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
     /// let changes = [("role", Some("leader")), ("term", Some("7")), ("follows", None)];
     /// node.update_metadata(changes).await?;
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_node(example);
     /// ```
     ///
     /// # Errors
@@ -664,12 +676,13 @@ impl Node {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
     /// eprintln!("the node has stopped: {}", node.stopped().await);
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_leaving_node(example);
     /// ```
     pub async fn stopped(&self) -> StopReason {
         wait_stopped(&mut self.shared.status.subscribe()).await

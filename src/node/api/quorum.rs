@@ -23,7 +23,7 @@ impl Node {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # mod phalanx { pub use phalanx_node::*; pub use phalanx_protocol::membership::QuorumStatus; }
     /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
     /// if node.quorum() == phalanx::QuorumStatus::Majority {
@@ -31,6 +31,7 @@ impl Node {
     /// }
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_node(example);
     /// ```
     #[doc(alias = "split_brain")]
     #[must_use]
@@ -95,7 +96,7 @@ impl Node {
 ///
 /// # Examples
 ///
-/// ```no_run
+/// ```
 /// # use phalanx_node as phalanx;
 /// # async fn example(node: phalanx::Node) {
 /// let mut quorum = node.watch_quorum();
@@ -103,6 +104,7 @@ impl Node {
 ///     println!("{:?}", quorum.borrow_and_update());
 /// }
 /// # }
+/// # phalanx_node::doctest::with_leaving_node(example);
 /// ```
 #[derive(Clone, Debug)]
 pub struct QuorumReceiver {

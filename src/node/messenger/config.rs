@@ -24,7 +24,7 @@ pub const MESSAGE_LEN_MAX: u64 = 512 << 20;
 ///
 /// # Examples
 ///
-/// ```no_run
+/// ```
 /// # use phalanx_node as phalanx;
 /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
 /// let builder = builder.messaging(phalanx::MessagingConfig {
@@ -33,6 +33,7 @@ pub const MESSAGE_LEN_MAX: u64 = 512 << 20;
 /// });
 /// # Ok(())
 /// # }
+/// # phalanx_node::doctest::with_builder(example);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MessagingConfig {

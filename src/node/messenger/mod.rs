@@ -85,7 +85,7 @@ const NOT_A_SUBJECT: &str = "subject must be 1 to 255 bytes";
 ///
 /// # Examples
 ///
-/// ```no_run
+/// ```
 /// # use phalanx_node as phalanx;
 /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
 /// let messenger = node.messenger();
@@ -94,6 +94,7 @@ const NOT_A_SUBJECT: &str = "subject must be 1 to 255 bytes";
 /// assert_eq!(reply, "hello");
 /// # Ok(())
 /// # }
+/// # phalanx_node::doctest::with_node(example);
 /// ```
 #[derive(Clone)]
 pub struct Messenger(Arc<MessagingState>);
@@ -103,7 +104,7 @@ impl Messenger {
     /// dropped. Keep it, or call [`HandlerGuard::forever`]. It replaces a handler of the same
     /// subject.
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # use phalanx::{HandlerError, Messenger, Request};
     /// # fn example(messenger: &Messenger) {
@@ -118,6 +119,7 @@ impl Messenger {
     /// }
     /// let _double = messenger.handle("double", double);
     /// # }
+    /// # phalanx_node::doctest::with_node(async |node| example(&node.messenger()));
     /// ```
     ///
     /// [`IntoReply`] lists the types that a handler may return, and [`HandlerError`] the errors
@@ -160,7 +162,7 @@ impl Messenger {
     /// call of the handler gets a clone of the state. Everything else is as in
     /// [`Messenger::handle`].
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # use std::sync::{Arc, atomic::{AtomicU64, Ordering}};
     /// # fn example(messenger: &phalanx::Messenger) {
@@ -169,6 +171,7 @@ impl Messenger {
     ///     hits.fetch_add(1, Ordering::Relaxed).to_string()
     /// });
     /// # }
+    /// # phalanx_node::doctest::with_node(async |node| example(&node.messenger()));
     /// ```
     ///
     /// # Panics
@@ -196,7 +199,7 @@ impl Messenger {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(messenger: phalanx::Messenger) -> Result<(), Box<dyn std::error::Error>> {
     /// let _uploads = messenger.handle_streams("upload", async |incoming: phalanx::IncomingStream| {
@@ -207,6 +210,7 @@ impl Messenger {
     /// });
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_node(async |node| example(node.messenger()).await);
     /// ```
     pub fn handle_streams<H, F>(&self, subject: &str, handler: H) -> HandlerGuard
     where
@@ -252,13 +256,14 @@ impl Messenger {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(messenger: phalanx::Messenger) -> Result<(), Box<dyn std::error::Error>> {
     /// let reply = messenger.request(&"2".parse()?, "double", "21").await?;
     /// assert_eq!(reply, "42");
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_node(async |node| example(node.messenger()).await);
     /// ```
     #[doc(alias = "rpc")]
     #[doc(alias = "call")]
@@ -297,7 +302,7 @@ impl Messenger {
     /// `to` may have ids, references to ids, or members of a [live view](crate::Node::live).
     /// Dropping the future cancels the requests.
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(node: phalanx::Node) {
     /// let live = node.live();
@@ -306,6 +311,7 @@ impl Messenger {
     ///     println!("{member}: {reply:?}");
     /// }
     /// # }
+    /// # phalanx_node::doctest::with_node(example);
     /// ```
     #[doc(alias = "query")]
     pub async fn request_all(
@@ -321,7 +327,7 @@ impl Messenger {
     /// Like [`Messenger::request_all`], but yields each reply as soon as it arrives. The requests
     /// start immediately. Dropping the result cancels those that are still open.
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(node: phalanx::Node) {
     /// let mut replies = node.messenger().request_each(&*node.live(), "lookup", "apple");
@@ -332,6 +338,7 @@ impl Messenger {
     ///     }
     /// }
     /// # }
+    /// # phalanx_node::doctest::with_node(example);
     /// ```
     ///
     /// # Panics
@@ -358,7 +365,7 @@ impl Messenger {
     /// member. If you drop it, the messages are still sent, and
     /// [`Node::leave`](crate::Node::leave) waits for them.
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(node: phalanx::Node) {
     /// let (live, messenger) = (node.live(), node.messenger());
@@ -369,6 +376,7 @@ impl Messenger {
     ///     println!("{member}: {outcome:?}");
     /// }
     /// # }
+    /// # phalanx_node::doctest::with_node(example);
     /// ```
     ///
     /// A broadcast is not atomic, not ordered and not repeated. Some members may get it and others
@@ -408,12 +416,13 @@ impl Messenger {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(messenger: phalanx::Messenger) -> Result<(), Box<dyn std::error::Error>> {
     /// messenger.send(&"2".parse()?, "invalidate", "user/17").await?;
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_node(async |node| example(node.messenger()).await);
     /// ```
     #[doc(alias = "notify")]
     pub async fn send(
@@ -452,7 +461,7 @@ impl Messenger {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(messenger: phalanx::Messenger) -> Result<(), Box<dyn std::error::Error>> {
     /// use tokio::io::AsyncWriteExt;
@@ -462,6 +471,7 @@ impl Messenger {
     /// stream.shutdown().await?;
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_node(async |node| example(node.messenger()).await);
     /// ```
     pub async fn open_stream(
         &self,

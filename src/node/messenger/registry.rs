@@ -253,15 +253,17 @@ impl HandlerGuard {
 
     /// Unregisters the handler, and waits until its current work has ended.
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
-    /// # async fn example(node: phalanx::Node, jobs: phalanx::HandlerGuard) {
+    /// # async fn example(node: phalanx::Node) {
+    /// # let jobs = node.messenger().handle("jobs", async |_| ());
     /// # let timeout = std::time::Duration::from_secs(20);
     /// node.drain(timeout).await; // The others give it no more jobs.
     /// jobs.finish().await;
     /// // Here no job is running, and the node can still call others.
     /// node.leave(timeout).await;
     /// # }
+    /// # phalanx_node::doctest::with_node(example);
     /// ```
     pub async fn finish(self) {
         let mut handler = self.handler.clone();

@@ -25,7 +25,7 @@ pub(crate) struct VerifiedSender {
 ///
 /// # Examples
 ///
-/// ```no_run
+/// ```
 /// # use phalanx_node as phalanx;
 /// # async fn example(messenger: phalanx::Messenger) -> Result<(), Box<dyn std::error::Error>> {
 /// let _greet = messenger.handle("greet", async |request: phalanx::Request| {
@@ -33,6 +33,7 @@ pub(crate) struct VerifiedSender {
 /// });
 /// # Ok(())
 /// # }
+/// # phalanx_node::doctest::with_node(async |node| example(node.messenger()).await);
 /// ```
 #[derive(Clone, Debug)]
 pub struct Request {

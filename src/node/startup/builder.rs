@@ -91,12 +91,13 @@ impl NodeBuilder {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
     /// let builder = builder.cluster_name("shop-staging");
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_builder(example);
     /// ```
     pub fn cluster_name(mut self, name: impl ToString) -> Self {
         self.config.cluster_name = name.to_string();
@@ -114,13 +115,14 @@ impl NodeBuilder {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
     /// // All addresses of IPv4 and IPv6.
     /// let builder = builder.bind("[::]:26502");
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_builder(example);
     /// ```
     pub fn bind(mut self, addr: impl ToString) -> Self {
         let addr = addr.to_string();
@@ -146,13 +148,14 @@ impl NodeBuilder {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
     /// // The host forwards its port 31000 to this container.
     /// let builder = builder.bind("0.0.0.0:26502").advertise("10.0.0.7:31000");
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_builder(example);
     /// ```
     pub fn advertise(mut self, addr: impl ToString) -> Self {
         let addr = addr.to_string();
@@ -171,12 +174,13 @@ impl NodeBuilder {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
     /// let builder = builder.contact_point("api-0.shop:26502");
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_builder(example);
     /// ```
     #[doc(alias = "seed")]
     #[doc(alias = "bootstrap")]
@@ -196,13 +200,14 @@ impl NodeBuilder {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
     /// let contacts = std::env::var("CONTACTS").unwrap_or_default();
     /// let builder = builder.contact_points(contacts.split(','));
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_builder(example);
     /// ```
     pub fn contact_points(self, contacts: impl IntoIterator<Item: ToString>) -> Self {
         trimmed_elements(contacts).fold(self, Self::contact_point)
@@ -213,12 +218,13 @@ impl NodeBuilder {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
     /// let builder = builder.voters(["1", "2", "3"]);
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_builder(example);
     /// ```
     #[doc(alias = "quorum")]
     pub fn voters(mut self, ids: impl IntoIterator<Item: ToString>) -> Self {
@@ -236,13 +242,14 @@ impl NodeBuilder {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
     /// // With TLS, gossip is then encrypted too.
     /// let builder = builder.udp(false);
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_builder(example);
     /// ```
     pub fn udp(mut self, udp: bool) -> Self {
         self.config.udp = udp;
@@ -266,7 +273,7 @@ impl NodeBuilder {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # mod phalanx { pub use phalanx_node::*; pub use phalanx_trust::TlsConfig; }
     /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
     /// let builder = builder.tls(phalanx::TlsConfig {
@@ -276,6 +283,7 @@ impl NodeBuilder {
     /// });
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_builder(example);
     /// ```
     pub fn tls(mut self, files: TlsConfig) -> Self {
         self.config.tls = Some(TlsSource::Files(Box::new(files)));
@@ -302,12 +310,13 @@ impl NodeBuilder {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
     /// let builder = builder.metadata("role", "api").metadata("zone", "b");
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_builder(example);
     /// ```
     #[doc(alias = "tags")]
     #[doc(alias = "labels")]
@@ -359,7 +368,7 @@ impl NodeBuilder {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
     /// let mut config = builder.config()?;
@@ -367,6 +376,7 @@ impl NodeBuilder {
     /// let node = phalanx::Node::start(config).await?;
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_builder(example);
     /// ```
     pub fn config(mut self) -> Result<NodeConfig, StartError> {
         if self.requires_member_id && self.config.member_id.is_none() {
@@ -386,13 +396,14 @@ impl NodeBuilder {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
     /// let node = builder.start().await?;
     /// node.joined().await?;
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_builder(example);
     /// ```
     pub async fn start(self) -> Result<Node, StartError> {
         Node::start(self.config()?).await
@@ -411,7 +422,7 @@ impl NodeBuilder {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
     /// let echo = async |request: phalanx::Request| request.into_payload();
@@ -421,6 +432,7 @@ impl NodeBuilder {
     /// assert_eq!(guard.subject(), "echo");
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_builder(example);
     /// ```
     pub async fn start_with<T>(
         self,

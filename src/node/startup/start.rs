@@ -46,13 +46,15 @@ impl NodeConfig {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
-    /// # async fn example(config: phalanx::NodeConfig) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
+    /// # let config = builder.config()?;
     /// config.check().await?;
     /// println!("the configuration is valid");
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_builder(example);
     /// ```
     pub async fn check(&self) -> Result<(), StartError> {
         let config = Self {

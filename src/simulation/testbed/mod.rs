@@ -120,12 +120,15 @@ impl Testbed {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # mod phalanx { pub(crate) use phalanx_simulation as simulation; }
-    /// # async fn example(network: phalanx::simulation::Testbed) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn example(network: phalanx::simulation::Testbed) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     /// let node = network.node("1").metadata("role", "api").start().await?;
     /// # Ok(())
     /// # }
+    /// # phalanx::simulation::for_each_seed([1], async |network| {
+    /// # example(network).await
+    /// # });
     /// ```
     pub fn node(&self, id: impl ToString) -> NodeBuilder {
         let id = id.to_string();
@@ -165,14 +168,17 @@ impl Testbed {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # mod phalanx { pub(crate) use phalanx_simulation as simulation; }
-    /// # async fn example(network: phalanx::simulation::Testbed) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn example(network: phalanx::simulation::Testbed) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     /// let node = network.spawn("2", network.node("2").start()).await??;
     /// network.crash("2");
     /// let restarted = network.spawn("2", network.node("2").start()).await??;
     /// # Ok(())
     /// # }
+    /// # phalanx::simulation::for_each_seed([1], async |network| {
+    /// # example(network).await
+    /// # });
     /// ```
     #[must_use = "only the handle gets the program's error; await it, or `drop` it if there is none"]
     #[track_caller]
@@ -219,14 +225,19 @@ impl Testbed {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # mod phalanx { pub(crate) use phalanx_simulation as simulation; }
-    /// # async fn example(network: phalanx::simulation::Testbed) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn example(network: phalanx::simulation::Testbed) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     /// network.pause("2");
     /// tokio::time::sleep(std::time::Duration::from_secs(8)).await;
     /// network.resume("2");
     /// # Ok(())
     /// # }
+    /// # phalanx::simulation::for_each_seed([1], async |network| {
+    /// # let mut nodes = Vec::new();
+    /// # for id in 1..=3 { nodes.push(network.spawn(id, network.node(id).start()).await??); }
+    /// # example(network).await
+    /// # });
     /// ```
     #[track_caller]
     pub fn pause(&self, id: impl ToString) {
@@ -314,14 +325,19 @@ impl Testbed {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # mod phalanx { pub(crate) use phalanx_simulation as simulation; }
-    /// # async fn example(network: phalanx::simulation::Testbed) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn example(network: phalanx::simulation::Testbed) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     /// let cut = network.partition(&[&["1", "2"], &["3"]]);
     /// tokio::time::sleep(std::time::Duration::from_secs(30)).await;
     /// network.remove_rule(cut);
     /// # Ok(())
     /// # }
+    /// # phalanx::simulation::for_each_seed([1], async |network| {
+    /// # let mut nodes = Vec::new();
+    /// # for id in 1..=3 { nodes.push(network.spawn(id, network.node(id).start()).await??); }
+    /// # example(network).await
+    /// # });
     /// ```
     #[track_caller]
     pub fn partition<T: ToString>(&self, groups: &[&[T]]) -> RuleId {
@@ -335,12 +351,18 @@ impl Testbed {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # mod phalanx { pub(crate) use phalanx_simulation as simulation; }
     /// # fn example(network: phalanx::simulation::Testbed) {
     /// network.cut_one_way("1", "2");
     /// assert!(!network.can_reach("1", "2") && network.can_reach("2", "1"));
     /// # }
+    /// # phalanx::simulation::for_each_seed([1], async |network| {
+    /// # let mut nodes = Vec::new();
+    /// # for id in 1..=3 { nodes.push(network.spawn(id, network.node(id).start()).await??); }
+    /// # example(network);
+    /// # Ok(())
+    /// # });
     /// ```
     #[track_caller]
     pub fn cut_one_way(&self, from: impl ToString, to: impl ToString) -> RuleId {

@@ -16,9 +16,9 @@ use crate::x509::certificate;
 ///
 /// # Examples
 ///
-/// ```no_run
+/// ```
 /// # use phalanx_trust as phalanx;
-/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// # fn example() -> Result<(), Box<dyn std::error::Error>> {
 /// let tls = phalanx::TlsConfig {
 ///     // The node's certificate, and then the certificates that it trusts.
 ///     certificate_chain: "node1.pem".into(),
@@ -27,6 +27,7 @@ use crate::x509::certificate;
 /// };
 /// # Ok(())
 /// # }
+/// # example().unwrap();
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsConfig {

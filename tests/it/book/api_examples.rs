@@ -1,8 +1,8 @@
 //! Compiles the examples of the API documentation against the package `phalanx`.
 //!
 //! Most items are defined in packages that `phalanx` depends on, so their doctests cannot import
-//! it. A hidden first line gives that name to their own package instead. This test removes the
-//! line.
+//! it. A hidden first line gives that name to their own package instead. This test removes that
+//! line, along with the hidden call that runs the example.
 
 use std::fs;
 use std::path::Path;
@@ -50,6 +50,7 @@ fn collect(directory: &Path, examples: &mut Vec<String>) {
     let example = r"/// # (?:use .* as phalanx;|mod phalanx .*)\n((?s:.*?)) */// ```";
     let example = Regex::new(example).unwrap();
     let prefix = Regex::new(r"(?m)^ */// ?(# )?").unwrap();
+    let runner = Regex::new(r".*# phalanx_node::doctest::.*\n").unwrap();
     for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
@@ -62,7 +63,8 @@ fn collect(directory: &Path, examples: &mut Vec<String>) {
                 path.display()
             );
             for found in example.captures_iter(&source) {
-                let code = prefix.replace_all(&found[1], "");
+                let code = runner.replace(&found[1], "");
+                let code = prefix.replace_all(&code, "");
                 examples.push(format!("// {}\n{code}", path.display()));
             }
         }

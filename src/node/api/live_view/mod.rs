@@ -79,7 +79,7 @@ impl Node {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
     /// for member in node.live().iter() {
@@ -87,6 +87,7 @@ impl Node {
     /// }
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_node(example);
     /// ```
     #[doc(alias = "discover")]
     #[doc(alias = "online")]
@@ -119,12 +120,13 @@ impl Node {
 
     /// Waits until the condition holds for the live members. Returns the view for which it holds.
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(node: phalanx::Node) -> Result<(), phalanx::NodeStopped> {
-    /// let view = node.wait_until(|view| view.with("role", "api").count() >= 3).await?;
+    /// let view = node.wait_until(|view| view.with("role", "api").count() >= 1).await?;
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_node(example);
     /// ```
     ///
     /// # Errors
@@ -166,7 +168,7 @@ impl Node {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
     /// let timeout = std::time::Duration::from_secs(10);
@@ -175,6 +177,7 @@ impl Node {
     /// node.leave(timeout).await;
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_node(example);
     /// ```
     #[doc(alias = "decommission")]
     pub async fn drain(&self, timeout: Duration) -> DrainResult {
@@ -194,7 +197,7 @@ impl Node {
     ///
     /// # Examples
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
     /// let version = node.set_metadata("role", "store").await?;
@@ -202,6 +205,7 @@ impl Node {
     /// node.wait_metadata_propagated(version, timeout).await?;
     /// # Ok(())
     /// # }
+    /// # phalanx_node::doctest::with_node(example);
     /// ```
     pub async fn wait_metadata_propagated(
         &self,
@@ -245,7 +249,7 @@ impl Node {
 ///
 /// # Examples
 ///
-/// ```no_run
+/// ```
 /// # use phalanx_node as phalanx;
 /// # async fn example(node: phalanx::Node) -> Result<(), Box<dyn std::error::Error>> {
 /// let mut views = node.watch();
@@ -254,6 +258,7 @@ impl Node {
 /// }
 /// # Ok(())
 /// # }
+/// # phalanx_node::doctest::with_leaving_node(example);
 /// ```
 #[derive(Clone, Debug)]
 pub struct LiveViewReceiver {

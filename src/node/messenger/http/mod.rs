@@ -50,14 +50,16 @@ impl Messenger {
     /// Accepts HTTP connections for a subject, until the listener is dropped. It replaces a handler
     /// of streams with the same subject.
     ///
-    /// ```no_run
+    /// ```
     /// # use phalanx_node as phalanx;
-    /// # async fn example(messenger: phalanx::Messenger, router: axum::Router) {
+    /// # async fn example(messenger: phalanx::Messenger) {
+    /// # let router = axum::Router::new();
     /// let listener = messenger.listener("http");
     /// let leaving = listener.leaving();
     /// let server = axum::serve(listener, router).with_graceful_shutdown(leaving);
     /// tokio::spawn(server.into_future());
     /// # }
+    /// # phalanx_node::doctest::with_node(async |node| example(node.messenger()).await);
     /// ```
     ///
     /// With tonic, pass it to
