@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use phalanx_test_support::repository;
+use regex::Regex;
 
 /// The packages below `src`. The other files there are the package `phalanx`.
 const PACKAGES: [&str; 10] = [
@@ -31,6 +32,8 @@ const LAYERS: [(&str, &[&str]); 2] = [
 
 /// The most names on the first page of the documentation, including modules.
 const FIRST_PAGE_NAMES_MAX: usize = 40;
+/// The maximum number of types that the facade exports across all its modules.
+const EXPORTED_TYPES_MAX: usize = 105;
 
 #[test]
 fn modules_import_only_lower_layers() {
@@ -101,6 +104,70 @@ fn crate_root_export_count_stays_within_limit() {
 }
 
 #[test]
+fn exported_type_count_stays_within_limit() {
+    let names = exported();
+    assert!(names.len() <= EXPORTED_TYPES_MAX, "{names:#?}");
+}
+
+/// Otherwise, replacing bincode would be a breaking release.
+#[test]
+fn exported_types_do_not_implement_bincode_traits() {
+    let implementation =
+        r"derive\([^)]*Encode[^)]*\)\][^{;]*?pub (?:struct|enum) (\w+)|Encode for (\w+)";
+    let implementation = Regex::new(implementation).unwrap();
+    let mut wire_types = BTreeSet::new();
+    for (_, code) in sources("gossip") {
+        for found in implementation.captures_iter(&code) {
+            let (_, [name]) = found.extract();
+            wire_types.insert(name.to_owned());
+        }
+    }
+    assert!(wire_types.contains("Hello"), "{wire_types:?}");
+    // The exported `Request` is a different type.
+    wire_types.remove("Request");
+    for name in exported() {
+        let name = name.rsplit("::").next().expect("a name");
+        assert!(!wire_types.contains(name), "{name} implements `Encode`");
+    }
+}
+
+/// Otherwise, adding a field to a variant would be a breaking release.
+#[test]
+fn event_and_error_variants_are_non_exhaustive() {
+    let variant = Regex::new(r"(.*)\n    ([A-Z]\w+)(?: => \w+)? \{\n").unwrap();
+    for (file, start) in [
+        ("gossip/event.rs", "\nevents! {"),
+        ("messages/error.rs", "pub enum MessageError"),
+        ("node/error.rs", "pub enum ReloadError"),
+        ("node/error.rs", "pub enum StartError"),
+        ("node/error.rs", "pub enum StopReason"),
+    ] {
+        let code = fs::read_to_string(repository().join("src").join(file)).expect(file);
+        let (_, rest) = code.split_once(start).expect(start);
+        let (body, _) = rest.split_once("\n}\n").expect("the enum ends");
+        assert!(variant.is_match(body), "{start} has no struct variants");
+        for found in variant.captures_iter(body) {
+            assert_eq!(
+                found[1].trim(),
+                "#[non_exhaustive]",
+                "{file}: {}",
+                &found[2]
+            );
+        }
+    }
+}
+
+#[test]
+fn inner_packages_are_pinned_exactly() {
+    let manifest = fs::read_to_string(repository().join("Cargo.toml")).expect("readable manifest");
+    for package in PACKAGES.iter().filter(|package| **package != "cli") {
+        let version = env!("CARGO_PKG_VERSION");
+        let pin = format!("phalanx-{package} = {{ version = \"={version}\"");
+        assert!(manifest.contains(&pin), "Cargo.toml lacks `{pin}`");
+    }
+}
+
+#[test]
 fn public_type_names_are_unique() {
     let names = exported();
     let last = |name: &String| name.rsplit("::").next().map(str::to_owned);
@@ -145,14 +212,10 @@ fn public_enums_are_non_exhaustive() {
     // Every reader of one of these must know all of its variants.
     let closed = [
         "DeliveryStatus",
-        "NotCaReason",
-        "Lifecycle",
         "LiveChange",
         "MemberChange",
-        "PeerRole",
         "IpProtocol",
         "Role",
-        "IdentityRuleKind",
     ];
     let exported: BTreeSet<String> = exported()
         .iter()
@@ -203,8 +266,6 @@ fn public_errors_have_readable_debug_output() {
     }
     // This error has nothing but its text.
     readable.insert("HandlerError".to_owned());
-    // No function returns these errors. They are causes of others.
-    readable.extend(["CertificateError", "NameError", "PemError"].map(str::to_owned));
     assert!(errors.len() > 12, "{errors:?}");
     let missing: Vec<_> = errors.difference(&readable).collect();
     assert!(missing.is_empty(), "{missing:?}");
