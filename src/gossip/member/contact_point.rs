@@ -22,11 +22,7 @@ pub struct ContactPoint {
 pub enum ContactPointError {
     /// The host is not a name or an address.
     #[error(transparent)]
-    Host(
-        #[doc(hidden)]
-        #[from]
-        HostError,
-    ),
+    Host(#[doc(hidden)] HostError),
     /// There is no port.
     #[error("no port; write {host}:26502")]
     NoPort {
@@ -169,7 +165,9 @@ impl FromStr for ContactPoint {
         if name.contains(':') && !name.starts_with('[') {
             return Err(ContactPointError::Colons);
         }
-        let host = parse_host(name)?.to_owned();
+        let host = parse_host(name)
+            .map_err(ContactPointError::Host)?
+            .to_owned();
         match port.parse() {
             Ok(number) if number > 0 && !port.starts_with('+') => Ok(Self { host, port: number }),
             _ => Err(ContactPointError::Port {

@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// The longest member id, in bytes of UTF-8.
 pub const MEMBER_ID_LEN_MAX: usize = 64;
 
-/// The name of a member. It has 1 to [`MEMBER_ID_LEN_MAX`] bytes of printable ASCII without spaces.
+/// The name of a member. It has 1 to 64 bytes of printable ASCII without spaces.
 ///
 /// The id of a broker is its node id in decimal digits. The id of a gateway is its `memberId`. To
 /// clone an id is cheap, because clones share memory.
@@ -44,7 +44,7 @@ pub enum MemberIdError {
     /// The text is empty.
     #[error("a member id must not be empty")]
     Empty,
-    /// The text has more than [`MEMBER_ID_LEN_MAX`] bytes.
+    /// The text has more than 64 bytes.
     #[error("{len} bytes, more than {MEMBER_ID_LEN_MAX}")]
     TooLong {
         /// The length of the text in bytes.

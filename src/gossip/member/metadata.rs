@@ -17,16 +17,16 @@ pub const METADATA_LEN_MAX: usize = 64 * 1024;
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MetadataError {
-    /// The length of a key is not between 1 and [`METADATA_KEY_LEN_MAX`] bytes.
+    /// The length of a key is not between 1 and 128 bytes.
     #[error("a metadata key has 1 to {METADATA_KEY_LEN_MAX} bytes, not {len}")]
     Key {
         /// The length of the key in bytes.
         len: usize,
     },
-    /// There would be more than [`METADATA_ENTRIES_MAX`] entries.
+    /// There would be more than 256 entries.
     #[error("more than {METADATA_ENTRIES_MAX} entries of metadata")]
     Entries,
-    /// Keys and values would have more than [`METADATA_LEN_MAX`] bytes together.
+    /// Keys and values would have more than 65,536 bytes together.
     #[error(
         "{len} bytes of metadata; {METADATA_LEN_MAX} is the most, as every member holds them: replicate larger things by a stream"
     )]

@@ -21,15 +21,15 @@ pub struct SwimConfig {
     /// plus one. 0 turns local health off.
     pub awareness_max: u32,
     /// Send refutations at once, instead of with the next gossip tick. They go to all members if
-    /// there are at most [`super::BROADCAST_MEMBERS_MAX`], else to [`super::BROADCAST_FANOUT`]
+    /// there are at most 64, else to 8
     /// members. Each refutation costs that many datagrams.
     pub broadcast_disputes: bool,
     /// The same for changes of this node's own record, and for members that this node admits. The
-    /// record of an admitted member goes to [`super::BROADCAST_FANOUT`] members at once in any
+    /// record of an admitted member goes to 8 members at once in any
     /// case.
     pub broadcast_updates: bool,
     /// The longest datagram, including header and tag, in bytes. It is at least
-    /// [`DATAGRAM_LEN_MIN`].
+    /// 576.
     pub datagram_len_max: usize,
     /// The longest duration of a suspicion. If no other member confirms the suspicion, this node
     /// waits this long before it declares the suspect dead.
@@ -51,7 +51,7 @@ pub struct SwimConfig {
     /// time. Acks count until the interval ends, so longer round trips work.
     pub probe_timeout: Duration,
     /// The number of independent confirmations that shorten a suspicion to its shortest duration.
-    /// In a cluster of n members, at most n − 3 count. It is at most [`CONFIRMATIONS_MAX`]. With 0,
+    /// In a cluster of n members, at most n − 3 count. It is at most 8. With 0,
     /// every suspicion lasts `failure_timeout`.
     pub suspicion_confirmations: u32,
     /// The shortest duration of a suspicion. In a cluster of more than ten members, it is 3 · log10

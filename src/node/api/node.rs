@@ -20,8 +20,6 @@ use crate::state::connections::ConnectionInfo;
 use crate::state::shared::{NodeState, wait_stopped};
 use phalanx_gossip::member::{ContactPoint, ContactPointError, MemberId, MetadataError};
 use phalanx_gossip::swim::Member;
-#[cfg(doc)]
-use phalanx_protocol::membership::Event;
 use phalanx_protocol::membership::{MemberMetadata, Membership};
 use phalanx_time::Timestamp;
 use phalanx_trust::TlsConfig;
@@ -322,6 +320,8 @@ impl Node {
     /// Unauthenticated peers can cause [`Event::Refused`], so there are at most ten with the same
     /// code in a minute. The metrics count all of them.
     ///
+    /// [`Event::Refused`]: phalanx_gossip::event::Event::Refused
+    ///
     /// # Examples
     ///
     /// ```
@@ -419,6 +419,8 @@ impl Node {
     /// A node can have 256 keys of 1 to 128 bytes, and 64 KiB of keys and values in total. It may
     /// change them at any rate. It publishes at most one version in a gossip interval, so members
     /// may skip values. Use messages if each value must arrive.
+    ///
+    /// [`Event::MetadataChanged`]: phalanx_gossip::event::Event::MetadataChanged
     ///
     /// # Errors
     ///

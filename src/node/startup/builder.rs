@@ -3,8 +3,6 @@
 use std::sync::Arc;
 
 use crate::api::node::Node;
-#[cfg(doc)]
-use crate::config::DEFAULT_CLUSTER;
 use crate::config::{NodeConfig, TlsSource, trimmed_elements};
 use crate::error::{ConfigField, ConfigFieldError, StartError};
 use crate::messenger::MessagingConfig;
@@ -87,7 +85,7 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets the name of the cluster (default: [`DEFAULT_CLUSTER`]).
+    /// Sets the name of the cluster (default: [`DEFAULT_CLUSTER`](crate::DEFAULT_CLUSTER)).
     ///
     /// # Examples
     ///

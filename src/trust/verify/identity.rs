@@ -21,7 +21,7 @@ use thiserror::Error;
 use super::error::VerifyError;
 use crate::x509::names::{CertNames, server_name};
 
-/// The identity rules, in the form of the settings. See [`IdentityRuleKind::check`].
+/// Rules that a peer's certificate must match, in addition to being trusted.
 ///
 /// Build it with `..PeerIdentityConfig::default()`, because later versions add fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
