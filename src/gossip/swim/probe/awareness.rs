@@ -1,50 +1,81 @@
-//! [`LocalHealth`] keeps the local health score, which estimates how well this node itself works
-//! (Lifeguard, arXiv:1707.00788, section IV-A).
+//! Lifeguard's Local Health Multiplier (§IV-A), which memberlist calls *awareness*.
 //!
-//! | event | score |
-//! |---|---|
-//! | a probe of this node succeeded | −1 |
-//! | this node declared a member dead, so its silence was not this node's fault | −3 |
-//! | a probe of this node failed, and no relay sent a nack | +1 |
-//! | the same, for each relay that this node asked | +1 |
-//! | this node had to refute, for the first time in a `failure_timeout` | +1 |
-//! | this node woke late | +1 |
-//! | members responded late, two or more in a row | +1, up to 2 |
-//!
-//! The paper counts each refutation, each failed probe and each missing nack. Here, most
-//! refutations do not count, because others can accuse this node as often as they like. A failed
-//! probe does not count if a relay has sent a nack. The nack shows that this node is connected, and
-//! that the target does not respond to others either. Without these two exceptions, one Byzantine
-//! member could slow down the probes of all others.
-//!
-//! The score stays between 0 and `awareness_max`. The probe interval and the probe timeout are
-//! multiplied by the score plus one. The length of suspicions does not depend on the score.
+//! A node that is overloaded or badly connected misses acks through its own fault. It keeps a score
+//! of such evidence, from 0 to `awareness_max`, and multiplies its probe interval and probe timeout
+//! by the score plus one. Suspicion timeouts don't depend on the score.
 
 use std::time::Duration;
 
-/// The local health score: 0 is healthy.
+use crate::swim::SwimConfig;
+use phalanx_time::Timestamp;
+
+/// The score at which a node stops trusting its own accusations.
+pub(crate) const UNHEALTHY_SCORE: u32 = 3;
+
+/// Evidence about this node's own health.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum HealthEvent {
+    ProbeSucceeded,
+    ProbeFailed {
+        has_nack: bool,
+        nacks_missing: u32,
+    },
+    Refuted {
+        at: Timestamp,
+    },
+    /// A timer fired more than half a probe interval late.
+    WokeLate,
+    /// Several members in a row have acked after the probe timeout.
+    LateAcks,
+    DeclaredDeath,
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LocalHealth {
     score: u32,
     score_max: u32,
+    refutation_cooldown: Duration,
+    /// When a refutation will count again.
+    cooldown_until: Timestamp,
 }
 
 impl LocalHealth {
-    pub(crate) const fn new(score_max: u32) -> Self {
+    pub(crate) const fn new(config: &SwimConfig) -> Self {
         Self {
             score: 0,
-            score_max,
+            score_max: config.awareness_max,
+            refutation_cooldown: config.failure_timeout,
+            cooldown_until: Timestamp::ZERO,
         }
     }
 
-    /// Raises the score.
-    pub(crate) fn worsen(&mut self, by: u32) {
-        self.score = self.score.saturating_add(by).min(self.score_max);
-    }
+    pub(crate) fn record(&mut self, event: HealthEvent) {
+        let change = match event {
+            // Lifeguard: a successful probe, -1.
+            HealthEvent::ProbeSucceeded => -1,
+            // Lifeguard: a failed probe, +1, and a missed nack, +1. We charge nothing if any nack
+            // arrived, since it shows that this node's network works and the target is silent
+            // towards others too.
+            HealthEvent::ProbeFailed { has_nack: true, .. } => 0,
+            HealthEvent::ProbeFailed { nacks_missing, .. } => {
+                nacks_missing.saturating_add(1).cast_signed()
+            }
+            // Lifeguard: refuting a suspicion, +1. We count one per `failure_timeout`, since
+            // repeated accusations may say more about the accuser's network than about ours.
+            HealthEvent::Refuted { at } if at < self.cooldown_until => 0,
+            HealthEvent::Refuted { at } => {
+                self.cooldown_until = at + self.refutation_cooldown;
+                1
+            }
 
-    /// Lowers the score.
-    pub(crate) fn improve(&mut self, by: u32) {
-        self.score = self.score.saturating_sub(by);
+            // The remaining events aren't in the paper.
+            HealthEvent::WokeLate => 1,
+            // Distant members ack late too, so this alone never makes a node unhealthy.
+            HealthEvent::LateAcks => i32::from(self.score + 1 < UNHEALTHY_SCORE),
+            // The failed probes of that member weren't this node's fault after all.
+            HealthEvent::DeclaredDeath => -3,
+        };
+        self.score = self.score.saturating_add_signed(change).min(self.score_max);
     }
 
     pub(crate) const fn score(self) -> u32 {
@@ -59,44 +90,53 @@ impl LocalHealth {
 
 #[cfg(test)]
 mod tests {
+    use super::HealthEvent::{
+        DeclaredDeath, LateAcks, ProbeFailed, ProbeSucceeded, Refuted, WokeLate,
+    };
     use super::*;
 
     #[test]
     fn local_health_score_is_clamped_and_scales_timeouts() {
-        let mut awareness = LocalHealth::new(8);
-        // Each row has the change, the score afterwards, and the result of `scale` for 100 ms, in
-        // ms.
-        let table: [(i32, u32, u64); 8] = [
-            (-1, 0, 100),
-            (1, 1, 200),
-            (3, 4, 500),
-            (-1, 3, 400),
-            (6, 8, 900),
-            (1, 8, 900),
-            (-1, 7, 800),
-            (0, 7, 800),
+        let failed = |has_nack, nacks_missing| ProbeFailed {
+            has_nack,
+            nacks_missing,
+        };
+        let refuted = |secs| Refuted {
+            at: Timestamp::from_secs(secs),
+        };
+        let mut health = LocalHealth::new(&SwimConfig::lan());
+        let steps = [
+            (ProbeSucceeded, 0),
+            (LateAcks, 1),
+            (LateAcks, 2),
+            (LateAcks, 2),
+            (refuted(20), 3),
+            (refuted(29), 3),
+            (refuted(30), 4),
+            (failed(true, 1), 4),
+            (failed(false, 2), 7),
+            (WokeLate, 8),
+            (WokeLate, 8),
+            (ProbeSucceeded, 7),
+            (DeclaredDeath, 4),
         ];
-        for (row, (change, score, scaled)) in table.into_iter().enumerate() {
-            match u32::try_from(change) {
-                Ok(worse) => awareness.worsen(worse),
-                Err(_) => awareness.improve(change.unsigned_abs()),
-            }
-            assert_eq!(awareness.score(), score, "row {row}");
+        for (event, score) in steps {
+            health.record(event);
+            assert_eq!(health.score(), score, "{event:?}");
             assert_eq!(
-                awareness.scale(Duration::from_millis(100)),
-                Duration::from_millis(scaled),
-                "row {row}"
+                health.scale(Duration::from_secs(1)),
+                Duration::from_secs(1) * (score + 1)
             );
         }
     }
 
     #[test]
     fn zero_local_health_maximum_disables_timeout_scaling() {
-        let mut awareness = LocalHealth::new(0);
-        awareness.worsen(5);
-        assert_eq!(
-            awareness.scale(Duration::from_secs(1)),
-            Duration::from_secs(1)
-        );
+        let mut health = LocalHealth::new(&SwimConfig {
+            awareness_max: 0,
+            ..SwimConfig::lan()
+        });
+        health.record(WokeLate);
+        assert_eq!(health.scale(Duration::from_secs(1)), Duration::from_secs(1));
     }
 }

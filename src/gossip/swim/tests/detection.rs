@@ -183,7 +183,9 @@ fn unhealthy_node_does_not_gossip_suspicions() {
         if has_nack {
             receive(&mut swim, late, relay, &nack(*nonce), &[]);
         }
-        swim.prober.awareness.worsen(score);
+        for _ in 0..score {
+            swim.prober.awareness.record(HealthEvent::WokeLate);
+        }
         swim.dissemination.clear();
         swim.handle_timeout(start + SECOND);
         assert_eq!(state(&swim, &target), Some(MemberState::Suspect));

@@ -7,6 +7,7 @@ mod local_record;
 mod port_check;
 mod precedence;
 mod scenarios;
+mod suspicion;
 mod sync;
 mod tombstones;
 

@@ -1,6 +1,7 @@
 //! Tests of the port checks that detect the exit of a process.
 
 use super::*;
+use crate::swim::probe::pings::PingPurpose;
 use DisconnectKind::{Closed, Lost};
 use PortState::{NoResponse, Open, Refused};
 
@@ -224,7 +225,7 @@ fn only_ping_sent_after_disconnect_disproves_crash() {
             lose_link(&mut swim, START, Closed);
             assert!(!is_proven(&mut swim, START, NoResponse));
         }
-        let probe = swim.probes(START).ping(index, PingPurpose::Check);
+        let probe = swim.probes(START).nonce(index, PingPurpose::Check);
         let now = START + Duration::from_millis(1);
         if is_pinged_first {
             lose_link(&mut swim, now, Closed);
@@ -285,6 +286,6 @@ fn voter_ack_does_not_reach_failure_detection() {
         sent_at: START,
     };
     assert_eq!(drain(&mut swim), [acked]);
-    assert!(!swim.prober.may_accuse(later));
-    assert_eq!(swim.prober.late_ack_at, None);
+    assert!(swim.prober.last_response_at < later);
+    assert!(!swim.prober.late_acks.has_stray_since(Timestamp::ZERO));
 }

@@ -1,7 +1,7 @@
 //! Syncs of two views.
 
 use super::*;
-use crate::swim::probe::prober::TOMBSTONE_PROBES_MAX;
+use crate::swim::extensions::tombstone_probe::TOMBSTONE_PROBES_MAX;
 use crate::wire::frame::{SyncPageEntry, WireAccusationKind};
 use crate::wire::hash::id_hash;
 

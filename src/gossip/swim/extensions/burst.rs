@@ -1,5 +1,4 @@
-//! [`ProbeBurst`] finds all members of a mass failure, and distinguishes it from a problem of this
-//! node.
+//! Pings many members at once to find all victims of a mass failure.
 //!
 //! A node probes one member at a time, so the members of a lost rack would become suspect over
 //! several seconds. After several failed probes a node also assumes that it is itself at fault, so
@@ -20,13 +19,15 @@
 //! another. Once suspicions have started a burst, only timeouts from two different members start
 //! another within ten probe intervals, and a false alarm caused by timeouts blocks bursts for as
 //! long.
+//!
+//! Tested by `lost_rack_changes_view_at_most_twice`.
 
 use std::time::Duration;
 
-use super::in_flight::ProbeCause;
-use super::pings::PingPurpose;
-use super::prober::ProbeHandler;
 use crate::member::MemberState;
+use crate::swim::probe::in_flight::{Probe, ProbeCause};
+use crate::swim::probe::pings::PingPurpose;
+use crate::swim::probe::prober::ProbeHandler;
 use crate::swim::state::index::MemberIndex;
 use crate::swim::{MASS_FAILURE_MIN, SMALL_CLUSTER_MAX};
 use phalanx_time::Timestamp;
@@ -83,17 +84,6 @@ struct ActiveProbeBurst {
 }
 
 impl ProbeBurst {
-    /// Counts a direct ping that timed out.
-    pub(crate) fn record_timeout(&mut self, member: MemberIndex) {
-        self.timed_out = [self.timed_out[1], Some(member)];
-        self.timeouts = (self.timeouts + 1).min(TIMEOUTS_MAX);
-    }
-
-    /// Counts an ack to a probe.
-    pub(crate) const fn record_ack(&mut self) {
-        self.timeouts = self.timeouts.saturating_sub(1);
-    }
-
     /// Records that a probe has failed.
     pub(crate) const fn record_failure(&mut self, now: Timestamp) {
         self.failed_at = Some(now);
@@ -101,7 +91,7 @@ impl ProbeBurst {
 
     /// Records that the last burst was not needed. This has no effect if suspicions started it,
     /// because false suspicions must not prevent the bursts that a real failure needs.
-    pub(crate) fn record_false_alarm(&mut self, now: Timestamp, interval: Duration) {
+    fn record_false_alarm(&mut self, now: Timestamp, interval: Duration) {
         if !self.is_after_suspicions {
             self.not_before = now + interval * FAILURE_WINDOW_INTERVALS;
         }
@@ -144,8 +134,21 @@ impl ProbeBurst {
 }
 
 impl ProbeHandler<'_> {
-    /// Starts a burst if the last pings timed out.
-    pub(crate) fn start_burst_if_needed(&mut self) {
+    /// Counts an acked probe against the need for a burst.
+    pub(crate) fn record_ack_for_bursts(&mut self, probe: &Probe) {
+        let burst = &mut self.prober.burst;
+        burst.timeouts = burst.timeouts.saturating_sub(1);
+        if probe.cause == ProbeCause::Burst {
+            let interval = self.sender.context.config.effective_probe_interval();
+            burst.record_false_alarm(self.now, interval);
+        }
+    }
+
+    /// Counts a direct ping that timed out, and starts a burst if it wasn't the only one.
+    pub(crate) fn start_burst_after_timeout(&mut self, target: MemberIndex) {
+        let burst = &mut self.prober.burst;
+        burst.timed_out = [burst.timed_out[1], Some(target)];
+        burst.timeouts = (burst.timeouts + 1).min(TIMEOUTS_MAX);
         let interval = self.sender.context.config.effective_probe_interval();
         if self.prober.burst.is_needed(self.now, interval) {
             self.prober.burst.is_after_suspicions = false;
@@ -159,7 +162,7 @@ impl ProbeHandler<'_> {
         let now = self.now;
         let view = self.sender.view;
         let interval = self.sender.context.config.effective_probe_interval();
-        let is_slow = self.prober.is_slow();
+        let is_slow = self.prober.late_acks.is_slow();
         let burst = &mut self.prober.burst;
         let previous = burst.last_suspect.replace((suspect, now));
         let is_second = previous.is_some_and(|(previous, at)| {
@@ -180,7 +183,7 @@ impl ProbeHandler<'_> {
     }
 
     fn start_burst(&mut self, size: usize) {
-        if self.prober.is_slow() {
+        if self.prober.late_acks.is_slow() {
             return;
         }
         self.sender.context.stats.probe_bursts += 1;
@@ -213,7 +216,8 @@ impl ProbeHandler<'_> {
         burst.next_at = self.now + timeout;
         if burst.pings == 0 {
             for index in &burst.unacked {
-                self.ping(*index, PingPurpose::Burst);
+                let nonce = self.nonce(*index, PingPurpose::Burst);
+                self.sender.ping(*index, nonce);
             }
         } else if burst.pings < PINGS {
             burst
@@ -244,7 +248,7 @@ impl ProbeHandler<'_> {
                 self.prober.burst.record_false_alarm(burst.start, interval);
             }
             // Acks to older pings show that this node is slow.
-            let is_late = self.prober.late_ack_at.is_some_and(|at| at > burst.start);
+            let is_late = self.prober.late_acks.has_stray_since(burst.start);
             let is_useful = burst.acked > 0 || (!is_late && burst.size < BURST_SIZE_MAX);
             if 2 * burst.unacked.len() > burst.size.min(self.order.len()) && is_useful {
                 self.start_burst(BURST_SIZE_MAX);

@@ -1,4 +1,4 @@
-//! [`PortChecks`] collects evidence that the process of a member has ended.
+//! Detects a killed process from its closed connections and its closed port.
 //!
 //! Probes need seconds to notice that a process was killed. The kernel of its host shows it at
 //! once, because it closes the connections of the process (FIN) and refuses new ones. A refusal
@@ -13,7 +13,7 @@
 //! ```
 //!
 //! Then this node gossips that X is dead, and begins its final check (see
-//! [`crate::swim::state::suspicion`]).
+//! [`super::final_check`]).
 //!
 //! | this node knows | then a refused port |
 //! |---|---|
@@ -36,13 +36,16 @@
 //! the final check then reaches X. Without UDP it does not, so the proof needs a *witness*: a
 //! member that acks a ping on a connection, sent after the first one closed. Only a port check
 //! after that ack counts.
+//!
+//! Tested by `crashes_are_detected_within_second` and, for the witness,
+//! `crash_proof_without_udp_needs_fresh_ack`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::pings::PingPurpose;
-use super::prober::{ProbeHandler, ProbeResult};
 use crate::member::Generation;
+use crate::swim::probe::pings::PingPurpose;
+use crate::swim::probe::prober::{ProbeHandler, ProbeResult};
 use crate::swim::state::index::MemberIndex;
 use crate::swim::{DisconnectKind, PortState, Swim, SwimAction};
 use phalanx_time::Timestamp;
@@ -87,8 +90,13 @@ enum WitnessAckState {
 impl PortChecks {
     /// Removes a forgotten member.
     pub(crate) fn forget(&mut self, index: MemberIndex) {
-        self.running.retain(|_, (target, _)| *target != index);
-        self.evidence.remove(&index);
+        let Self {
+            running,
+            last_check: _,
+            evidence,
+        } = self;
+        running.retain(|_, (target, _)| *target != index);
+        evidence.remove(&index);
     }
 }
 
@@ -123,6 +131,15 @@ impl Swim {
 }
 
 impl ProbeHandler<'_> {
+    /// Asks for idle connections to a probe's target and to its mirror in the probe order, so that
+    /// within half a round there is a connection to close when either process exits.
+    pub(crate) fn monitor(&mut self, target: MemberIndex) {
+        for member in std::iter::once(target).chain(self.order.opposite()) {
+            let to = self.sender.view.members.member(member).id().clone();
+            self.sender.context.push(SwimAction::Connect { to });
+        }
+    }
+
     fn record_link_end(
         &mut self,
         member: MemberIndex,

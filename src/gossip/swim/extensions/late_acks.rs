@@ -1,0 +1,51 @@
+//! Treats late acks as a sign that this node is slow.
+//!
+//! An overloaded node still receives its acks, only late. Lifeguard counts those probes as
+//! successes, so the node keeps probing at full speed, and the extra traffic of ping-reqs and bursts
+//! adds to its load. One late member is probably just far away, but after two different members in
+//! a row, the node worsens its local health and starts no bursts until an ack arrives on time.
+//!
+//! Tested by `late_acks_from_several_members_worsen_local_health`.
+
+use crate::swim::probe::awareness::HealthEvent;
+use crate::swim::probe::in_flight::Probe;
+use crate::swim::probe::prober::ProbeHandler;
+use crate::swim::state::index::MemberIndex;
+use phalanx_time::Timestamp;
+
+#[derive(Debug, Default)]
+pub(crate) struct LateAcks {
+    /// Up to two members that have acked late since the last timely ack.
+    members: Vec<MemberIndex>,
+    /// When an ack last arrived too late for its ping, or only through a relay.
+    stray_at: Option<Timestamp>,
+}
+
+impl LateAcks {
+    pub(crate) const fn record_stray(&mut self, now: Timestamp) {
+        self.stray_at = Some(now);
+    }
+
+    pub(crate) fn has_stray_since(&self, since: Timestamp) -> bool {
+        self.stray_at > Some(since)
+    }
+
+    /// Returns whether this node is probably the slow one.
+    pub(crate) const fn is_slow(&self) -> bool {
+        self.members.len() > 1
+    }
+}
+
+impl ProbeHandler<'_> {
+    pub(crate) fn record_ack_timing(&mut self, probe: &Probe) {
+        let late = &mut self.prober.late_acks;
+        if !probe.has_started_indirect() {
+            late.members.clear();
+        } else if !late.is_slow() && !late.members.contains(&probe.target) {
+            late.members.push(probe.target);
+        }
+        if late.is_slow() {
+            self.prober.awareness.record(HealthEvent::LateAcks);
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Keeps an accusation to itself if this node may be the one at fault.
+//!
+//! A node with a bad network gets no acks and would accuse every member, forcing the whole cluster
+//! to refute. Lifeguard only slows such a node down. Here it also stops gossiping accusations while
+//! nobody answers it or its local health is poor, unless a relay's nack confirms the silence.
+//!
+//! Since no other member will tell the suspect about a private suspicion, this node does so on every
+//! gossip tick, both directly and through a relay, and probes it again soon.
+//!
+//! Tested by `unhealthy_node_does_not_gossip_suspicions` and
+//! `private_suspicion_is_sent_through_relay`.
+
+use crate::swim::SwimConfig;
+use crate::swim::probe::awareness::UNHEALTHY_SCORE;
+use crate::swim::probe::in_flight::{Probe, ProbeCause};
+use crate::swim::probe::pings::PingPurpose;
+use crate::swim::probe::prober::{ProbeHandler, Prober};
+use crate::swim::state::index::MemberIndex;
+use crate::swim::state::suspicion::Suspicions;
+use phalanx_time::Timestamp;
+
+impl Prober {
+    /// Returns whether to gossip the suspicion that follows a failed probe. Call this before the
+    /// failure affects local health.
+    pub(crate) fn may_gossip_suspicion(&self, probe: &Probe) -> bool {
+        // A burst probes many members at once, so it needs a relay's confirmation for each.
+        probe.has_nack() || self.is_credible(probe.started()) && probe.cause != ProbeCause::Burst
+    }
+
+    pub(crate) fn may_gossip_death(&self, now: Timestamp, config: &SwimConfig) -> bool {
+        self.is_credible(now - config.effective_probe_interval() * 2)
+    }
+
+    /// Returns whether this node is healthy and has had a response since the given time.
+    fn is_credible(&self, since: Timestamp) -> bool {
+        self.awareness.score() < UNHEALTHY_SCORE && self.last_response_at >= since
+    }
+}
+
+impl ProbeHandler<'_> {
+    /// Notifies a suspect through a relay, in case only the direct path is broken.
+    pub(crate) fn notify_through_relay(&mut self, suspect: MemberIndex) {
+        if let Some(relay) = self
+            .known_relay(suspect)
+            .or_else(|| self.sample_alive(suspect))
+        {
+            let nonce = self.nonce(relay, PingPurpose::Check);
+            self.sender.ping_req(relay, suspect, nonce);
+        }
+    }
+}
+
+impl Suspicions {
+    pub(crate) fn set_private(&mut self, index: MemberIndex) {
+        self.change(index, |suspicion| suspicion.is_private = true);
+    }
+
+    /// Returns whether this node has neither gossiped the suspicion nor heard it from anyone else.
+    pub(crate) fn is_private(&self, index: MemberIndex) -> bool {
+        self.get(index)
+            .is_some_and(|suspicion| suspicion.is_private)
+    }
+}

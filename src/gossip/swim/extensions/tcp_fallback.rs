@@ -1,0 +1,85 @@
+//! Probes over TCP when datagrams go unanswered, as memberlist does.
+//!
+//! Firewalls often pass TCP but drop UDP, which SWIM can't tell from a dead member. So along with
+//! its ping-reqs, a node pings the target over a connection. If only that ping is acked, all gossip
+//! with the member moves to the connection until it acks a datagram again.
+//!
+//! A member that refuses the connection is up but hasn't heard of this node yet, so the probe ends
+//! without an accusation.
+//!
+//! Tested by the scenario `udp-blocked-everywhere`.
+
+use crate::swim::probe::pings::{Ping, PingPurpose};
+use crate::swim::probe::prober::ProbeHandler;
+use crate::swim::state::index::MemberIndex;
+use crate::swim::{Channel, FallbackProbeOutcome, Swim, SwimAction};
+use phalanx_time::Timestamp;
+
+impl Swim {
+    /// Handles the result of [`SwimAction::FallbackProbe`], a probe over a connection.
+    pub fn handle_fallback(&mut self, now: Timestamp, probe: u64, outcome: FallbackProbeOutcome) {
+        let Some(Ping {
+            target,
+            purpose,
+            sent_at,
+        }) = self.prober.pings.remove(probe)
+        else {
+            return;
+        };
+        let awaited_by = match purpose {
+            PingPurpose::Fallback { probe } => Some(probe),
+            _ => None,
+        };
+        let awaited_by =
+            awaited_by.filter(|probe| self.prober.probes.handle_fallback(*probe, outcome));
+        if let FallbackProbeOutcome::Acked { view } = outcome {
+            self.prober.last_received_at = now;
+            self.probes(now).handle_witness(sent_at);
+            self.view.stale.handle_ack(target, sent_at);
+            if let Some(probe) = awaited_by {
+                self.probes(now).retry_ping(probe, target);
+                self.syncs
+                    .compare_hash(now, &mut self.context, &self.view, target, view);
+            }
+        }
+        self.finish(now);
+    }
+}
+
+impl ProbeHandler<'_> {
+    pub(crate) fn ping_over_connection(
+        &mut self,
+        target: MemberIndex,
+        purpose: PingPurpose,
+        deadline: Timestamp,
+    ) {
+        let action = SwimAction::FallbackProbe {
+            to: self.sender.view.members.member(target).id().clone(),
+            probe: self.nonce(target, purpose),
+            deadline,
+        };
+        self.sender.context.push(action);
+    }
+
+    /// Repeats a probe's direct ping after the fallback was acked. Members drop datagrams from nodes
+    /// they don't know, so the first ping may have failed although UDP works.
+    fn retry_ping(&mut self, probe: u64, target: MemberIndex) {
+        let view = self.sender.view;
+        if view.local.member().record().udp && view.members.member(target).record().udp {
+            let nonce = self.nonce(target, PingPurpose::Retry { probe });
+            self.sender
+                .ping_without_updates(target, nonce, Channel::Datagram);
+            let deadline = self.now + self.sender.context.config.probe_timeout;
+            self.prober.probes.await_retry(probe, deadline);
+        }
+    }
+
+    /// Copies a probe's ping into a datagram if gossip with the target has moved to TCP, so as to
+    /// notice when the firewall opens.
+    pub(crate) fn retry_datagrams(&mut self, target: MemberIndex, nonce: u64) {
+        if self.sender.channel_to(target) == Channel::Connection {
+            self.sender
+                .ping_without_updates(target, nonce, Channel::Datagram);
+        }
+    }
+}

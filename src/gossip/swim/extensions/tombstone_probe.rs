@@ -1,0 +1,29 @@
+//! Probes a member that is alive in this view but dead in a peer's.
+//!
+//! A node never adopts another's verdict, so if it missed the gossip about a death, typically during
+//! a partition, it would keep the member alive until its regular turn, which can be minutes away.
+//!
+//! A port check would be quicker but unsafe: after a partition most tombstones belong to healthy
+//! members, and a firewall rejecting the check would make one of them look dead.
+//!
+//! Tested by `reconnected_member_learns_of_death_during_its_partition`.
+
+use crate::swim::probe::in_flight::ProbeCause;
+use crate::swim::probe::prober::ProbeHandler;
+use crate::swim::state::index::MemberIndex;
+
+/// Tombstones stop triggering probes once this many are in flight. A sync after a partition can
+/// bring hundreds, and any that are real will come again with the next one.
+pub(crate) const TOMBSTONE_PROBES_MAX: usize = 32;
+
+impl ProbeHandler<'_> {
+    pub(crate) fn verify_tombstone(&mut self, target: MemberIndex) {
+        let probes = &self.prober.probes;
+        if probes.len() < TOMBSTONE_PROBES_MAX
+            && !probes.is_probing(target)
+            && !self.sender.view.local.has_left()
+        {
+            self.probe_out_of_turn(target, ProbeCause::Tombstone);
+        }
+    }
+}
