@@ -184,8 +184,12 @@ impl ClusterBootstrap {
             return;
         }
         self.unresolved |= addrs.is_empty();
-        let own = self.own;
-        for addr in addrs.iter().copied().filter(|addr| *addr != own) {
+        for addr in addrs.iter().copied() {
+            if addr == self.own {
+                let itself = ContactAttemptState::Ended(ContactOutcome::OwnAddress, None);
+                self.addrs.insert(addr, itself);
+                continue;
+            }
             self.addrs
                 .entry(addr)
                 .or_insert(ContactAttemptState::Waiting);
@@ -324,6 +328,7 @@ impl ClusterBootstrap {
         let end = self.round_result(joined);
         let failures = self.outcomes().filter_map(|(addr, outcome)| match outcome {
             ContactOutcome::Refused { code, .. } => Some((addr, Some(code))),
+            ContactOutcome::Unreachable if self.is_own_dual_stack_name() => None,
             ContactOutcome::Unreachable => Some((addr, None)),
             ContactOutcome::Done | ContactOutcome::OwnAddress | ContactOutcome::Busy(_) => None,
         });
@@ -402,6 +407,17 @@ impl ClusterBootstrap {
             ContactAttemptState::Ended(outcome, _) => Some((*addr, *outcome)),
             _ => None,
         })
+    }
+
+    /// Returns whether the only contact point is a name for this host, such as `localhost`, with
+    /// one IPv4 and one IPv6 address. The node may well listen on just one of the two.
+    fn is_own_dual_stack_name(&self) -> bool {
+        self.points.len() == 1
+            && self.addrs.len() == 2
+            && self.addrs.keys().filter(|addr| addr.is_ipv4()).count() == 1
+            && self
+                .outcomes()
+                .any(|(_, outcome)| outcome == ContactOutcome::OwnAddress)
     }
 
     fn is_finished(&self, state: ContactAttemptState, joined: bool) -> bool {
@@ -705,6 +721,31 @@ mod tests {
             let mut finish = || round.contacts.finish_round(NOW, &mut round.rng);
             assert_eq!(finish(), Some(BootstrapResult::Joined));
             assert_eq!(finish(), None);
+        }
+    }
+
+    #[test]
+    fn own_dual_stack_name_is_not_a_failure() {
+        let ipv6: SocketAddr = "[fd00::1]:1".parse().unwrap();
+        let rows = [
+            (vec![addr(1), ipv6], 0),
+            (vec![addr(1), addr(2)], 1),
+            (vec![addr(2), ipv6], 2),
+            (vec![addr(1), addr(2), ipv6], 2),
+        ];
+        for (addrs, failures) in rows {
+            let mut rng = Pcg64::seed_from_u64(3);
+            let mut contacts = ClusterBootstrap::new(addr(1), false);
+            contacts.set(NOW, &["host:1".parse().unwrap()]);
+            for point in contacts.start_round(NOW) {
+                contacts.handle_resolved(&point, &addrs);
+            }
+            for addr in contacts.next_dials(NOW, &mut rng) {
+                contacts.record_outcome(NOW, addr, ContactOutcome::Unreachable);
+            }
+            let result = contacts.finish_round(NOW, &mut rng);
+            assert_eq!(result, Some(BootstrapResult::Unreachable));
+            assert_eq!(contacts.failures().len(), failures, "{addrs:?}");
         }
     }
 
