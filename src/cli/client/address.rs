@@ -10,6 +10,10 @@ use crate::settings::with_default_host;
 /// HTTP and the host to this machine.
 pub(crate) fn parse_admin_url(text: &str) -> Result<Uri, String> {
     let text = with_default_host(text.trim());
+    // A bare number would otherwise be taken for a host name.
+    if let Ok(port) = text.parse::<u16>() {
+        return Err(format!("a port needs a colon before it, as in :{port}"));
+    }
     let url = if text.contains("://") {
         text
     } else {
@@ -73,6 +77,7 @@ mod tests {
             "",
             ":",
             ":x",
+            "9600",
             "ftp://a:1",
             "http://",
             "http://a:x",
