@@ -199,7 +199,7 @@ impl CertReloader {
                 let authorities = authorities.join("; ");
                 tracing::warn!(
                     %members, %authorities, %ends,
-                    "members still need old CAs. To keep these members, give them new certificates or list their CA in {file} again. To expel them now, run `phalanx certs reload --no-overlap` on every other node (Rust: reload_tls_without_overlap)"
+                    "members still need old CAs. To keep these members, give them new certificates or list their CA in {file} again. To expel them now, run `phalanx certs reload --no-overlap` on every node that stays (Rust: reload_tls_without_overlap)"
                 );
             }
             let has_changed = shared.rotation().as_mut()?.apply_review(review, now);

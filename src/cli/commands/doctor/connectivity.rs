@@ -61,7 +61,7 @@ pub(crate) fn previous_anchor_warning(certificates: &CertificatesView) -> Option
         .collect();
     Some(format!(
         "member {members} still needs old CAs ({}), which this node trusts until {} at the latest. To keep these members, give them new \
-         certificates or list their CA in this node's files again. To expel them now, run `phalanx certs reload --no-overlap` on every other node",
+         certificates or list their CA in this node's files again. To expel them now, run `phalanx certs reload --no-overlap` on every node that stays",
         previous.join("; "),
         first.expires_by
     ))
