@@ -102,10 +102,14 @@ pub(super) struct Life {
     pub(super) quorum: Vec<(Duration, QuorumStatus)>,
     /// The newest version of its own metadata.
     pub(super) metadata_version: u64,
+    /// When it last changed its metadata.
+    pub(super) metadata_changed_at: Option<Duration>,
     /// The newest version of each other node's metadata that its events have reported.
     pub(super) metadata_seen: BTreeMap<LifeId, u64>,
     /// The time for which each burst of slow requests can be open, and its recipient.
     pub(super) bursts: Vec<(Window, NodeId)>,
+    /// The lifetime and recipient of each stream that it opened.
+    pub(super) streams: Vec<(Window, NodeId)>,
 }
 
 /// A call of `Node::leave`.
@@ -117,6 +121,8 @@ pub(super) struct Leave {
     pub(super) metadata_version: u64,
     /// True unless the process was killed first.
     pub(super) has_returned: bool,
+    /// True if it returned `LeaveTimedOut`.
+    pub(super) has_timed_out: bool,
 }
 
 /// A request, a one-way message, or the part of a broadcast for one member.
@@ -169,8 +175,10 @@ impl Life {
             firewall_warnings: Vec::new(),
             quorum: Vec::new(),
             metadata_version: 0,
+            metadata_changed_at: None,
             metadata_seen: BTreeMap::new(),
             bursts: Vec::new(),
+            streams: Vec::new(),
         }
     }
 

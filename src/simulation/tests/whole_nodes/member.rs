@@ -19,7 +19,7 @@ use crate::NodeId;
 use crate::model::rng::SimRng;
 use phalanx_gossip::event::Event;
 use phalanx_gossip::member::MemberState;
-use phalanx_node::{Node, NodeBuilder, ReloadError, StreamItem, next_release};
+use phalanx_node::{Node, NodeBuilder, ReloadError, StopReason, StreamItem, next_release};
 use phalanx_protocol::membership::{LiveMember, QuorumStatus};
 
 /// The chores, each as often as its weight.
@@ -288,9 +288,11 @@ impl Member {
             timeout,
             metadata_version: self.record(|life| life.metadata_version),
             has_returned: false,
+            has_timed_out: false,
         };
         self.record(|life| life.leave = Some(leave));
-        self.node.leave(timeout).await;
+        let reason = self.node.leave(timeout).await;
+        leave.has_timed_out = matches!(reason, StopReason::LeaveTimedOut { .. });
         leave.has_returned = true;
         self.record(|life| life.leave = Some(leave));
         self.cluster.count(Work::Leave);

@@ -14,6 +14,7 @@
 //! | `lasting` | a host that never comes back, and a firewall that blocks UDP |
 //! | `faults` | the true state of the network |
 //! | `promises` | the checks of the history |
+//! | `lost_work` | the check that a leave reports lost work only with cause |
 //! | `recovery` | the check that the cluster is whole after the faults |
 //! | `regressions` | runs that once exposed a bug |
 //!
@@ -26,6 +27,7 @@ mod faults;
 mod history;
 mod initial_cut;
 mod lasting;
+mod lost_work;
 mod member;
 mod payload;
 mod promises;

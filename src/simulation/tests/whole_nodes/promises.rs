@@ -52,12 +52,13 @@ pub(super) enum Promise {
     LeaveDeliversMessages,
     LeaveDeliversMetadata,
     LeavingMemberIsRemoved,
+    LostWorkHasCause,
     ClusterRecovers,
     NothingIsLeftOver,
 }
 
 impl Promise {
-    pub(super) const ALL: [Self; 16] = [
+    pub(super) const ALL: [Self; 17] = [
         Self::SilentMemberIsRemoved,
         Self::DeafMemberIsRemoved,
         Self::ReachableMemberStaysAlive,
@@ -72,6 +73,7 @@ impl Promise {
         Self::LeaveDeliversMessages,
         Self::LeaveDeliversMetadata,
         Self::LeavingMemberIsRemoved,
+        Self::LostWorkHasCause,
         Self::ClusterRecovers,
         Self::NothingIsLeftOver,
     ];
@@ -120,12 +122,13 @@ impl Run<'_> {
         for (index, life) in self.history.lives.iter().enumerate() {
             if let Some(leave) = life.leave.filter(|leave| leave.has_returned) {
                 self.check_leave(index, leave, verdicts);
+                verdicts.record(Promise::LostWorkHasCause, self.false_report(life, leave));
             }
         }
     }
 
     /// Returns the nodes that have run throughout the window.
-    fn running(&self, window: Window) -> impl Iterator<Item = &Life> {
+    pub(super) fn running(&self, window: Window) -> impl Iterator<Item = &Life> {
         let lives = self.history.lives.iter();
         lives.filter(move |life| life.runs(&window))
     }
@@ -146,7 +149,7 @@ impl Run<'_> {
         life.runs(window) && reached.count() > self.setup.members as usize / 2
     }
 
-    fn is_clean(&self, one: &Life, other: &Life, window: &Window) -> bool {
+    pub(super) fn is_clean(&self, one: &Life, other: &Life, window: &Window) -> bool {
         self.faults.is_clean(one.id.member, other.id.member, window)
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::sleep;
 
-use super::history::{Message, Work};
+use super::history::{Message, NEVER, Work};
 use super::member::Member;
 use super::setup::Activity;
 use super::{Phase, member_id, number, payload, secs};
@@ -123,7 +123,12 @@ impl Member {
         if self.cluster.phase() == Phase::Chaos
             && let Ok(version) = self.node.update_metadata([(key, value)]).await
         {
-            self.record(|life| life.metadata_version = life.metadata_version.max(version));
+            let now = self.cluster.network.elapsed();
+            self.record(|life| {
+                if version > life.metadata_version {
+                    (life.metadata_version, life.metadata_changed_at) = (version, Some(now));
+                }
+            });
             self.cluster.count(Work::MetadataChange);
         }
     }
@@ -219,6 +224,11 @@ impl Member {
 // Streams.
 impl Member {
     async fn open_stream(&self, to: NodeId, id: u64) {
+        let opened_at = self.cluster.network.elapsed();
+        let index = self.record(|life| {
+            life.streams.push((opened_at..=NEVER, to));
+            life.streams.len() - 1
+        });
         if let Ok(mut stream) = self
             .node
             .messenger()
@@ -230,6 +240,8 @@ impl Member {
             assert_eq!(reply, payload::reply_id(id), "wrong reply on a stream");
             self.count_if_over_transport(to, Work::CompleteStream);
         }
+        let lifetime = opened_at..=self.cluster.network.elapsed();
+        self.record(|life| life.streams[index].0 = lifetime);
     }
 
     async fn handle_stream(self, incoming: IncomingStream) {

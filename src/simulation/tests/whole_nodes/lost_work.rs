@@ -1,0 +1,89 @@
+//! Checks that a leave only reports lost work if the history shows a cause for it.
+
+use std::time::Duration;
+
+use super::faults::{before, overlaps};
+use super::history::{Leave, Life, NEVER};
+use super::promises::{DETECTION_TIME, Run};
+use super::secs;
+use crate::{NodeId, TranscriptEntry};
+
+/// How long a leave treats a metadata change as recent, plus a second for publishing it.
+const RECENT_METADATA_TIME: Duration = secs(6);
+/// How long work can outlast its caller over a clean link. A handler may be sleeping, for example.
+const WIND_DOWN_TIME: Duration = secs(2);
+
+impl Run<'_> {
+    /// Describes what is wrong with the warning and the result of a leave, if anything.
+    pub(super) fn false_report(&self, leaver: &Life, leave: Leave) -> Option<String> {
+        let who = format!("{leaver}, which leaves at {:?},", leave.at);
+        let warning = self.lost_work_warning(leaver, leave);
+        if warning.is_some() != leave.has_timed_out {
+            return Some(format!("{who} logs {warning:?}, but its result disagrees"));
+        }
+        let (at, text) = warning?;
+        let reports_metadata = text.contains("unconfirmed_metadata=true");
+        let reports_work = !text.contains("handlers=0 calls=0 streams=0");
+        let is_false = reports_metadata && !self.has_recent_metadata(leaver, leave)
+            || reports_work && !self.has_work(leaver, at);
+        is_false.then(|| format!("{who} has no cause to log at {at:?}: {text}"))
+    }
+
+    fn lost_work_warning(&self, leaver: &Life, leave: Leave) -> Option<(Duration, &str)> {
+        self.transcript.entries().iter().find_map(|entry| {
+            let TranscriptEntry::Log { at, node, text } = entry else {
+                return None;
+            };
+            let at = self.transcript.elapsed(*at);
+            let is_match = *node == Some(leaver.id.member)
+                && (leave.at..=leaver.ended_at).contains(&at)
+                && text.contains("the leave timed out");
+            is_match.then_some((at, &**text))
+        })
+    }
+
+    /// Returns whether a node may have published metadata shortly before its leave, or during it.
+    fn has_recent_metadata(&self, leaver: &Life, leave: Leave) -> bool {
+        leaver.metadata_changed_at.is_some_and(|changed_at| {
+            // A node that hears from nobody postpones publishing.
+            let window = before(changed_at + secs(1), RECENT_METADATA_TIME);
+            let mut peers = self.running(window.clone());
+            changed_at + RECENT_METADATA_TIME >= leave.at
+                || !peers.any(|peer| peer.id != leaver.id && self.is_clean(leaver, peer, &window))
+        })
+    }
+
+    /// Returns whether a message or stream from or to a node may have been unfinished at this time.
+    fn has_work(&self, leaver: &Life, at: Duration) -> bool {
+        let lives = &self.history.lives;
+        let messages = self.history.messages.iter().map(|((_, to), message)| {
+            let end = message.outcome.as_ref().map_or(NEVER, |(end, _)| *end);
+            (&lives[message.sender], message.sent_at..=end, *to)
+        });
+        let others = lives.iter().flat_map(|life| {
+            let spans = life.bursts.iter().chain(&life.streams);
+            spans.map(move |(span, to)| (life, span.clone(), *to))
+        });
+        messages.chain(others).any(|(sender, span, to)| {
+            let peer = match leaver.id.member {
+                member if member == sender.id.member => to,
+                member if member == to => sender.id.member,
+                _ => return false,
+            };
+            let span = *span.start()..=sender.ended_at.min(*span.end());
+            overlaps(&span, &before(at, self.wind_down_time(leaver, peer, at)))
+        })
+    }
+
+    /// Returns how long a node may take to learn that its work with a member has ended.
+    fn wind_down_time(&self, leaver: &Life, member: NodeId, at: Duration) -> Duration {
+        let window = before(at, DETECTION_TIME);
+        let mut lives = self.history.lives.iter();
+        let has_ended = lives.any(|it| it.id.member == member && window.contains(&it.ended_at));
+        if !has_ended && self.faults.is_clean(leaver.id.member, member, &window) {
+            WIND_DOWN_TIME
+        } else {
+            DETECTION_TIME
+        }
+    }
+}
