@@ -37,7 +37,7 @@ use tracing::trace;
 use super::table::{LinkUsage, PeerLink, PeerTable};
 use crate::admission::LinkId;
 use crate::membership::context::MembershipContext;
-use phalanx_gossip::member::MemberId;
+use phalanx_gossip::member::{Lifecycle, MemberId};
 use phalanx_gossip::swim::DisconnectKind;
 use phalanx_gossip::wire::frame::{Frame, Request};
 use phalanx_time::Timestamp;
@@ -258,7 +258,10 @@ impl PeerTable {
             // because the member may be paused.
             self.stall_idle_links(now, None, |id| *id == peer);
             let is_cut_off = self.member_links(&peer).all(|it| self.is_stalled(it.1));
-            if is_cut_off && context.is_live(&peer) {
+            // A node that is on its way out only dials on demand. When many nodes leave together,
+            // stalls come from overload, which more handshakes would make worse.
+            let is_staying = context.swim.local().record().lifecycle == Lifecycle::Active;
+            if is_cut_off && is_staying && context.is_live(&peer) {
                 self.ensure_dialed(context, &peer);
             }
         }

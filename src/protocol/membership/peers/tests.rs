@@ -246,6 +246,18 @@ fn dial_queues_limited_number_of_bodies() {
 }
 
 #[test]
+fn draining_node_replaces_stalled_connection_only_on_demand() {
+    let mut fixture = Fixture::new(&LINKS[..1]);
+    fixture.node.drain(NOW);
+    fixture.input(|peers, context| peers.table.send_body(context, &id("a"), vec![0]));
+    let earlier = fixture.dials.len();
+    fixture.advance(2_000);
+    assert_eq!(fixture.dials.len(), earlier);
+    fixture.request("a");
+    assert_eq!(fixture.dials.len(), earlier + 1);
+}
+
+#[test]
 fn slow_dial_is_hedged_with_growing_pauses() {
     let mut fixture = Fixture::new(&[]);
     fixture.request("a");
