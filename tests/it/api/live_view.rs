@@ -98,7 +98,6 @@ async fn view_receiver_wakes_on_change_and_stop(fixture: NodeFixture) {
     assert_eq!(nothing_follows, Err(NodeStopped(StopReason::Aborted)));
 }
 
-/// The second process with the same id is refused.
 async fn member_changes_alternate_between_up_and_down(fixture: NodeFixture) {
     let nodes = fixture.cluster(1..=2).await;
     let mut changes = nodes[0].member_changes();
@@ -128,6 +127,7 @@ async fn member_changes_alternate_between_up_and_down(fixture: NodeFixture) {
     expect(&["down 1", "end", "end"]).await;
 }
 
+/// The second process with the same id is refused.
 async fn join_refusal_reason_reaches_every_waiting_caller(fixture: NodeFixture) {
     let nodes = fixture.cluster(1..=2).await;
     let refused = fixture

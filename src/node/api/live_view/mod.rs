@@ -278,7 +278,11 @@ impl LiveViewReceiver {
         tokio::select! {
             biased;
             Ok(()) = self.latest.changed() => Ok(()),
-            ended = wait_stopped(&mut self.progress) => Err(NodeStopped(ended)),
+            ended = wait_stopped(&mut self.progress) => {
+                // The driver may have published its last value since the first branch was polled.
+                let is_unread = self.latest.borrow_and_update().has_changed();
+                is_unread.then_some(()).ok_or(NodeStopped(ended))
+            }
         }
     }
 
