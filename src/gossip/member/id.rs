@@ -5,7 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// The longest member id, in bytes of UTF-8.
 pub const MEMBER_ID_LEN_MAX: usize = 64;
@@ -141,8 +141,22 @@ impl Serialize for MemberId {
 
 impl<'de> Deserialize<'de> for MemberId {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = <std::borrow::Cow<'de, str>>::deserialize(deserializer)?;
-        Self::new(&text).map_err(serde::de::Error::custom)
+        struct IdVisitor;
+
+        impl de::Visitor<'_> for IdVisitor {
+            type Value = MemberId;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a member id")
+            }
+
+            fn visit_str<E: de::Error>(self, text: &str) -> Result<MemberId, E> {
+                MemberId::new(text).map_err(E::custom)
+            }
+        }
+
+        // Borrowing avoids allocating whatever length a peer claims.
+        deserializer.deserialize_str(IdVisitor)
     }
 }
 
