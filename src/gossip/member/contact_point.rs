@@ -25,6 +25,7 @@ pub enum ContactPointError {
     Host(#[doc(hidden)] HostError),
     /// There is no port.
     #[error("no port; write {host}:26502")]
+    #[non_exhaustive]
     NoPort {
         /// The host from the text.
         host: String,
@@ -37,6 +38,7 @@ pub enum ContactPointError {
     Parameters,
     /// The port is not a number from 1 to 65535.
     #[error("port {port:?} is not a number from 1 to 65535")]
+    #[non_exhaustive]
     Port {
         /// The port from the text.
         port: String,

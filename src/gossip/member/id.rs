@@ -35,6 +35,7 @@ pub struct MemberId(Arc<str>);
 pub enum MemberIdError {
     /// There is a space, or a character that is not printable ASCII.
     #[error("character {found:?} at byte {at} is not printable ASCII")]
+    #[non_exhaustive]
     Character {
         /// The invalid character.
         found: char,
@@ -46,6 +47,7 @@ pub enum MemberIdError {
     Empty,
     /// The text has more than 64 bytes.
     #[error("{len} bytes, more than {MEMBER_ID_LEN_MAX}")]
+    #[non_exhaustive]
     TooLong {
         /// The length of the text in bytes.
         len: usize,

@@ -19,6 +19,7 @@ pub const METADATA_LEN_MAX: usize = 64 * 1024;
 pub enum MetadataError {
     /// The length of a key is not between 1 and 128 bytes.
     #[error("a metadata key has 1 to {METADATA_KEY_LEN_MAX} bytes, not {len}")]
+    #[non_exhaustive]
     Key {
         /// The length of the key in bytes.
         len: usize,
@@ -30,6 +31,7 @@ pub enum MetadataError {
     #[error(
         "{len} bytes of metadata; {METADATA_LEN_MAX} is the most, as every member holds them: replicate larger things by a stream"
     )]
+    #[non_exhaustive]
     Len {
         /// The number of bytes that there would be.
         len: usize,

@@ -56,6 +56,7 @@ pub enum JoinTokenSource {
 pub enum TokenLoadError {
     /// The file cannot be read.
     #[error("cannot read the token's file {}", file.display())]
+    #[non_exhaustive]
     Read {
         /// The path of the file.
         file: PathBuf,
@@ -64,6 +65,7 @@ pub enum TokenLoadError {
     },
     /// The text is not a valid token.
     #[error("the token cannot be used")]
+    #[non_exhaustive]
     Unusable {
         /// The file, if the token comes from one.
         file: Option<PathBuf>,
