@@ -5,7 +5,7 @@
 //! also always asks the member that answered it most recently, because a missing nack only says
 //! something about this node if the relay is up.
 //!
-//! Tested by `broken_link_between_larger_sites_kills_nobody`.
+//! Tested by `restart_behind_broken_link_kills_nobody`.
 
 use std::collections::BTreeMap;
 
