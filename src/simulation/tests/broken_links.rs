@@ -65,6 +65,22 @@ expect:
     assert_passes(scenario, seeds(1..=20));
 }
 
+/// The new process leaves before its probes have revealed the firewall.
+#[test]
+fn leave_soon_after_restart_is_heard_with_udp_blocked() {
+    let scenario = "
+duration: 30s
+nodes: {count: 8}
+timeline:
+  - {at: 0s, cut: {a: all, b: all, protocol: udp}}
+  - {at: 20s, restart: {nodes: n8, down: 1s}}
+  - {id: leave, at: 22s, leave: n8}
+expect:
+  eventually: [{within: 3s, of: leave.start, seen: {who: n8, as: left}}]
+";
+    assert_passes(scenario, seeds(1..=10));
+}
+
 #[test]
 fn voters_that_meet_late_keep_the_quorum() {
     let scenario = "

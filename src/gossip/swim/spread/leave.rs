@@ -3,11 +3,13 @@
 //! The announcement is a ping, followed by this node's `left` record, so the ack proves that the
 //! record has arrived. In a small cluster it goes to every member. In a larger one it goes to some
 //! members, and the others get only the record. Members that do not ack get it again,
-//! [`LEAVE_ATTEMPTS_MAX`] times in total.
+//! [`LEAVE_ATTEMPTS_MAX`] times in total. Every second attempt uses the connection, since a node that
+//! has only just started may not have discovered yet that a firewall drops its datagrams.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::swim::Channel;
 use crate::swim::state::index::MemberIndex;
 use phalanx_time::Timestamp;
 
@@ -69,6 +71,15 @@ impl LeaveAnnouncer {
     /// Removes a member that is no longer live.
     pub(crate) fn forget(&mut self, index: MemberIndex) {
         self.unacked.remove(&index);
+    }
+
+    /// Returns the channel for the current round, given the one a member would normally get.
+    pub(crate) const fn channel(&self, usual: Channel) -> Channel {
+        if self.rounds.is_multiple_of(2) {
+            Channel::Connection
+        } else {
+            usual
+        }
     }
 
     pub(crate) const fn acks(&self) -> usize {
