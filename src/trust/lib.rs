@@ -64,7 +64,6 @@ pub use load::error::{CertLoadError, CertLoadErrorKind, CertSource};
 pub use load::format::is_inline_pem_or_der;
 pub use load::input::{certificates_from_pem, read_certificates};
 pub use load::secret::Secret;
-#[cfg(feature = "issue")]
 pub use store::candidate_chain::CandidateChain;
 pub use store::options::{
     ClientAuth, InlinePem, KeyPermissionPolicy, KeyStore, Passphrase, TlsConfig, TlsPem,

@@ -1,7 +1,6 @@
 //! The configured certificates of a node: its own credentials, the system roots, candidate chains,
 //! and warnings about them.
 
-#[cfg(feature = "issue")]
 pub(crate) mod candidate_chain;
 pub(crate) mod credentials;
 pub(crate) mod lint;
