@@ -179,7 +179,7 @@ tests:
               reason: "lost"
             exp_annotations:
               summary: "datagrams between a:9600 and 2 members are lost"
-              description: "The members respond over TCP, but not over UDP. So failures are found later."
+              description: "The members respond over TCP but not over UDP, so gossip has moved to TCP connections."
               action: "Allow UDP on the cluster port in both directions. phalanx members shows which members are affected."
   - name: PhalanxProbesFail
     interval: 1m
