@@ -219,7 +219,7 @@ fn tls_switch_in_java_options_is_rejected() {
 }
 
 #[test]
-fn tls_switch_of_other_role_is_rejected_until_own_is_set() {
+fn tls_switch_of_other_role_is_rejected() {
     let own = "ZEEBE_GATEWAY_CLUSTER_SECURITY_ENABLED";
     let error = load_values(Role::Gateway, "", &[(SWITCH, "true")]).unwrap_err();
     assert!(error.contains(own), "{error}");

@@ -279,7 +279,7 @@ fn relay_nacks_unknown_target_immediately() {
 }
 
 #[test]
-fn one_way_udp_block_is_reported_at_both_ends_until_it_opens() {
+fn one_way_udp_block_is_reported_at_both_ends() {
     let mut cluster = SwimCluster::new(2, &SwimConfig::lan(), 5);
     cluster.cut(0, 1, true, false);
     cluster.run(10 * SECOND);
