@@ -15,6 +15,7 @@ use crate::transport::link::{self, LinkEvent, LinkHandle, LinkSendError};
 use crate::transport::pending_handshakes::HandshakePermit;
 use crate::transport::quic_fallback::is_allowed_over_quic;
 use crate::transport::{LinkError, Transport, quic};
+use phalanx_gossip::member::ContactPoint;
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_gossip::wire::hello::{ConnectionSide, LinkSecurity};
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -208,8 +209,20 @@ impl Driver {
         let source = self.clock.runtime.source_ip(peer.ip());
         // A connection within this host says nothing about the network.
         if let Some(source) = source.filter(|ip| *ip != peer.ip() && !ip.is_loopback()) {
-            self.shared.dial_results.lock().source = Some(source);
+            let is_contact = self.is_contact_point(peer);
+            let mut dials = self.shared.dial_results.lock();
+            dials.source = Some(source);
+            if is_contact {
+                dials.contact_source = Some(source);
+            }
         }
+    }
+
+    fn is_contact_point(&self, addr: SocketAddr) -> bool {
+        let is_literal =
+            |it: &ContactPoint| it.port == addr.port() && it.host.parse() == Ok(addr.ip());
+        let core = self.shared.core();
+        core.joining().contact_points().iter().any(is_literal) || !self.host_names(addr).is_empty()
     }
 
     /// Returns the hosts of the contact points that resolve to an address. The list is empty if the

@@ -68,6 +68,8 @@ pub(crate) struct NodeState {
 pub(crate) struct DialResults {
     /// The address from which this node last connected to another host.
     pub(crate) source: Option<IpAddr>,
+    /// The address from which it last connected to a contact point.
+    pub(crate) contact_source: Option<IpAddr>,
     /// The last address of this node that a contact point could not dial back.
     pub(crate) refused: Option<IpAddr>,
 }

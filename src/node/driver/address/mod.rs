@@ -339,7 +339,10 @@ impl AddressWatcher {
         // Contact points may be gone or be virtual IPs, so they only count until a node responds.
         let mut sources = towards(&cluster.members);
         let dialed_from = cluster.dials.source;
-        sources.extend(dialed_from.filter(|ip| routes::is_available(runtime, self.bound, *ip)));
+        // Members' addresses can move, so two nodes that only followed each other could swap
+        // networks forever. The route to a contact point that has responded anchors them.
+        let dialed = dialed_from.into_iter().chain(cluster.dials.contact_source);
+        sources.extend(dialed.filter(|ip| routes::is_available(runtime, self.bound, *ip)));
         if sources.is_empty() {
             sources = towards(&lookups.contacts);
         }

@@ -27,7 +27,7 @@ pub(super) struct Facts {
     /// The addresses of other hosts at which the node has reached itself.
     pub(super) forwarded: Vec<IpAddr>,
     /// The source addresses from which this host reaches the cluster, best first. They include the
-    /// source of the last successful dial, so a route that leads nowhere can't replace it.
+    /// sources of recent successful dials, so a route that leads nowhere can't replace them.
     pub(super) routes: Vec<IpAddr>,
     /// The source address of the route to the first answer.
     pub(super) answer_route: Option<IpAddr>,
