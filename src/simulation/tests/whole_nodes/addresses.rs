@@ -151,7 +151,15 @@ impl AddressFaults {
                         outages.push((start..=ends.fold(end, Duration::max), member));
                     }
                 }
-                Kind::ExtraAddress | Kind::MissingAnswer | Kind::StaleAnswer => {}
+                Kind::ExtraAddress => {
+                    // A node that moved to this address keeps it while it works, so its removal
+                    // is another lost address.
+                    let has_moved = self.faults.iter().any(|(lost, host, kind)| {
+                        (host, *kind) == (node, Kind::LostAddress) && overlaps(lost, window)
+                    });
+                    outages.extend(has_moved.then_some((*window.end()..=end, *node)));
+                }
+                Kind::MissingAnswer | Kind::StaleAnswer => {}
             }
         }
         outages
