@@ -45,6 +45,15 @@ impl Cache {
         node.joined().await?;
         let version = node.set_metadata("cache", "here").await?;
         node.wait_metadata_propagated(version, JOIN_TIMEOUT).await?;
+        // Until it has every member's metadata, this node would claim some of their keys.
+        let is_missing = |member: &Member| {
+            member.state().is_live()
+                && !member.is_leaving()
+                && node.live().get(member.id()).is_none()
+        };
+        while node.members().iter().any(is_missing) {
+            sleep(RETRY_DELAY).await;
+        }
         let messenger = node.messenger();
         let entries = Mutex::default();
         let cache = Arc::new(Self { node, entries });
