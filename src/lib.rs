@@ -207,9 +207,9 @@ pub mod options {
     #[doc(inline)]
     pub use phalanx_messages::Compression;
     #[doc(inline)]
-    pub use phalanx_node::transport::Transport;
+    pub use phalanx_node::runtime::SocketOptions;
     #[doc(inline)]
-    pub use phalanx_node::transport::tcp::SocketOptions;
+    pub use phalanx_node::transport::Transport;
     #[doc(inline)]
     pub use phalanx_node::{
         DEFAULT_CLUSTER, DEFAULT_PORT, EVENTS_MAX, JoinTokenSource, MESSAGE_LEN_MAX, TlsSource,

@@ -1,6 +1,6 @@
 //! The handles that applications and operators use to query and control a running node.
 
-// Rustdoc lists methods in declaration order, and `Node::builder` should come first.
+// Rustdoc lists methods in declaration order, and the basic ones should come first.
 pub(crate) mod node;
 
 pub(crate) mod admin;

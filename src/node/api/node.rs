@@ -4,17 +4,17 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 
 use super::admin::AdminHandle;
 use super::events::EventStream;
 use super::traced_wait;
-use crate::config::{NodeConfig, trimmed_elements};
-use crate::error::{NodeStopped, ReloadError, StartError, StopReason};
+use crate::config::trimmed_elements;
+use crate::error::{NodeStopped, ReloadError, StopReason};
 use crate::messenger::Messenger;
-use crate::startup::builder::NodeBuilder;
-use crate::startup::start::start;
+use crate::runtime::traits::NodeControl;
 use crate::state::command::{DriverCommand, ReloadOutcome, ReloadRequest};
 use crate::state::connections::ConnectionInfo;
 use crate::state::shared::{NodeState, wait_stopped};
@@ -65,74 +65,30 @@ pub struct Node {
 
 /// A reference to a node that does not keep it from leaving when its last [`Node`] is dropped.
 #[derive(Clone, Debug)]
-pub struct WeakNode {
+pub(crate) struct WeakNode {
     shared: Weak<NodeState>,
     commands: mpsc::WeakSender<DriverCommand>,
 }
 
 impl WeakNode {
     /// Returns the node, unless its last clone was dropped.
-    #[must_use]
-    pub fn upgrade(&self) -> Option<Node> {
+    pub(crate) fn upgrade(&self) -> Option<Node> {
         Some(Node::new(self.shared.upgrade()?, self.commands.upgrade()?))
     }
 }
 
+impl NodeControl for WeakNode {
+    fn leave(&self, timeout: Duration) -> BoxFuture<'static, ()> {
+        let node = self.upgrade();
+        Box::pin(async move {
+            if let Some(node) = node {
+                node.leave(timeout).await;
+            }
+        })
+    }
+}
+
 impl Node {
-    /// Returns a builder for a node.
-    ///
-    /// By default, the node listens on all IPv4 addresses without TLS, so anybody who reaches it can
-    /// join. It logs a warning unless you call [`NodeBuilder::tls`] or
-    /// [`NodeBuilder::explicit_plaintext`].
-    ///
-    /// # Examples
-    ///
-    /// ```no_run
-    /// # use phalanx_node as phalanx;
-    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-    /// let node = phalanx::Node::builder().member_id("1").start().await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn builder() -> NodeBuilder {
-        NodeBuilder::new()
-    }
-
-    /// Starts a node. It binds its sockets, and then joins through its contact points in the
-    /// background. See [`Node::joined`]. Call it within a tokio runtime with time and I/O enabled.
-    ///
-    /// # Errors
-    ///
-    /// [`StartError`] has the cause. Nothing stays open.
-    ///
-    /// # Examples
-    ///
-    /// ```no_run
-    /// # use phalanx_node as phalanx;
-    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-    /// let config = phalanx::NodeConfig::new("1".parse()?);
-    /// let node = phalanx::Node::start(config).await?;
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub async fn start(config: NodeConfig) -> Result<Self, StartError> {
-        let (node, ()) = Self::start_with(config, |_| ()).await?;
-        Ok(node)
-    }
-
-    /// Like [`Node::start`], but calls `setup` before the node joins the cluster. See
-    /// [`NodeBuilder::start_with`].
-    ///
-    /// # Errors
-    ///
-    /// Fails like [`Node::start`], in which case `setup` isn't called.
-    pub async fn start_with<T>(
-        config: NodeConfig,
-        setup: impl FnOnce(&Self) -> T,
-    ) -> Result<(Self, T), StartError> {
-        start(config, setup).await
-    }
-
     pub(crate) fn new(shared: Arc<NodeState>, commands: mpsc::Sender<DriverCommand>) -> Self {
         Self { shared, commands }
     }

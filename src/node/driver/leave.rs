@@ -25,9 +25,9 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::Driver;
-use crate::api::live_view::{SilentMembers, poll_members};
 use crate::error::StopReason;
 use crate::messenger::OpenWork;
+use crate::state::barrier::{SilentMembers, poll_members};
 use crate::state::shared::NodeState;
 use phalanx_messages::ConnectionPool;
 use phalanx_protocol::membership::{Membership, PropagationBarrier};

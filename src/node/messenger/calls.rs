@@ -5,8 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::MessagingState;
-use super::fanout::DialLimit;
 use super::pool::ChannelPool;
+use crate::state::dial_limit::DialLimit;
 use crate::transport::messages::MessageChannel;
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::MessageError;

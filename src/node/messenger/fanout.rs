@@ -4,23 +4,17 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_core::Stream;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use super::{MessageError, MessagingState};
+use crate::state::dial_limit::DialLimit;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 
-/// The number of dials that one call to many members starts together. A thousand handshakes at once
-/// would delay the acks of probes.
-const CONCURRENT_DIALS_MAX: usize = 64;
-/// The longest time for which a dial holds its permit. After that, it waits for the network.
-const DIAL_PERMIT_TIMEOUT: Duration = Duration::from_millis(250);
 /// The most broadcasts of one subject that wait for one member.
 const BACKLOG_MESSAGES_MAX: usize = 1_024;
 /// The most bytes of these broadcasts, unless there is only one.
@@ -90,36 +84,6 @@ impl<T: 'static> Drop for MemberResults<T> {
         if self.is_detached {
             self.calls.detach_all();
         }
-    }
-}
-
-/// Paces the dials of one call to many members.
-pub(crate) struct DialLimit {
-    permits: Semaphore,
-    permit_timeout: Duration,
-}
-
-impl DialLimit {
-    /// Creates a limit with which all dials start in the first half of `timeout`, even if no member
-    /// answers.
-    pub(crate) fn new(members: usize, timeout: Duration) -> Self {
-        let rounds = members.div_ceil(CONCURRENT_DIALS_MAX).max(1);
-        let rounds = u32::try_from(rounds).unwrap_or(u32::MAX);
-        Self {
-            permits: Semaphore::new(CONCURRENT_DIALS_MAX),
-            permit_timeout: DIAL_PERMIT_TIMEOUT.min(timeout / 2 / rounds),
-        }
-    }
-
-    /// Runs a dial as soon as there is a permit. A slow dial continues without its permit.
-    pub(crate) async fn run<T>(&self, dial: impl Future<Output = T>) -> T {
-        let permit = self.permits.acquire().await;
-        let mut dial = std::pin::pin!(dial);
-        if let Ok(result) = tokio::time::timeout(self.permit_timeout, &mut dial).await {
-            return result;
-        }
-        drop(permit);
-        dial.await
     }
 }
 

@@ -47,7 +47,6 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 pub use config::{MESSAGE_LEN_MAX, MessagingConfig};
-pub(crate) use fanout::DialLimit;
 pub use fanout::MemberResults;
 pub use pool::MessagingStats;
 pub use registry::HandlerGuard;

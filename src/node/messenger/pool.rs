@@ -11,9 +11,9 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
-use super::fanout::DialLimit;
 use super::stats::RequestStats;
 use crate::runtime::clock::NodeClock;
+use crate::state::dial_limit::DialLimit;
 use crate::transport::messages::MessageChannel;
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::{

@@ -88,12 +88,12 @@ pub(crate) fn entropy() -> io::Result<[u8; 32]> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transport::tcp::SocketOptions;
+    use crate::runtime::system::SystemRuntime;
 
     #[test]
     fn clock_is_monotonic_from_wall_clock() {
         let before = wall_clock();
-        let clock = NodeClock::start(Arc::new(SocketOptions::default()));
+        let clock = NodeClock::start(Arc::new(SystemRuntime::default()));
         let one = clock.now();
         let two = clock.now();
         assert!(before <= one && one <= two);

@@ -9,15 +9,16 @@ use std::fmt;
 use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use rustls::crypto::SecureRandom;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 
-use crate::api::node::WeakNode;
-use crate::transport::tcp::SocketOptions;
+use super::SocketOptions;
 use phalanx_protocol::membership::{Event, QuorumStatus};
 use phalanx_time::Timestamp;
 
@@ -113,13 +114,19 @@ pub trait NodeRuntime: fmt::Debug + Send + Sync {
 #[derive(Clone, Copy, Debug)]
 pub enum NodeChange<'a> {
     /// The node starts in the current tokio runtime.
-    Started(&'a WeakNode),
+    Started(&'a Arc<dyn NodeControl>),
     /// The node has an event. This includes the events that it suppresses for applications.
     Event(&'a Event),
     /// The node has a new quorum status.
     Quorum(QuorumStatus),
     /// The node has stopped.
     Stopped,
+}
+
+/// Lets a simulation shut a node down without keeping it alive.
+pub trait NodeControl: fmt::Debug + Send + Sync {
+    /// Leaves the cluster gracefully, unless the application has already dropped the node.
+    fn leave(&self, timeout: Duration) -> BoxFuture<'static, ()>;
 }
 
 impl dyn NodeRuntime + '_ {
@@ -152,6 +159,16 @@ pub trait AsyncTcpStream: AsyncStream + Any + fmt::Debug + Sync {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<usize>>;
+}
+
+impl AsyncTcpStream for BoxedTcpStream {
+    fn poll_peek(
+        &self,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<usize>> {
+        (**self).poll_peek(context, buffer)
+    }
 }
 
 impl dyn AsyncTcpStream {

@@ -8,6 +8,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use super::builder::NodeBuilder;
 use crate::api::node::Node;
 use crate::config::{NodeConfig, TlsSource, membership_options};
 use crate::driver::address::{AddressWatcher, Rule};
@@ -17,7 +18,7 @@ use crate::driver::{Driver, DriverSetup};
 use crate::error::{ConfigField, StartError};
 use crate::messenger::MessagingState;
 use crate::runtime::clock::NodeClock;
-use crate::runtime::traits::{NodeChange, NodeRuntime};
+use crate::runtime::traits::{NodeChange, NodeControl, NodeRuntime};
 use crate::security::rotation::CertRotation;
 use crate::state::shared::NodeState;
 use crate::transport::quic::QuicEndpoint;
@@ -34,6 +35,62 @@ use phalanx_trust::{CertLoadError, PeerClaims, TlsContext, VerifyError};
 
 /// The maximum number of commands that wait for the driver.
 const COMMANDS_MAX: usize = 8;
+
+impl Node {
+    /// Returns a builder for a node.
+    ///
+    /// By default, the node listens on all IPv4 addresses without TLS, so anybody who reaches it can
+    /// join. It logs a warning unless you call [`NodeBuilder::tls`] or
+    /// [`NodeBuilder::explicit_plaintext`].
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let node = phalanx::Node::builder().member_id("1").start().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn builder() -> NodeBuilder {
+        NodeBuilder::new()
+    }
+
+    /// Starts a node. It binds its sockets, and then joins through its contact points in the
+    /// background. See [`Node::joined`]. Call it within a tokio runtime with time and I/O enabled.
+    ///
+    /// # Errors
+    ///
+    /// [`StartError`] has the cause. Nothing stays open.
+    ///
+    /// # Examples
+    ///
+    /// ```no_run
+    /// # use phalanx_node as phalanx;
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let config = phalanx::NodeConfig::new("1".parse()?);
+    /// let node = phalanx::Node::start(config).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn start(config: NodeConfig) -> Result<Self, StartError> {
+        let (node, ()) = Self::start_with(config, |_| ()).await?;
+        Ok(node)
+    }
+
+    /// Like [`Node::start`], but calls `setup` before the node joins the cluster. See
+    /// [`NodeBuilder::start_with`].
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Node::start`], in which case `setup` isn't called.
+    pub async fn start_with<T>(
+        config: NodeConfig,
+        setup: impl FnOnce(&Self) -> T,
+    ) -> Result<(Self, T), StartError> {
+        start(config, setup).await
+    }
+}
 
 impl NodeConfig {
     /// Does everything that can fail at the start of a node, but with free ports instead of the
@@ -157,8 +214,9 @@ pub(crate) async fn start<T>(
     let resources = prepare(config.clone()).await?;
     let (node, driver) = assemble(&config, resources);
     let result = first(&node);
+    let control: Arc<dyn NodeControl> = Arc::new(node.downgrade());
     let runtime = &node.shared.clock.runtime;
-    runtime.observe(NodeChange::Started(&node.downgrade()));
+    runtime.observe(NodeChange::Started(&control));
     let contacts = config.contact_points;
     tokio::spawn(driver.run(move |core, now| core.join(now, &contacts)));
     Ok((node, result))

@@ -333,7 +333,7 @@ const fn affects_live_view(event: &Event) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transport::tcp::SocketOptions;
+    use crate::runtime::system::SystemRuntime;
     use crate::{MessagingConfig, Node, NodeStopped, StreamItem};
     use phalanx_gossip::member::{Metadata, Role};
     use phalanx_protocol::crypto::RngSeed;
@@ -369,7 +369,7 @@ mod tests {
         let core = Membership::new(Timestamp::from_secs(1), options, RngSeed::new([1; 32]));
         let id = core.local().id().clone();
         let options = MessagingConfig::default();
-        let clock = NodeClock::start(Arc::new(SocketOptions::default()));
+        let clock = NodeClock::start(Arc::new(SystemRuntime::default()));
         let (messaging, _) = MessagingState::new(id, None, options, clock.clone());
         let (polls, _) = mpsc::unbounded_channel();
         Arc::new(NodeState::new(

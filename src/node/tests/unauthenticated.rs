@@ -9,9 +9,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::cluster::{builder, issue, wait_until};
+use crate::runtime::system::SystemRuntime;
 use crate::transport::TransportSecurity;
 use crate::transport::handshake;
-use crate::transport::tcp::SocketOptions;
 use crate::{AdminHandle, Node};
 use phalanx_gossip::member::MemberState;
 use phalanx_gossip::wire::frame::FRAME_MAGIC;
@@ -127,9 +127,9 @@ async fn concurrent_handshakes_from_one_address_succeed() {
     for _ in 0..60 {
         let security = security.clone();
         dials.spawn(async move {
-            let options = SocketOptions::default();
+            let system = SystemRuntime::default();
             // No connection is closed before all are open.
-            handshake::dial(target.into(), &options, &security, Duration::from_secs(60)).await
+            handshake::dial(target.into(), &system, &security, Duration::from_secs(60)).await
         });
     }
     let dialed = dials.join_all().await;

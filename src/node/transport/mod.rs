@@ -5,8 +5,6 @@
 //! |---|---|
 //! | [`tcp`] | TCP and UDP on the same port number, accepting and dialing |
 //! | [`udp`] | the datagram socket, whose errors never stop the node |
-//! | `socket_options` | buffer sizes and dual stack, for both |
-//! | `system` | the operating system as the runtime of a node |
 //! | [`tls`] | protocol sniffing, the TLS handshakes, and the [`RefusalCode`] of each error |
 //! | [`quic`] | the alternative transport for messages, over UDP |
 //! | `quic_fallback` | the choice between QUIC and TCP for each member |
@@ -36,15 +34,12 @@ pub mod quic;
 pub mod quic;
 pub(crate) mod quic_fallback;
 pub mod signed_identity;
-mod socket_options;
-mod system;
 pub mod tcp;
 pub mod tls;
 pub mod udp;
 
 use std::fmt;
 use std::io;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -159,9 +154,4 @@ async fn drain(stream: impl AsyncRead + Unpin) {
     let mut rest = stream.take(DRAIN_LEN_MAX);
     let mut sink = tokio::io::sink();
     let _ = timeout(LINGER, tokio::io::copy(&mut rest, &mut sink)).await;
-}
-
-/// Returns an address as IPv4 if a dual-stack socket has mapped it to IPv6.
-pub(crate) fn canonical(addr: SocketAddr) -> SocketAddr {
-    SocketAddr::new(addr.ip().to_canonical(), addr.port())
 }

@@ -198,10 +198,11 @@ impl Chaos {
     {
         let network = self.testbed.network.clone();
         let leave = move |handle| {
-            let node = current_process().and_then(|host| network.lock().running.get(host));
+            let node = current_process().and_then(|host| network.lock().running.control(host));
+            let leave = node.map(|node| node.leave(LEAVE_TIMEOUT));
             async move {
-                if let Some(node) = node {
-                    node.leave(LEAVE_TIMEOUT).await;
+                if let Some(leave) = leave {
+                    leave.await;
                 }
                 // The handle may own handlers, which must serve until the node has left.
                 drop(handle);

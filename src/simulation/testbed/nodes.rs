@@ -2,14 +2,14 @@
 //! reported.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::processes::current_process;
 use crate::model::nodes::NodeId;
 use crate::transcript::{ChangeCause, ObservedChange, ProcessState, Transcript, TranscriptEntry};
 use phalanx_gossip::event::{Event, Severity};
 use phalanx_gossip::member::{MemberState, MemberVersion};
-use phalanx_node::runtime::traits::NodeChange;
-use phalanx_node::{Node, WeakNode};
+use phalanx_node::runtime::traits::{NodeChange, NodeControl};
 use phalanx_protocol::membership::QuorumStatus;
 use phalanx_time::Timestamp;
 
@@ -19,7 +19,7 @@ pub(super) struct RunningNodes(BTreeMap<NodeId, RunningNode>);
 
 #[derive(Debug)]
 struct RunningNode {
-    handle: WeakNode,
+    control: Arc<dyn NodeControl>,
     /// The process that has started it, or `None` for the test itself.
     process: Option<NodeId>,
     /// `None` until the status first changes, which it never does without voters.
@@ -32,9 +32,8 @@ impl RunningNodes {
         self.0.contains_key(&node)
     }
 
-    /// Returns a member's node, unless it has stopped or the program has dropped it.
-    pub(super) fn get(&self, node: NodeId) -> Option<Node> {
-        self.0.get(&node)?.handle.upgrade()
+    pub(super) fn control(&self, node: NodeId) -> Option<Arc<dyn NodeControl>> {
+        Some(Arc::clone(&self.0.get(&node)?.control))
     }
 
     /// Returns whether a member's node runs, but not in the member's process.
@@ -57,9 +56,9 @@ impl RunningNodes {
         transcript: &mut Transcript,
     ) {
         match (change, self.0.get_mut(&node)) {
-            (NodeChange::Started(handle), _) => {
+            (NodeChange::Started(control), _) => {
                 let running = RunningNode {
-                    handle: handle.clone(),
+                    control: Arc::clone(control),
                     process: current_process(),
                     quorum: None,
                     view: BTreeMap::new(),

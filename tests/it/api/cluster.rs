@@ -5,7 +5,8 @@
 
 use phalanx::{Node, NodeBuilder, NodeStopped, StartError, StopReason};
 use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_node::transport::tcp::{self, SocketOptions};
+use phalanx_node::runtime::system::SystemRuntime;
+use phalanx_node::transport::tcp;
 use phalanx_test_support::{TestCa, TestCertificate};
 use phalanx_trust::{ClientAuth, HostnameVerification, PeerIdentityConfig, TlsContext, TlsPem};
 use rcgen::{CertificateParams, DistinguishedName, DnType};
@@ -178,7 +179,7 @@ async fn stopped_node_releases_its_port() {
     // A child process of another test has copies of all sockets until it executes its program.
     // This wait blocks the runtime, so no task of the node can release the port late.
     wait_until("the port is free", TIMEOUT, || {
-        let bound = tcp::bind(addr, true, &SocketOptions::default());
+        let bound = tcp::bind(addr, true, &SystemRuntime::default());
         bound.map(drop).map_err(|error| error.to_string())
     });
 }

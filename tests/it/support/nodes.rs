@@ -10,12 +10,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::{env, fs};
 
-use phalanx::options::{SocketOptions, SwimConfig, Transport};
+use phalanx::options::{SwimConfig, Transport};
 use phalanx::simulation::{Testbed, for_each_seed};
 use phalanx::testing::wait_converged;
 use phalanx::tls::SystemRoots;
 use phalanx::{MessagingConfig, Node, NodeBuilder, TlsConfig};
 use phalanx_gossip::wire::hash::sha256;
+use phalanx_node::runtime::system::SystemRuntime;
 use phalanx_node::runtime::traits::NodeRuntime;
 use phalanx_test_support::{TestCa, seeds};
 use rustls::pki_types::CertificateDer;
@@ -147,7 +148,7 @@ impl NodeFixture {
     pub(crate) fn runtime(&self, name: &str) -> Arc<dyn NodeRuntime> {
         match &self.network {
             Some(network) => network.node(name).config().unwrap().runtime.unwrap(),
-            None => Arc::new(SocketOptions::default()),
+            None => Arc::new(SystemRuntime::default()),
         }
     }
 

@@ -14,8 +14,8 @@ use phalanx_gossip::wire::hello::{ConnectionSide, SignedIdentity};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_messages::SessionOptions;
 use phalanx_messages::wire::SessionFrame;
+use phalanx_node::runtime::system::SystemRuntime;
 use phalanx_node::transport::handshake::{self, BoxedStream};
-use phalanx_node::transport::tcp::SocketOptions;
 use phalanx_node::transport::{TransportSecurity, signed_identity};
 use phalanx_node::{AdminHandle, membership_options, wall_clock};
 use phalanx_protocol::admission::{DialBackPolicy, LinkChange, LinkId, OpenedLink};
@@ -181,8 +181,8 @@ impl Peer {
     }
 
     async fn open(&mut self, link: LinkId, addr: SocketAddr) -> BoxedStream {
-        let sockets = SocketOptions::default();
-        let secured = handshake::dial(addr.into(), &sockets, &self.security, TIMEOUT).await;
+        let system = SystemRuntime::default();
+        let secured = handshake::dial(addr.into(), &system, &self.security, TIMEOUT).await;
         let secured = secured.unwrap();
         let opened = LinkChange::Opened(OpenedLink {
             side: ConnectionSide::Dialer,

@@ -12,11 +12,14 @@ use phalanx_gossip::wire::frame::{FRAME_HEADER_LEN, FRAME_LEN_MAX, Frame, Reques
 use phalanx_gossip::wire::hash::sha256;
 use phalanx_gossip::wire::hello::LinkSecurity;
 use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_node::runtime::SocketOptions;
+use phalanx_node::runtime::system::SystemRuntime;
+use phalanx_node::runtime::traits::NodeRuntime;
 use phalanx_node::transport::handshake::{self, SecuredStream};
 use phalanx_node::transport::link::{
     self, DetachedStream, HANDSHAKE_LEN_MAX, LinkEvent, LinkHandle,
 };
-use phalanx_node::transport::tcp::{self, BindError, ClusterListener, SocketOptions};
+use phalanx_node::transport::tcp::{self, BindError, ClusterListener};
 use phalanx_node::transport::tls::parameters::TlsParameters;
 use phalanx_node::transport::tls::sniff::UNEXPECTED_MESSAGE;
 use phalanx_node::transport::udp::{DATAGRAM_LEN_MAX, GossipSocket};
@@ -46,12 +49,12 @@ async fn port_zero_binds_same_tcp_and_udp_port() {
 
 #[tokio::test]
 async fn disabled_udp_binds_no_udp_socket() {
-    let options = SocketOptions::default();
+    let system = SystemRuntime::default();
     // The system chooses a port that is free for TCP. Another test may have it for UDP.
     wait_until("another socket can use the port for UDP", TIMEOUT, || {
-        let (listener, udp) = tcp::bind("127.0.0.1:0".parse().unwrap(), false, &options).unwrap();
+        let (listener, udp) = tcp::bind("127.0.0.1:0".parse().unwrap(), false, &system).unwrap();
         assert!(udp.is_none());
-        let bound = GossipSocket::bind(listener.local_addr().unwrap(), &options);
+        let bound = GossipSocket::bind(listener.local_addr().unwrap(), &system);
         bound.map(drop).map_err(|error| error.to_string())
     });
 }
@@ -73,15 +76,17 @@ async fn bind_error_names_port_and_protocol() {
 
 #[tokio::test]
 async fn socket_buffer_sizes_are_applied() {
-    let options = SocketOptions {
+    let sockets = SocketOptions {
         send_buffer: Some(20_000),
         receive_buffer: Some(30_000),
     };
-    let (listener, _udp) = tcp::bind("127.0.0.1:0".parse().unwrap(), true, &options).unwrap();
+    let system = SystemRuntime { sockets };
+    let (listener, _udp) = tcp::bind("127.0.0.1:0".parse().unwrap(), true, &system).unwrap();
     let addr = listener.local_addr().unwrap();
-    let dialed = tcp::connect(addr, LOOPBACK, &options).await.unwrap();
+    let dialed: Box<dyn Any> = system.connect(addr, LOOPBACK).await.unwrap();
     let accepted: Box<dyn Any> = listener.accept().await.unwrap().stream;
-    for stream in [&dialed, accepted.downcast_ref().unwrap()] {
+    for stream in [dialed, accepted] {
+        let stream: &TcpStream = stream.downcast_ref().unwrap();
         let socket = socket2::SockRef::from(stream);
         // Linux doubles the values for its own bookkeeping.
         assert!((20_000..=40_000).contains(&socket.send_buffer_size().unwrap()));
@@ -98,7 +103,7 @@ async fn dual_stack_socket_reports_canonical_source_address() {
         ("[::]:0", "[::1]:0"),
     ] {
         // With IPv6 switched off, `[::]` can still be bound, but `[::1]` cannot.
-        let other = GossipSocket::bind(other.parse().unwrap(), &SocketOptions::default());
+        let other = GossipSocket::bind(other.parse().unwrap(), &SystemRuntime::default());
         let (Ok((_listener, udp)), Ok(other)) = (bind(bound), other) else {
             phalanx_test_support::skip("IPv6");
             continue;
@@ -237,10 +242,10 @@ async fn handshake_with_silent_dialer_times_out() {
 async fn handshake_with_silent_listener_times_out() {
     let (listener, _udp) = bind("127.0.0.1:0").unwrap();
     let addr = listener.local_addr().unwrap();
-    let options = SocketOptions::default();
+    let system = SystemRuntime::default();
     let security = TransportSecurity::tls();
     let timeout = Duration::from_millis(50);
-    let dialed = handshake::dial(addr.into(), &options, &security, timeout);
+    let dialed = handshake::dial(addr.into(), &system, &security, timeout);
     let error = with_timeout(dialed).await.err().unwrap();
     assert_eq!(error.code, RefusalCode::HandshakeTimeout);
 }
@@ -625,7 +630,7 @@ async fn dropping_connection_handle_flushes_then_closes() {
 }
 
 fn bind(addr: &str) -> Result<(ClusterListener, Option<GossipSocket>), BindError> {
-    tcp::bind(addr.parse().unwrap(), true, &SocketOptions::default())
+    tcp::bind(addr.parse().unwrap(), true, &SystemRuntime::default())
 }
 
 fn errors(udp: &GossipSocket) -> u64 {
@@ -633,8 +638,8 @@ fn errors(udp: &GossipSocket) -> u64 {
 }
 
 async fn dial(addr: SocketAddr, security: &TransportSecurity) -> Result<SecuredStream, LinkError> {
-    let options = SocketOptions::default();
-    with_timeout(handshake::dial(addr.into(), &options, security, TIMEOUT)).await
+    let system = SystemRuntime::default();
+    with_timeout(handshake::dial(addr.into(), &system, security, TIMEOUT)).await
 }
 
 fn code(result: Result<SecuredStream, Option<LinkError>>) -> Option<RefusalCode> {

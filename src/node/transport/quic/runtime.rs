@@ -15,8 +15,8 @@ use quinn::{AsyncTimer, Runtime, TimeSource, TokioRuntime, UdpPoller};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::task::JoinSet;
 
+use crate::runtime::socket_options::set_dual_stack;
 use crate::runtime::traits::{AsyncUdpSocket, NodeRuntime};
-use crate::transport::socket_options::set_dual_stack;
 use phalanx_time::Timestamp;
 
 /// Binds a UDP socket. On the operating system it is quinn's own, which has segmentation offload

@@ -8,8 +8,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinHandle;
 
 use super::*;
+use crate::runtime::system::SystemRuntime;
 use crate::transport::handshake;
-use crate::transport::tcp::SocketOptions;
 use crate::transport::{TransportSecurity, link, tcp};
 use phalanx_gossip::wire::frame::{FRAME_MAGIC, Frame};
 use phalanx_test_support::TestCa;
@@ -40,7 +40,7 @@ fn context(ca: &TestCa, client_auth: ClientAuth) -> TlsContext {
 
 fn endpoint(trust: &TlsContext) -> (QuicEndpoint, SocketAddr) {
     let any = "127.0.0.1:0".parse().unwrap();
-    let endpoint = QuicEndpoint::bind(any, Arc::new(SocketOptions::default()), trust).unwrap();
+    let endpoint = QuicEndpoint::bind(any, Arc::new(SystemRuntime::default()), trust).unwrap();
     let port = endpoint.port();
     (endpoint, SocketAddr::new([127, 0, 0, 1].into(), port))
 }
@@ -137,7 +137,7 @@ async fn untrusted_quic_client_gets_same_refusal_as_tcp() {
     let (tcp, _) = tcp::bind(
         "127.0.0.1:0".parse().unwrap(),
         false,
-        &SocketOptions::default(),
+        &SystemRuntime::default(),
     )
     .unwrap();
     let addr = tcp.local_addr().unwrap();
@@ -146,9 +146,9 @@ async fn untrusted_quic_client_gets_same_refusal_as_tcp() {
         let stream = tcp.accept().await.unwrap().stream;
         handshake::accept(stream, &security, TEST_TIMEOUT).await
     });
-    let options = SocketOptions::default();
+    let system = SystemRuntime::default();
     let security = TransportSecurity::Tls(untrusted);
-    let dialed = handshake::dial(addr.into(), &options, &security, TEST_TIMEOUT).await;
+    let dialed = handshake::dial(addr.into(), &system, &security, TEST_TIMEOUT).await;
     let read = dialed.unwrap().stream.read_to_end(&mut Vec::new()).await;
     let alert = crate::transport::tls::established_code(&read.unwrap_err());
     assert_eq!(alert, Some(RefusalCode::UnknownIssuer));
@@ -212,12 +212,12 @@ async fn outdated_certificate_is_a_transient_refusal_over_quic_and_tcp() {
     let rotating = new.with_previous(&old).with_credentials_of(&old);
     let over_quic = refuse_listener(&new, &rotating).await;
 
-    let options = SocketOptions::default();
-    let (listener, _) = tcp::bind("127.0.0.1:0".parse().unwrap(), false, &options).unwrap();
+    let system = SystemRuntime::default();
+    let (listener, _) = tcp::bind("127.0.0.1:0".parse().unwrap(), false, &system).unwrap();
     let addr = listener.local_addr().unwrap();
     let [new, rotating] = [new, rotating].map(TransportSecurity::Tls);
     let (dialed, accepted) = tokio::join!(
-        handshake::dial(addr.into(), &options, &new, TEST_TIMEOUT),
+        handshake::dial(addr.into(), &system, &new, TEST_TIMEOUT),
         async {
             let stream = listener.accept().await.unwrap().stream;
             handshake::accept(stream, &rotating, TEST_TIMEOUT).await

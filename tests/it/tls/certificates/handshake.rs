@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use phalanx_gossip::wire::refusal::RefusalCode;
+use phalanx_node::runtime::system::SystemRuntime;
 use phalanx_node::transport::handshake::{self, SecuredStream};
 use phalanx_node::transport::link::{self, LinkEvent};
-use phalanx_node::transport::tcp::{self, ClusterListener, SocketOptions};
+use phalanx_node::transport::tcp::{self, ClusterListener};
 use phalanx_node::transport::tls::established_code;
 use phalanx_node::transport::{LinkError, TransportSecurity};
 use phalanx_trust::{ALPN, PeerRole, TlsContext, VerifyError, certificates_from_pem};
@@ -113,8 +114,8 @@ pub(crate) async fn handshake(
     presenter: CertPresenter,
     role: PeerRole,
 ) -> HandshakeOutcome {
-    let options = SocketOptions::default();
-    let (listener, _) = tcp::bind("127.0.0.1:0".parse().unwrap(), false, &options).unwrap();
+    let system = SystemRuntime::default();
+    let (listener, _) = tcp::bind("127.0.0.1:0".parse().unwrap(), false, &system).unwrap();
     let addr = listener.local_addr().unwrap();
     let verifier = verifier.clone();
     let (verified, received) = match role {
@@ -139,10 +140,10 @@ pub(crate) async fn handshake(
 }
 
 async fn dial(addr: std::net::SocketAddr, trust: TlsContext) -> Result<SecuredStream, LinkError> {
-    let options = SocketOptions::default();
+    let system = SystemRuntime::default();
     handshake::dial(
         addr.into(),
-        &options,
+        &system,
         &TransportSecurity::Tls(trust),
         TIMEOUT,
     )

@@ -90,7 +90,7 @@ fn end(
         streams: streams_in,
         subjects: Mutex::default(),
     });
-    let runtime = Arc::new(crate::transport::tcp::SocketOptions::default());
+    let runtime = Arc::new(crate::runtime::system::SystemRuntime::default());
     let (channel, task) = open(opened, options, Arc::<TestHandler>::clone(&inbox), runtime);
     ChannelEnd {
         channel,

@@ -33,7 +33,7 @@ impl SocketOptions {
 }
 
 /// Makes a socket at `[::]` accept IPv4 too, whatever the system's default is.
-pub(super) fn set_dual_stack(socket: &Socket, addr: SocketAddr) -> io::Result<()> {
+pub(crate) fn set_dual_stack(socket: &Socket, addr: SocketAddr) -> io::Result<()> {
     match addr {
         SocketAddr::V6(v6) => socket.set_only_v6(!v6.ip().is_unspecified()),
         SocketAddr::V4(_) => Ok(()),

@@ -1,48 +1,20 @@
 //! The live view: the members that an application can give work to. Draining removes a node from
 //! the live views of all members.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{oneshot, watch};
-use tokio::task::JoinSet;
-use tokio::time::{Instant, Sleep, sleep, timeout};
+use tokio::sync::watch;
+use tokio::time::sleep;
 
 use super::node::Node;
 use super::traced_wait;
 use crate::error::NodeStopped;
-use crate::messenger::DialLimit;
-use crate::state::command::BarrierPoll;
-use crate::state::shared::{LatestView, NodeState, NodeStatus, wait_stopped};
+use crate::state::barrier::{DrainResult, SilentMembers, poll_members};
+use crate::state::shared::{LatestView, NodeStatus, wait_stopped};
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::wire::refusal::RefusalCode;
-use phalanx_protocol::membership::{BarrierOutcome, LiveView, Membership, PropagationBarrier};
-
-/// How long to wait for one reply, or for the last calls of a member that has confirmed.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
-/// The time without a reply after which a nearby member counts as silent.
-const SILENCE_TIMEOUT: Duration = Duration::from_millis(250);
-/// A distant member gets this many round trips more, which cover a dial and the request.
-const SILENCE_ROUND_TRIPS: u32 = 8;
-/// The first delay before a member that has not seen the update is polled again. It doubles each
-/// time.
-const RETRY_DELAY: Duration = Duration::from_millis(10);
-/// The maximum retry delay.
-const RETRY_DELAY_MAX: Duration = Duration::from_millis(200);
-
-/// The result of [`Node::drain`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct DrainResult {
-    /// The number of live members that know that the node is draining.
-    pub acknowledged: usize,
-    /// The live members that did not confirm it in time. They may still see this node as the owner
-    /// of a key. If the list has the node itself, the node could not ask all members. It did not
-    /// join in time, has stopped, or is the contact point of a join that has not ended.
-    pub unconfirmed: Vec<MemberId>,
-}
+use phalanx_protocol::membership::{LiveView, Membership, PropagationBarrier};
 
 /// The error of [`Node::wait_metadata_propagated`].
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
@@ -58,15 +30,6 @@ pub struct PropagationError {
 }
 
 phalanx_time::debug_as_text! { PropagationError; }
-
-/// How a propagation barrier treats a live member that does not reply.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SilentMembers {
-    /// It is reported as unconfirmed without being polled again.
-    Skip,
-    /// It is polled until it replies or is declared dead.
-    Wait,
-}
 
 impl Node {
     /// Returns the members that can be given work now, including this node. This is cheap, because
@@ -297,113 +260,4 @@ impl LiveViewReceiver {
     pub fn borrow_and_update(&mut self) -> Arc<LiveView> {
         Arc::clone(&self.latest.borrow_and_update().view)
     }
-}
-
-/// Waits until all live members have passed the barrier, including members that join meanwhile.
-pub(crate) async fn poll_members(
-    shared: &Arc<NodeState>,
-    barrier: PropagationBarrier,
-    silent: SilentMembers,
-    mut expiry: Pin<&mut Sleep>,
-) -> DrainResult {
-    let members = PropagationBarrier::members(&shared.core()).count();
-    let dials = Arc::new(DialLimit::new(members, expiry.deadline() - Instant::now()));
-    let mut requests = JoinSet::new();
-    let mut requested = BTreeSet::new();
-    // Whether each finished request ended in a confirmation.
-    let mut finished = BTreeMap::new();
-    // Only a joiner that got this node's view before the update can lack it.
-    let mut has_early_joiner = true;
-    loop {
-        has_early_joiner &= PropagationBarrier::has_pending_join(&shared.core());
-        let live: Vec<_> = PropagationBarrier::members(&shared.core()).collect();
-        for member in &live {
-            if requested.insert(member.clone()) {
-                let (shared, dials) = (Arc::clone(shared), Arc::clone(&dials));
-                let member = member.clone();
-                requests.spawn(async move {
-                    let request = confirm(&shared, barrier, silent, &member.0);
-                    let is_confirmed = dials.run(request).await;
-                    (member, is_confirmed)
-                });
-            }
-        }
-        let is_stopped = shared.live.is_stopped();
-        let is_done = live.iter().all(|it| finished.contains_key(it)) && !has_early_joiner;
-        if is_done || expiry.is_elapsed() || is_stopped {
-            let unconfirmed = live.iter().filter(|it| finished.get(*it) != Some(&true));
-            let mut unconfirmed: Vec<_> = unconfirmed.map(|(id, _)| id.clone()).collect();
-            let acknowledged = live.len() - unconfirmed.len();
-            if is_stopped || has_early_joiner {
-                unconfirmed.push(shared.core().local().id().clone());
-            }
-            return DrainResult {
-                acknowledged,
-                unconfirmed,
-            };
-        }
-        tokio::select! {
-            biased;
-            Some(Ok((member, is_confirmed))) = requests.join_next() => {
-                finished.insert(member, is_confirmed);
-            }
-            () = &mut expiry => {}
-            // Members may have died or joined meanwhile.
-            () = sleep(RETRY_DELAY_MAX) => {}
-        }
-    }
-}
-
-/// Polls a member until it confirms the barrier. Returns `false` if it was skipped as silent.
-async fn confirm(
-    shared: &NodeState,
-    barrier: PropagationBarrier,
-    silent: SilentMembers,
-    member: &MemberId,
-) -> bool {
-    let distance = shared.round_trip(member).unwrap_or_default() * SILENCE_ROUND_TRIPS;
-    let reply_timeout = match silent {
-        SilentMembers::Skip => SILENCE_TIMEOUT + distance,
-        SilentMembers::Wait => CONFIRM_TIMEOUT + distance,
-    };
-    let mut delay = RETRY_DELAY;
-    loop {
-        match poll_member(shared, barrier, member, reply_timeout).await {
-            BarrierOutcome::Confirmed { has_messages } => {
-                // Calls use a different connection, so the confirmation can overtake those that
-                // the member started while this node was still in its view.
-                if has_messages && matches!(barrier, PropagationBarrier::Draining(_)) {
-                    let flush = shared.messaging.pool.flush(member);
-                    let is_flushed = timeout(CONFIRM_TIMEOUT + distance, flush).await.is_ok();
-                    return is_flushed || silent == SilentMembers::Wait;
-                }
-                return true;
-            }
-            // A leaving member starts no new work, so it doesn't need the update.
-            BarrierOutcome::Failed(RefusalCode::Leaving) => return true,
-            BarrierOutcome::Failed(_) if silent == SilentMembers::Skip => return false,
-            BarrierOutcome::Failed(_) | BarrierOutcome::Pending => {}
-        }
-        sleep(delay).await;
-        delay = RETRY_DELAY_MAX.min(delay * 2);
-    }
-}
-
-/// Asks a member once whether it has passed the barrier.
-async fn poll_member(
-    shared: &NodeState,
-    barrier: PropagationBarrier,
-    member: &MemberId,
-    timeout: Duration,
-) -> BarrierOutcome {
-    let (reply, outcome) = oneshot::channel();
-    // If the driver has stopped, this drops `reply`.
-    let _ = shared.barrier_polls.send(BarrierPoll {
-        member: member.clone(),
-        barrier,
-        timeout,
-        reply,
-    });
-    let stopped = BarrierOutcome::Failed(RefusalCode::Unreachable);
-    outcome.await.unwrap_or(stopped)
 }

@@ -1,32 +1,33 @@
 //! The operating system as the [`NodeRuntime`] of a node, with its sockets, interfaces, routes,
 //! resolver, clock, randomness and threads.
 
+mod tcp;
+mod udp;
+
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
-use std::task::{Context, Poll, ready};
 use std::thread;
 
 use futures_util::future::BoxFuture;
-use tokio::io::ReadBuf;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
-use crate::runtime::clock;
-use crate::runtime::traits::{
-    AsyncTcpListener, AsyncTcpStream, AsyncUdpSocket, BoxedTcpStream, NodeRuntime,
-};
-use crate::transport::canonical;
-use crate::transport::tcp::{self, SocketOptions};
-use crate::transport::udp::SystemUdpSocket;
+use super::traits::{AsyncTcpListener, AsyncUdpSocket, BoxedTcpStream, NodeRuntime};
+use super::{SocketOptions, clock};
 use phalanx_time::Timestamp;
+use udp::SystemUdpSocket;
 
 /// The port for looking up a route. Nothing is sent to it.
 const DISCARD_PORT: u16 = 9;
 
-/// The operating system. Its sockets have these buffers.
-#[doc(hidden)]
-impl NodeRuntime for SocketOptions {
+/// The default runtime, backed by the operating system.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SystemRuntime {
+    /// The options applied to every socket.
+    pub sockets: SocketOptions,
+}
+
+impl NodeRuntime for SystemRuntime {
     fn wall_clock(&self) -> Timestamp {
         clock::wall_clock()
     }
@@ -67,7 +68,7 @@ impl NodeRuntime for SocketOptions {
     /// any address (`ip_nonlocal_bind`), but then it cannot connect.
     fn is_local_ip(&self, ip: IpAddr) -> io::Result<bool> {
         match UdpSocket::bind((ip, 0)).and_then(|socket| socket.connect((ip, DISCARD_PORT))) {
-            Err(error) if tcp::resource_limit_remedy(&error).is_some() => Err(error),
+            Err(error) if resource_limit_remedy(&error).is_some() => Err(error),
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Err(error),
             connected => Ok(connected.is_ok()),
         }
@@ -85,7 +86,7 @@ impl NodeRuntime for SocketOptions {
     }
 
     fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn AsyncTcpListener>> {
-        Ok(Box::new(tcp::listen(addr, self)?))
+        Ok(Box::new(tcp::listen(addr, &self.sockets)?))
     }
 
     fn connect(
@@ -93,17 +94,18 @@ impl NodeRuntime for SocketOptions {
         addr: SocketAddr,
         source: IpAddr,
     ) -> BoxFuture<'_, io::Result<BoxedTcpStream>> {
-        Box::pin(
-            async move { Ok(Box::new(tcp::connect(addr, source, self).await?) as BoxedTcpStream) },
-        )
+        Box::pin(async move {
+            let stream = tcp::connect(addr, source, &self.sockets).await?;
+            Ok(Box::new(stream) as BoxedTcpStream)
+        })
     }
 
     fn bind(&self, addr: SocketAddr) -> io::Result<Box<dyn AsyncUdpSocket>> {
-        Ok(Box::new(SystemUdpSocket::bind(addr, self)?))
+        Ok(Box::new(SystemUdpSocket::bind(addr, &self.sockets)?))
     }
 
     fn system_sockets(&self) -> Option<&SocketOptions> {
-        Some(self)
+        Some(&self.sockets)
     }
 }
 
@@ -141,41 +143,26 @@ async fn run_detached<T: Send + 'static>(
     result.await.map_err(io::Error::other)?
 }
 
-impl AsyncTcpStream for TcpStream {
-    fn poll_peek(
-        &self,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<usize>> {
-        Self::poll_peek(self, context, buffer)
+/// Returns the remedy if `error` reports that a system resource is exhausted.
+pub fn resource_limit_remedy(error: &io::Error) -> Option<&'static str> {
+    // `EMFILE` and `ENFILE` have these numbers on all Unix systems, and Rust has no error kind for
+    // them.
+    match error.raw_os_error() {
+        Some(24) if cfg!(unix) => Some(
+            "this process may not open more files. Increase the limit (LimitNOFILE of systemd, nofile \
+             of Docker, ulimit -n)",
+        ),
+        Some(23) if cfg!(unix) => {
+            Some("this machine may not open more files. Increase the limit (sysctl fs.file-max)")
+        }
+        _ if error.kind() == io::ErrorKind::OutOfMemory => Some("this machine has no free memory"),
+        _ => None,
     }
 }
 
-impl AsyncTcpListener for TcpListener {
-    fn poll_accept(
-        &self,
-        context: &mut Context<'_>,
-    ) -> Poll<io::Result<(BoxedTcpStream, SocketAddr)>> {
-        let (stream, peer) = ready!(Self::poll_accept(self, context))?;
-        // If this fails, the connection is already gone. The first read reports that with a better
-        // error.
-        let _ = tcp::keep_queues_short(&stream);
-        Poll::Ready(Ok((Box::new(stream), canonical(peer))))
-    }
-
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        Self::local_addr(self)
-    }
-}
-
-impl AsyncTcpStream for BoxedTcpStream {
-    fn poll_peek(
-        &self,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<usize>> {
-        (**self).poll_peek(context, buffer)
-    }
+/// Returns an address as IPv4 if a dual-stack socket has mapped it to IPv6.
+pub(crate) fn canonical(addr: SocketAddr) -> SocketAddr {
+    SocketAddr::new(addr.ip().to_canonical(), addr.port())
 }
 
 /// These tests use the real clock, since they test the operating system's threads.
@@ -206,7 +193,7 @@ mod tests {
 
     #[tokio::test]
     async fn panicking_blocking_task_returns_none() {
-        let system: &dyn NodeRuntime = &SocketOptions::default();
+        let system: &dyn NodeRuntime = &SystemRuntime::default();
         assert_eq!(system.run_blocking(|| 1).await, Some(1));
         let panics = || -> u8 { panic!("as a test wants") };
         assert_eq!(system.run_blocking(panics).await, None);
