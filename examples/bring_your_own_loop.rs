@@ -101,6 +101,7 @@ impl EventLoop {
             expired_member: phalanx_protocol::membership::CertExpiryPolicy::Keep,
             trust_age_max: None,
             voters: Vec::new(),
+            messaging: false,
         };
         // A real program takes 32 random bytes from the operating system.
         let seed = RngSeed::new([number; 32]);

@@ -77,6 +77,7 @@
 //! | `compression` | messages and streams compressed with gzip or Snappy |
 //! | `config` | `config::load`: the daemon's YAML file and `ZEEBE_…` variables |
 //! | `http` | HTTP and gRPC by member id |
+//! | `messaging` | requests, one-way messages and byte streams between members |
 //! | `metrics` | metrics as values, as text, and in the registry of your program |
 //! | `pkcs12` | PKCS#12 files and encrypted private keys |
 //! | `quic` | messages and streams over QUIC |
@@ -84,7 +85,8 @@
 //! | `system-roots` | the trusted certificates of the operating system |
 //! | `testing` | clusters with TLS and new certificates, for tests |
 //!
-//! No feature is on by default. Those that add types have a module of the same name. The program
+//! Only `messaging` is on by default. Without it, a node provides membership alone, and requests
+//! sent to it fail with [`RefusalCode::MessagingDisabled`]. The program
 //! `phalanx` is in the package `phalanx-cli`.
 //!
 //! # For maintainers
@@ -106,14 +108,9 @@ pub use phalanx_gossip::swim::Member;
 #[doc(inline)]
 pub use phalanx_gossip::wire::refusal::RefusalCode;
 #[doc(inline)]
-pub use phalanx_messages::{DeliveryStatus, MessageError};
-#[doc(inline)]
-pub use phalanx_node::transport::messages::ByteStream;
-#[doc(inline)]
 pub use phalanx_node::{
-    EventStream, HandlerError, HandlerGuard, IncomingStream, IntoReply, MemberChange,
-    MessagingConfig, Messenger, Node, NodeBuilder, NodeConfig, NodeStopped, Request, StartError,
-    StopReason, StreamItem,
+    EventStream, MemberChange, Node, NodeBuilder, NodeConfig, NodeStopped, StartError, StopReason,
+    StreamItem,
 };
 #[doc(inline)]
 pub use phalanx_protocol::membership::{LiveMember, LiveView, QuorumStatus};
@@ -121,6 +118,18 @@ pub use phalanx_protocol::membership::{LiveMember, LiveView, QuorumStatus};
 pub use phalanx_time::Timestamp;
 #[doc(inline)]
 pub use phalanx_trust::TlsConfig;
+
+#[cfg(feature = "messaging")]
+#[doc(inline)]
+pub use phalanx_messages::{DeliveryStatus, MessageError};
+#[cfg(feature = "messaging")]
+#[doc(inline)]
+pub use phalanx_node::messaging::connection::ByteStream;
+#[cfg(feature = "messaging")]
+#[doc(inline)]
+pub use phalanx_node::{
+    HandlerError, HandlerGuard, IncomingStream, IntoReply, MessagingConfig, Messenger, Request,
+};
 
 #[cfg(feature = "http")]
 #[doc(inline)]
@@ -151,6 +160,7 @@ pub mod config {
 pub mod errors {
     #[doc(inline)]
     pub use phalanx_gossip::member::{ContactPointError, MemberIdError, MetadataError};
+    #[cfg(feature = "messaging")]
     #[doc(inline)]
     pub use phalanx_messages::StreamError;
     #[doc(inline)]
@@ -161,7 +171,7 @@ pub mod errors {
     pub use phalanx_trust::CertLoadError;
 
     #[cfg(doc)]
-    use crate::{HandlerError, MessageError, NodeStopped, StartError};
+    use crate::*;
 }
 
 /// Details of members and connections, and receivers for changes in the cluster.
@@ -179,9 +189,10 @@ pub mod members {
 }
 
 /// The halves of a byte stream, the outcomes of a broadcast, and counters of messages and streams.
+#[cfg(feature = "messaging")]
 pub mod messages {
     #[doc(inline)]
-    pub use phalanx_node::transport::messages::{StreamReader, StreamWriter};
+    pub use phalanx_node::messaging::connection::{StreamReader, StreamWriter};
     #[doc(inline)]
     pub use phalanx_node::{MemberResults, MessagingStats};
 }
@@ -199,21 +210,23 @@ pub mod metrics {
 /// The types and limits of the settings in [`NodeConfig`] and [`MessagingConfig`].
 pub mod options {
     #[cfg(doc)]
-    use crate::{MessagingConfig, NodeConfig};
+    use crate::*;
     #[doc(inline)]
     pub use phalanx_gossip::member::ContactPoint;
     #[doc(inline)]
     pub use phalanx_gossip::swim::SwimConfig;
+    #[cfg(feature = "messaging")]
     #[doc(inline)]
     pub use phalanx_messages::Compression;
+    #[cfg(feature = "messaging")]
+    #[doc(inline)]
+    pub use phalanx_node::MESSAGE_LEN_MAX;
     #[doc(inline)]
     pub use phalanx_node::runtime::SocketOptions;
     #[doc(inline)]
     pub use phalanx_node::transport::Transport;
     #[doc(inline)]
-    pub use phalanx_node::{
-        DEFAULT_CLUSTER, DEFAULT_PORT, EVENTS_MAX, JoinTokenSource, MESSAGE_LEN_MAX, TlsSource,
-    };
+    pub use phalanx_node::{DEFAULT_CLUSTER, DEFAULT_PORT, EVENTS_MAX, JoinTokenSource, TlsSource};
     #[doc(inline)]
     pub use phalanx_protocol::membership::{CertExpiryPolicy, DialBackPolicy};
 }

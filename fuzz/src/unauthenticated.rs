@@ -160,6 +160,7 @@ impl FuzzNode {
             expired_member: CertExpiryPolicy::Keep,
             trust_age_max: None,
             voters: Vec::new(),
+            messaging: true,
         };
         let now = Timestamp::from_secs(1_900_000_000);
         Self {

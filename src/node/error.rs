@@ -445,6 +445,14 @@ phalanx_time::debug_as_text! {
 }
 
 /// One test starts real nodes, because it needs an error text of the operating system.
+pub(crate) fn not_zero(is_nonzero: bool) -> Result<(), ConfigFieldError> {
+    if is_nonzero {
+        Ok(())
+    } else {
+        Err(ConfigFieldError::Zero)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -154,6 +154,8 @@ codes! {
     CertificateRevoked = 43 permanent,
     /// The certificate is not trusted, but its owner will soon use one that is.
     CertificateOutdated = 44 transient,
+    /// The member was built without the `messaging` feature, so it accepts no messages or streams.
+    MessagingDisabled = 45 permanent,
 }
 
 /// Human-readable formats use the code's name, and binary formats use its number.

@@ -304,6 +304,11 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
             "the node tries again by itself, and joins when all nodes use their new certificates",
             None,
         ),
+        RefusalCode::MessagingDisabled => (
+            "the member was built without messaging",
+            "send to another member, or rebuild this one with the `messaging` Cargo feature",
+            None,
+        ),
         RefusalCode::ConnectionClosed => (
             "the connection was closed, because it was idle or another one replaced it",
             "ignore this",

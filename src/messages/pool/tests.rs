@@ -353,48 +353,20 @@ fn closing_one_loopback_connection_keeps_other() {
 }
 
 #[test]
-fn leave_waits_for_work_until_deadline() {
-    let leave = || PoolOutput::Node(PoolNodeTask::Leave(LATER + LEAVE_TIMEOUT_MIN));
-    let mut idle = pool();
-    idle.leave(LATER);
-    idle.shutdown();
-    assert_eq!(idle.connections().count(), 0);
-    assert_eq!(outputs(&mut idle), [], "handlers may be at work");
-    idle.finish_leave(START);
-    assert_eq!(outputs(&mut idle), [leave()]);
-    for closes_in_time in [true, false] {
-        let mut pool = pool();
-        pool.handle_opened(&id("c"), dialed(1), FIRST);
-        pool.connect(&id("d"), waiter(1, LATER));
-        pool.leave(LATER);
-        pool.leave(LATER + Duration::from_secs(1));
-        pool.shutdown();
-        let stopped = checkout(waiter(1, LATER), Err(stopped("")));
-        let shutdown = PoolOutput::Shutdown(dialed(1));
-        assert_eq!(outputs(&mut pool), [dial("d"), stopped, shutdown]);
-        assert_eq!(pool.connections().count(), 1);
-        if closes_in_time {
-            pool.handle_closed(dialed(1));
-            assert_eq!(pool.connections().count(), 0);
-            pool.finish_leave(START);
-        } else {
-            assert_eq!(pool.next_timeout(), Some(LATER));
-            pool.handle_timeout(LATER);
-        }
-        assert_eq!(outputs(&mut pool), [leave()]);
-        pool.handle_opened(&id("e"), accepted(2), FIRST);
-        let closed = PoolOutput::Close(accepted(2), RefusalCode::Leaving);
-        assert_eq!(outputs(&mut pool), [closed]);
-    }
-}
-
-#[test]
-fn late_leave_still_waits_for_acks() {
+fn shutdown_refuses_callers_and_new_connections() {
     let mut pool = pool();
-    pool.leave(START);
-    pool.handle_timeout(LATER);
-    let leave = PoolOutput::Node(PoolNodeTask::Leave(LATER + LEAVE_TIMEOUT_MIN));
-    assert_eq!(outputs(&mut pool), [leave]);
+    pool.handle_opened(&id("c"), dialed(1), FIRST);
+    pool.connect(&id("d"), waiter(1, LATER));
+    pool.shutdown();
+    let stopped = checkout(waiter(1, LATER), Err(stopped("")));
+    let shutdown = PoolOutput::Shutdown(dialed(1));
+    assert_eq!(outputs(&mut pool), [dial("d"), stopped, shutdown]);
+    assert_eq!(pool.connections().count(), 1);
+    pool.handle_closed(dialed(1));
+    assert_eq!(pool.connections().count(), 0);
+    pool.handle_opened(&id("e"), accepted(2), FIRST);
+    let closed = PoolOutput::Close(accepted(2), RefusalCode::Leaving);
+    assert_eq!(outputs(&mut pool), [closed]);
 }
 
 #[test]

@@ -178,3 +178,129 @@ impl EventReceiver {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::sync::mpsc;
+
+    use super::*;
+    use crate::messaging::MessagingState;
+    use crate::runtime::clock::NodeClock;
+    use crate::runtime::system::SystemRuntime;
+    use crate::state::work::WorkTracker;
+    use crate::{EVENTS_MAX, MessagingConfig, Node, NodeStopped, StopReason};
+    use phalanx_gossip::member::{MemberId, Metadata, Role};
+    use phalanx_protocol::crypto::RngSeed;
+    use phalanx_protocol::membership::{
+        DialBackPolicy, LocalMemberConfig, Membership, MembershipOptions, SwimConfig,
+    };
+
+    fn shared() -> Arc<NodeState> {
+        let options = MembershipOptions {
+            local: LocalMemberConfig {
+                id: MemberId::new("1").unwrap(),
+                role: Role::Broker,
+                advertised: "127.0.0.1:1".parse().unwrap(),
+                host: None,
+                udp: true,
+                quic: None,
+                metadata: Metadata::default(),
+            },
+            cluster: "test".to_owned(),
+            cluster_id: None,
+            certificate: None,
+            params: SwimConfig::lan(),
+            handshake_timeout: Duration::from_secs(1),
+            dial_back: DialBackPolicy::Any,
+            join_retry_refused: false,
+            ready_on_tls_mismatch: false,
+            ready_members: 1,
+            token: None,
+            expired_member: phalanx_protocol::membership::CertExpiryPolicy::Keep,
+            trust_age_max: None,
+            voters: Vec::new(),
+            messaging: true,
+        };
+        let core = Membership::new(Timestamp::from_secs(1), options, RngSeed::new([1; 32]));
+        let id = core.local().id().clone();
+        let options = MessagingConfig::default();
+        let clock = NodeClock::start(Arc::new(SystemRuntime::default()));
+        let work = WorkTracker::default();
+        let (messaging, _) = MessagingState::new(id, None, options, clock.clone(), work.clone());
+        let (commands, _) = mpsc::unbounded_channel();
+        Arc::new(NodeState::new(
+            clock,
+            core,
+            Arc::default(),
+            None,
+            work,
+            messaging,
+            commands,
+        ))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn lagging_event_reader_gets_new_snapshot() {
+        let shared = shared();
+        let node = Node::new(Arc::clone(&shared), mpsc::channel(1).0);
+        let mut events = node.events();
+        let sent = EVENTS_MAX as u64 + 10;
+        (0..sent).for_each(|_| shared.publish(Timestamp::ZERO, Event::Ready));
+        assert!(matches!(events.next().await, Some(StreamItem::Snapshot(_))));
+        let Some(StreamItem::Lagged(count)) = events.next().await else {
+            panic!("more was sent than is kept");
+        };
+        assert_eq!(count, sent);
+        assert!(matches!(events.next().await, Some(StreamItem::Snapshot(_))));
+        shared.publish(Timestamp::ZERO, Event::Alone);
+        let Some(StreamItem::Event(Event::Alone)) = events.next().await else {
+            panic!("what comes after the snapshot is not missed");
+        };
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn event_stream_next_is_cancel_safe() {
+        let shared = shared();
+        let node = Node::new(Arc::clone(&shared), mpsc::channel(1).0);
+        let mut events = node.events();
+        events.next().await;
+        for event in [Event::Ready, Event::Alone] {
+            let waited = tokio::time::timeout(Duration::ZERO, events.next()).await;
+            assert!(waited.is_err(), "nothing has happened");
+            shared.publish(Timestamp::ZERO, event.clone());
+            let Some(StreamItem::Event(received)) = events.next().await else {
+                panic!("it has happened");
+            };
+            assert_eq!(received, event);
+        }
+        assert_eq!(events.position(), 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn event_stream_ends_after_last_event() {
+        let shared = shared();
+        let node = Node::new(Arc::clone(&shared), mpsc::channel(1).0);
+        let mut events = node.events();
+        events.next().await;
+        shared.publish(Timestamp::ZERO, Event::Alone);
+        shared.set_stopped(StopReason::Aborted);
+        assert!(matches!(
+            events.next().await,
+            Some(StreamItem::Event(Event::Alone))
+        ));
+        assert!(events.next().await.is_none());
+        assert_eq!(node.joined().await, Err(NodeStopped(StopReason::Aborted)));
+        assert_eq!(node.stopped().await, StopReason::Aborted);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waiting_for_join_succeeds_after_joined_node_stops() {
+        let shared = shared();
+        let node = Node::new(Arc::clone(&shared), mpsc::channel(1).0);
+        shared.status.send_modify(|status| status.is_ready = true);
+        shared.set_stopped(StopReason::Left { acknowledged: 1 });
+        assert_eq!(node.joined().await, Ok(()));
+    }
+}

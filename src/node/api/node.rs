@@ -13,7 +13,8 @@ use super::events::EventStream;
 use super::traced_wait;
 use crate::config::trimmed_elements;
 use crate::error::{NodeStopped, ReloadError, StopReason};
-use crate::messenger::Messenger;
+#[cfg(feature = "messaging")]
+use crate::messaging::{MessagingState, Messenger};
 use crate::runtime::traits::NodeControl;
 use crate::state::command::{DriverCommand, ReloadOutcome, ReloadRequest};
 use crate::state::connections::ConnectionInfo;
@@ -342,9 +343,10 @@ impl Node {
     /// # }
     /// # phalanx_node::doctest::with_node(example);
     /// ```
+    #[cfg(feature = "messaging")]
     #[must_use]
     pub fn messenger(&self) -> Messenger {
-        self.shared.messaging.messenger()
+        Messenger(MessagingState::of(&self.shared))
     }
 
     /// Returns the metadata of a member or of this node. `None` means that it has none, or that
@@ -453,8 +455,7 @@ impl Node {
             })
             .collect();
         // A leave waits for every change that it has admitted.
-        let work = self.shared.messaging.begin_work();
-        let work = work.map_err(|_| MetadataError::NotRunning)?;
+        let work = self.shared.work.begin().ok_or(MetadataError::NotRunning)?;
         let change = move |core: &mut Membership, now| {
             let _work = work;
             core.update_metadata(now, changes)

@@ -9,6 +9,7 @@ use super::Driver;
 use crate::driver::cert_reload::log_presented;
 use crate::error::ReloadError;
 use crate::state::command::{ReloadOutcome, ReloadReplySender};
+use crate::state::message_layer::LayerEvent;
 use crate::transport::TransportSecurity;
 use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity};
 use phalanx_protocol::membership::{EnvironmentChange, Membership, PendingCertificate};
@@ -90,8 +91,8 @@ impl Driver {
             self.dial_config
                 .security
                 .send_replace(TransportSecurity::Tls(tls));
-            let pool = &self.shared.messaging.pool;
-            pool.feed(|pool, _| pool.set_certificate(leaf));
+            let changed = LayerEvent::CertificateChanged(leaf);
+            self.shared.messaging.notify(changed);
         }
     }
 

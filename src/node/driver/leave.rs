@@ -10,8 +10,8 @@
 //! | 5. announce | enough members have acked its `left` record | is refused |
 //!
 //! The metadata follows the work because handlers may change it, and precedes the announcement
-//! because nobody fetches the metadata of a member that has left. The pool has the deadline, at
-//! which it skips to the announcement.
+//! because nobody fetches the metadata of a member that has left. At the deadline, the driver skips
+//! straight to the announcement.
 //!
 //! A silent member may only be paused, so steps 3 and 4 wait for it if it could still be missing
 //! something recent. Older metadata and replies are assumed to have arrived, which lets an idle
@@ -25,29 +25,47 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::Driver;
+use super::tasks::TaskResult;
 use crate::error::StopReason;
-use crate::messenger::OpenWork;
 use crate::state::barrier::{SilentMembers, poll_members};
+use crate::state::message_layer::LayerEvent;
 use crate::state::shared::NodeState;
-use phalanx_messages::ConnectionPool;
 use phalanx_protocol::membership::{Membership, PropagationBarrier};
 use phalanx_time::Timestamp;
+
+/// How long members get to acknowledge the announcement, on top of the leave's timeout.
+const ANNOUNCE_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 
 /// The facts about a leave that decide its result.
 #[derive(Default)]
 pub(super) struct LeaveProgress {
     has_begun: bool,
+    /// `Some` while a leave is waiting to be announced.
+    deadline: Option<Timestamp>,
     /// The newest version of this node's metadata that the leave doesn't have to wait for.
     propagated_version: Arc<AtomicU64>,
     has_timed_out: bool,
 }
 
+impl LeaveProgress {
+    fn limit_deadline(&mut self, deadline: Timestamp) {
+        self.deadline = Some(
+            self.deadline
+                .map_or(deadline, |earlier| earlier.min(deadline)),
+        );
+    }
+
+    /// Returns the deadline for acknowledgements, or `None` if the leave was already announced.
+    fn take_announcement(&mut self, now: Timestamp) -> Option<Timestamp> {
+        Some(self.deadline.take()?.max(now) + ANNOUNCE_TIMEOUT_MIN)
+    }
+}
+
 impl Driver {
     /// Begins to leave. A further call can only shorten the timeout.
     pub(super) fn leave(&mut self, timeout: Duration) {
-        // The deadline comes first, because the task may finish the leave at once.
-        let pool = &self.shared.messaging.pool;
-        pool.feed(|pool, now| pool.leave(now + timeout));
+        self.leave.limit_deadline(self.clock.now() + timeout);
+        self.announce_after(sleep(timeout));
         if !std::mem::replace(&mut self.leave.has_begun, true) {
             self.feed(Membership::drain);
             let propagated = Arc::clone(&self.leave.propagated_version);
@@ -55,30 +73,44 @@ impl Driver {
             if shared.core().is_metadata_settled(self.clock.now()) {
                 propagated.store(shared.metadata_version(), Ordering::Relaxed);
             }
-            self.background.spawn(prepare(shared, timeout, propagated));
+            self.announce_after(prepare(shared, timeout, propagated));
         }
     }
 
+    fn announce_after(&mut self, wait: impl Future<Output = ()> + Send + 'static) {
+        let results = self.result_sender.clone();
+        self.background.spawn(async move {
+            wait.await;
+            let _ = results.send(TaskResult::LeaveDue).await;
+        });
+    }
+
     /// Tells the members that this node leaves, because it has finished or its time is over.
-    pub(super) fn announce_leave(&mut self, deadline: Timestamp) {
+    pub(super) fn announce_leave(&mut self) {
+        let Some(deadline) = self.leave.take_announcement(self.clock.now()) else {
+            return;
+        };
         let shared = &self.shared;
-        shared.messaging.close();
-        let work = shared.messaging.open_work();
+        shared.work.close();
+        let open = shared.messaging.open_work();
+        let handlers = shared.work.running_handlers();
+        let calls = shared.work.operations() + open.inbound_calls;
+        let has_work = handlers + calls + open.streams > 0;
         let progress = &mut self.leave;
         let is_alone = PropagationBarrier::members(&shared.core()).next().is_none();
         let propagated = progress.propagated_version.load(Ordering::Relaxed);
         let unconfirmed_metadata = !is_alone && shared.metadata_version() > propagated;
-        if (work != OpenWork::default() || unconfirmed_metadata) && !progress.has_timed_out {
+        if (has_work || unconfirmed_metadata) && !progress.has_timed_out {
             progress.has_timed_out = true;
             tracing::warn!(
-                handlers = work.handlers,
-                calls = work.calls,
-                streams = work.streams,
+                handlers,
+                calls,
+                streams = open.streams,
                 unconfirmed_metadata,
                 "the leave timed out, so this node gives up its unfinished work"
             );
             // Work that went on during the announcement would make the warning inaccurate.
-            shared.messaging.cancel_work();
+            shared.messaging.notify(LayerEvent::LeaveTimedOut);
         }
         self.feed(|core, now| core.leave(now, deadline));
     }
@@ -95,7 +127,6 @@ impl Driver {
 
 /// Runs the steps before the announcement.
 async fn prepare(shared: Arc<NodeState>, timeout: Duration, propagated_version: Arc<AtomicU64>) {
-    let messaging = &shared.messaging;
     let began = Instant::now();
     let settled_version = propagated_version.load(Ordering::Relaxed);
     // A silent member sends no work, and at worst gets a refusal that it can retry. Half of the
@@ -104,8 +135,8 @@ async fn prepare(shared: Arc<NodeState>, timeout: Duration, propagated_version: 
     let expiry = pin!(sleep(timeout / 2));
     let drained = poll_members(&shared, draining, SilentMembers::Skip, expiry).await;
 
-    messaging.close();
-    messaging.finish_work().await;
+    shared.work.close();
+    shared.work.finish().await;
 
     // A silent member may only be paused, and could never fetch the metadata later.
     let version = shared.metadata_version();
@@ -116,6 +147,34 @@ async fn prepare(shared: Arc<NodeState>, timeout: Duration, propagated_version: 
     }
     propagated_version.store(version, Ordering::Relaxed);
 
-    messaging.shutdown(&drained.unconfirmed, began).await;
-    messaging.pool.feed(ConnectionPool::finish_leave);
+    shared.messaging.shutdown(&drained.unconfirmed, began).await;
+    // Another thread may have started a handler just as the node was closed.
+    shared.work.finish().await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn leave_is_announced_once_with_earliest_deadline() {
+        let mut leave = LeaveProgress::default();
+        for secs in [20, 10, 30] {
+            leave.limit_deadline(Timestamp::from_secs(secs));
+        }
+        let deadline = Timestamp::from_secs(10) + ANNOUNCE_TIMEOUT_MIN;
+        assert_eq!(leave.take_announcement(Timestamp::ZERO), Some(deadline));
+        assert_eq!(leave.take_announcement(Timestamp::ZERO), None);
+    }
+
+    #[test]
+    fn late_leave_still_waits_for_acks() {
+        let mut leave = LeaveProgress::default();
+        leave.limit_deadline(Timestamp::from_secs(1));
+        let now = Timestamp::from_secs(60);
+        assert_eq!(
+            leave.take_announcement(now),
+            Some(now + ANNOUNCE_TIMEOUT_MIN)
+        );
+    }
 }

@@ -14,8 +14,8 @@ use super::address::SelfDial;
 use crate::error::ReloadError;
 use crate::runtime::traits::{BoxedTcpStream, NodeRuntime};
 use crate::state::command::ReloadReplySender;
+use crate::state::message_layer::LinkEnd;
 use crate::transport::handshake::{self, DialTarget, SecuredStream};
-use crate::transport::messages::ChannelClosed;
 use crate::transport::pending_handshakes::{FIRST_BYTE_TIMEOUT, HandshakePermit};
 use crate::transport::quic;
 use crate::transport::quic_fallback::QuicDialer;
@@ -54,14 +54,18 @@ pub(crate) enum TaskResult {
     BindAddrChanged(IpAddr),
     /// A dial has ended.
     Dialed(LinkId, Result<SecuredStream, LinkError>),
-    /// A connection for messages has ended. `None` means that it was never used for them.
-    MessagesClosed(LinkId, Option<ChannelClosed>),
+    /// A leave has finished its work or reached its deadline, and should now be announced.
+    LeaveDue,
+    MessagesClosed(LinkId, LinkEnd),
     /// The error in certificates that a member would use, if there is one.
     ChainVerified(ChainVerificationId, Option<PeerCheckFailure>),
     /// The result of a port check.
     PortChecked(u64, PortState),
     /// A connection was refused before it was secured.
-    Refused { peer: SocketAddr, error: LinkError },
+    Refused {
+        peer: SocketAddr,
+        error: LinkError,
+    },
     /// The addresses of a contact point.
     Resolved(ContactPoint, io::Result<Vec<SocketAddr>>),
     /// The node trusts or presents other certificates, or could not load them. A caller may wait

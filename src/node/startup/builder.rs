@@ -5,7 +5,8 @@ use std::sync::Arc;
 use crate::api::node::Node;
 use crate::config::{NodeConfig, TlsSource, trimmed_elements};
 use crate::error::{ConfigField, ConfigFieldError, StartError};
-use crate::messenger::MessagingConfig;
+#[cfg(feature = "messaging")]
+use crate::messaging::MessagingConfig;
 use crate::runtime::traits::NodeRuntime;
 use crate::security::join_token::JoinTokenSource;
 use crate::transport::Transport;
@@ -328,6 +329,7 @@ impl NodeBuilder {
     }
 
     /// Sets the options of messages and byte streams (default: Zeebe's limits and timings).
+    #[cfg(feature = "messaging")]
     pub fn messaging(mut self, options: MessagingConfig) -> Self {
         self.config.messaging = options;
         self

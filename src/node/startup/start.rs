@@ -16,11 +16,15 @@ use crate::driver::cert_reload::{CertReloader, DEBOUNCE_DELAY, REQUESTS_MAX};
 use crate::driver::tasks::DialConfig;
 use crate::driver::{Driver, DriverSetup};
 use crate::error::{ConfigField, StartError};
-use crate::messenger::MessagingState;
+#[cfg(feature = "messaging")]
+use crate::messaging::MessagingState;
 use crate::runtime::clock::NodeClock;
 use crate::runtime::traits::{NodeChange, NodeControl, NodeRuntime};
 use crate::security::rotation::CertRotation;
+#[cfg(not(feature = "messaging"))]
+use crate::state::message_layer::NoMessaging;
 use crate::state::shared::NodeState;
+use crate::state::work::WorkTracker;
 use crate::transport::quic::QuicEndpoint;
 use crate::transport::quic_fallback::QuicDialer;
 use crate::transport::tcp::{BindError, ClusterListener};
@@ -243,10 +247,18 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundSockets) -> (Node, D
         options,
     } = resources;
     let LocalMemberConfig { id, advertised, .. } = &options.local;
-    let leaf = options.certificate.map(|certificate| certificate.leaf);
     let token = token.zip(options.token.clone());
-    let (messaging, node_tasks) =
-        MessagingState::new(id.clone(), leaf, config.messaging, clock.clone());
+    let work = WorkTracker::default();
+    #[cfg(feature = "messaging")]
+    let (messaging, pool_tasks) = MessagingState::new(
+        id.clone(),
+        options.certificate.map(|certificate| certificate.leaf),
+        config.messaging,
+        clock.clone(),
+        work.clone(),
+    );
+    #[cfg(not(feature = "messaging"))]
+    let messaging = Arc::new(NoMessaging);
     let choice = address.choice();
     tracing::info!(node = %id, %bound, %advertised, tls = tls.is_some(), udp = udp.is_some(), quic = options.local.quic, "listening");
     if choice.rule != Rule::Literal {
@@ -258,14 +270,15 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundSockets) -> (Node, D
         core.handle_environment_change(clock.now(), first);
     }
     let (reloads, requests) = mpsc::channel(REQUESTS_MAX);
-    let (barrier_sender, barrier_polls) = mpsc::unbounded_channel();
+    let (internal_sender, internal_commands) = mpsc::unbounded_channel();
     let mut shared = NodeState::new(
         clock.clone(),
         core,
         udp.as_ref().map(GossipSocket::errors).unwrap_or_default(),
         dial_config.quic.as_ref().map(|quic| quic.stats()),
+        work,
         messaging,
-        barrier_sender,
+        internal_sender,
     );
     shared.reloads = files.is_some().then_some(reloads);
     let shared = Arc::new(shared);
@@ -280,6 +293,8 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundSockets) -> (Node, D
         shared: Arc::clone(&shared),
     });
     let mut background = JoinSet::new();
+    #[cfg(feature = "messaging")]
+    background.spawn(MessagingState::of(&shared).run(Arc::clone(&shared), pool_tasks));
     if let Some((source, current)) = token {
         let signal = Arc::clone(&shared.reload_signal);
         let node = Arc::clone(&shared);
@@ -299,8 +314,7 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundSockets) -> (Node, D
         udp,
         dial_config,
         commands,
-        node_tasks,
-        barrier_polls,
+        internal_commands,
         late_threshold,
         cluster_size,
         reloader,
@@ -325,6 +339,7 @@ fn bind_quic(
     let port = config.quic_port.or_else(next).unwrap_or(0);
     let addr = SocketAddr::new(bound.ip(), port);
     let endpoint = QuicEndpoint::bind(addr, config.runtime(), tls).map_err(StartError::BindQuic)?;
+    #[cfg(feature = "messaging")]
     let endpoint = endpoint.with_stream_window(config.messaging.stream_window.get());
     Ok(Some(Arc::new(QuicDialer::new(endpoint))))
 }

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, Sleep, sleep, timeout};
 
-use super::command::BarrierPoll;
+use super::command::{BarrierPoll, InternalCommand};
 use super::dial_limit::DialLimit;
 use super::shared::NodeState;
 use phalanx_gossip::member::MemberId;
@@ -123,7 +123,7 @@ async fn confirm(
                 // Calls use a different connection, so the confirmation can overtake those that
                 // the member started while this node was still in its view.
                 if has_messages && matches!(barrier, PropagationBarrier::Draining(_)) {
-                    let flush = shared.messaging.pool.flush(member);
+                    let flush = shared.messaging.flush(member);
                     let is_flushed = timeout(CONFIRM_TIMEOUT + distance, flush).await.is_ok();
                     return is_flushed || silent == SilentMembers::Wait;
                 }
@@ -147,13 +147,14 @@ async fn poll_member(
     timeout: Duration,
 ) -> BarrierOutcome {
     let (reply, outcome) = oneshot::channel();
-    // If the driver has stopped, this drops `reply`.
-    let _ = shared.barrier_polls.send(BarrierPoll {
+    let poll = BarrierPoll {
         member: member.clone(),
         barrier,
         timeout,
         reply,
-    });
+    };
+    // If the driver has stopped, this drops `reply`.
+    let _ = shared.commands.send(InternalCommand::PollBarrier(poll));
     let stopped = BarrierOutcome::Failed(RefusalCode::Unreachable);
     outcome.await.unwrap_or(stopped)
 }

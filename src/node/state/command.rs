@@ -26,8 +26,20 @@ pub(crate) enum DriverCommand {
     Leave(Duration),
 }
 
-/// Asks a member whether an update has reached it. This isn't a [`DriverCommand`] because a node
-/// still polls members after its last handle has been dropped.
+/// A request from one of the node's own tasks.
+///
+/// Unlike [`DriverCommand`]s, these travel on a queue that doesn't keep the node alive, so they
+/// still work while the node leaves after its last handle was dropped.
+pub(crate) enum InternalCommand {
+    PollBarrier(BarrierPoll),
+    #[cfg_attr(
+        not(feature = "messaging"),
+        expect(dead_code, reason = "only the messaging layer needs it, to dial")
+    )]
+    Run(MembershipCommand),
+}
+
+/// Asks a member whether an update has reached it.
 #[derive(Debug)]
 pub(crate) struct BarrierPoll {
     pub(crate) member: MemberId,

@@ -11,11 +11,12 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, broadcast, mpsc, watch};
 
-use super::command::{BarrierPoll, ReloadRequest};
+use super::command::{InternalCommand, ReloadRequest};
 use super::connections::ConnectionTable;
+use super::message_layer::MessageLayer;
 use super::quorum::QuorumPublisher;
+use super::work::WorkTracker;
 use crate::error::StopReason;
-use crate::messenger::MessagingState;
 use crate::runtime::clock::NodeClock;
 use crate::runtime::traits::NodeChange;
 use crate::security::rotation::CertRotation;
@@ -48,8 +49,9 @@ pub(crate) struct NodeState {
     pub(crate) handshakes: HandshakeStats,
     pub(crate) dial_results: Mutex<DialResults>,
     pub(crate) contact_failures: Mutex<ContactFailures>,
-    pub(crate) messaging: Arc<MessagingState>,
-    pub(crate) barrier_polls: mpsc::UnboundedSender<BarrierPoll>,
+    pub(crate) work: WorkTracker,
+    pub(crate) messaging: Arc<dyn MessageLayer>,
+    pub(crate) commands: mpsc::UnboundedSender<InternalCommand>,
     pub(crate) live: LiveViewPublisher,
     pub(crate) quorum: QuorumPublisher,
     /// `None` if QUIC is not configured.
@@ -96,14 +98,16 @@ impl NodeState {
         core: Membership,
         datagram_errors: Arc<AtomicU64>,
         quic: Option<Arc<QuicStats>>,
-        messaging: Arc<MessagingState>,
-        barrier_polls: mpsc::UnboundedSender<BarrierPoll>,
+        work: WorkTracker,
+        messaging: Arc<dyn MessageLayer>,
+        commands: mpsc::UnboundedSender<InternalCommand>,
     ) -> Self {
         Self {
             id: core.local().id().clone(),
             clock,
+            work,
             messaging,
-            barrier_polls,
+            commands,
             quic,
             live: LiveViewPublisher::new(&core),
             quorum: QuorumPublisher::default(),
@@ -155,7 +159,7 @@ impl NodeState {
     pub(crate) fn round_trip(&self, id: &MemberId) -> Option<Duration> {
         let probes = self.core().swim().prober().peer_stats(id.as_str());
         let probed = probes.and_then(|probes| probes.round_trip);
-        probed.or_else(|| self.messaging.pool.round_trip(id))
+        probed.or_else(|| self.messaging.round_trip(id))
     }
 
     /// Publishes an event. The caller must hold the lock of the state machine, so that no snapshot
@@ -189,12 +193,8 @@ impl NodeState {
             .iter()
             .any(|it| it.id() != core.local().id());
         if has_other || !core.members().skip(1).any(is_active) {
-            self.set_ready();
+            self.status.send_modify(|status| status.is_ready = true);
         }
-    }
-
-    fn set_ready(&self) {
-        self.status.send_modify(|status| status.is_ready = true);
     }
 
     pub(crate) fn set_stopped(&self, reason: StopReason) {
@@ -328,120 +328,4 @@ const fn affects_live_view(event: &Event) -> bool {
             | Event::MemberUpdated(_)
             | Event::MetadataChanged { .. }
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::runtime::system::SystemRuntime;
-    use crate::{MessagingConfig, Node, NodeStopped, StreamItem};
-    use phalanx_gossip::member::{Metadata, Role};
-    use phalanx_protocol::crypto::RngSeed;
-    use phalanx_protocol::membership::{
-        DialBackPolicy, LocalMemberConfig, MembershipOptions, SwimConfig,
-    };
-
-    fn shared() -> Arc<NodeState> {
-        let options = MembershipOptions {
-            local: LocalMemberConfig {
-                id: MemberId::new("1").unwrap(),
-                role: Role::Broker,
-                advertised: "127.0.0.1:1".parse().unwrap(),
-                host: None,
-                udp: true,
-                quic: None,
-                metadata: Metadata::default(),
-            },
-            cluster: "test".to_owned(),
-            cluster_id: None,
-            certificate: None,
-            params: SwimConfig::lan(),
-            handshake_timeout: Duration::from_secs(1),
-            dial_back: DialBackPolicy::Any,
-            join_retry_refused: false,
-            ready_on_tls_mismatch: false,
-            ready_members: 1,
-            token: None,
-            expired_member: phalanx_protocol::membership::CertExpiryPolicy::Keep,
-            trust_age_max: None,
-            voters: Vec::new(),
-        };
-        let core = Membership::new(Timestamp::from_secs(1), options, RngSeed::new([1; 32]));
-        let id = core.local().id().clone();
-        let options = MessagingConfig::default();
-        let clock = NodeClock::start(Arc::new(SystemRuntime::default()));
-        let (messaging, _) = MessagingState::new(id, None, options, clock.clone());
-        let (polls, _) = mpsc::unbounded_channel();
-        Arc::new(NodeState::new(
-            clock,
-            core,
-            Arc::default(),
-            None,
-            messaging,
-            polls,
-        ))
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn lagging_event_reader_gets_new_snapshot() {
-        let shared = shared();
-        let node = Node::new(Arc::clone(&shared), mpsc::channel(1).0);
-        let mut events = node.events();
-        let sent = EVENTS_MAX as u64 + 10;
-        (0..sent).for_each(|_| shared.publish(Timestamp::ZERO, Event::Ready));
-        assert!(matches!(events.next().await, Some(StreamItem::Snapshot(_))));
-        let Some(StreamItem::Lagged(count)) = events.next().await else {
-            panic!("more was sent than is kept");
-        };
-        assert_eq!(count, sent);
-        assert!(matches!(events.next().await, Some(StreamItem::Snapshot(_))));
-        shared.publish(Timestamp::ZERO, Event::Alone);
-        let Some(StreamItem::Event(Event::Alone)) = events.next().await else {
-            panic!("what comes after the snapshot is not missed");
-        };
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn event_stream_next_is_cancel_safe() {
-        let shared = shared();
-        let node = Node::new(Arc::clone(&shared), mpsc::channel(1).0);
-        let mut events = node.events();
-        events.next().await;
-        for event in [Event::Ready, Event::Alone] {
-            let waited = tokio::time::timeout(Duration::ZERO, events.next()).await;
-            assert!(waited.is_err(), "nothing has happened");
-            shared.publish(Timestamp::ZERO, event.clone());
-            let Some(StreamItem::Event(received)) = events.next().await else {
-                panic!("it has happened");
-            };
-            assert_eq!(received, event);
-        }
-        assert_eq!(events.position(), 2);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn event_stream_ends_after_last_event() {
-        let shared = shared();
-        let node = Node::new(Arc::clone(&shared), mpsc::channel(1).0);
-        let mut events = node.events();
-        events.next().await;
-        shared.publish(Timestamp::ZERO, Event::Alone);
-        shared.set_stopped(StopReason::Aborted);
-        assert!(matches!(
-            events.next().await,
-            Some(StreamItem::Event(Event::Alone))
-        ));
-        assert!(events.next().await.is_none());
-        assert_eq!(node.joined().await, Err(NodeStopped(StopReason::Aborted)));
-        assert_eq!(node.stopped().await, StopReason::Aborted);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn waiting_for_join_succeeds_after_joined_node_stops() {
-        let shared = shared();
-        let node = Node::new(Arc::clone(&shared), mpsc::channel(1).0);
-        shared.set_ready();
-        shared.set_stopped(StopReason::Left { acknowledged: 1 });
-        assert_eq!(node.joined().await, Ok(()));
-    }
 }

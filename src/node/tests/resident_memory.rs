@@ -16,8 +16,9 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
 use super::cluster::{self, TEST_TIMEOUT, issue, tls_context, wait_until};
+use crate::messaging::MessagingState;
+use crate::messaging::connection::MessageIo;
 use crate::transport::handshake::BoxedStream;
-use crate::transport::messages::MessageIo;
 use crate::{AdminHandle, MessagingConfig, Node, NodeBuilder, Request};
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::SessionOptions;
@@ -255,7 +256,7 @@ async fn wait_for_arrival(honest: &Node, expected: VictimUsage) -> VictimUsage {
 /// Opens all message connections that one id may have. Returns each with the victim's limits.
 async fn open_connections(attacker: &Node) -> Vec<(BoxedStream, SessionSettings)> {
     let (sender, mut authenticated) = mpsc::unbounded_channel();
-    let messaging = &attacker.shared.messaging;
+    let messaging = MessagingState::of(&attacker.shared);
     messaging.raw_connections.set(sender).unwrap();
     let mut connections = Vec::new();
     let opened = timeout(TEST_TIMEOUT, async {

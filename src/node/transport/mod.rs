@@ -12,7 +12,6 @@
 //! | [`pending_handshakes`] | the limit on unauthenticated connections |
 //! | [`handshake`] | securing or refusing a new connection within the handshake timeout |
 //! | [`link`] | frames in and out of one secured connection |
-//! | [`messages`] | requests and streams on an authenticated connection |
 //!
 //! ```text
 //! raw ──first byte──> TLS handshake ──> secured ──> frames        all of it within handshakeTimeout
@@ -25,7 +24,6 @@
 
 pub mod handshake;
 pub mod link;
-pub mod messages;
 pub mod pending_handshakes;
 #[cfg(feature = "quic")]
 pub mod quic;
@@ -150,7 +148,7 @@ impl LinkError {
 
 /// Reads and drops the bytes that the peer still sends. The limits are [`DRAIN_LEN_MAX`] bytes and
 /// [`LINGER`].
-async fn drain(stream: impl AsyncRead + Unpin) {
+pub(crate) async fn drain(stream: impl AsyncRead + Unpin) {
     let mut rest = stream.take(DRAIN_LEN_MAX);
     let mut sink = tokio::io::sink();
     let _ = timeout(LINGER, tokio::io::copy(&mut rest, &mut sink)).await;

@@ -7,6 +7,8 @@ mod config;
 mod embedded;
 mod events;
 mod live_view;
+#[cfg(unix)]
+mod membership_only;
 mod messaging;
 mod metrics;
 mod revocation;

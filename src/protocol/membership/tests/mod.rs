@@ -64,6 +64,7 @@ pub(super) fn node(certificate: Option<[u8; 32]>) -> Membership {
         expired_member: CertExpiryPolicy::Keep,
         trust_age_max: None,
         voters: Vec::new(),
+        messaging: true,
     };
     Membership::new(NOW, options, RngSeed::new([7; 32]))
 }

@@ -13,7 +13,7 @@ use super::setup::Activity;
 use super::{Phase, member_id, number, payload, secs};
 use crate::NodeId;
 use phalanx_messages::MessageError;
-use phalanx_node::transport::messages::ByteStream;
+use phalanx_node::messaging::connection::ByteStream;
 use phalanx_node::{ConnectionInfo, IncomingStream, Request};
 
 const MESSAGE: &str = "message";

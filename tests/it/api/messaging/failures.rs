@@ -11,7 +11,7 @@ use phalanx::{HandlerError, MessageError, MessagingConfig, Request};
 use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_messages::DeliveryStatus::{NotSent, Unknown};
 use phalanx_messages::SessionOptions;
-use phalanx_node::transport::messages::{
+use phalanx_node::messaging::connection::{
     self, IncomingCall, IncomingHandler, MessageIo, OfferedStream,
 };
 use phalanx_node::transport::{TransportSecurity, handshake};
@@ -282,7 +282,7 @@ async fn unauthenticated_peer_cannot_send_requests(fixture: NodeFixture) {
         quic: None,
     };
     let options = SessionOptions::default();
-    let (channel, task) = messages::open(opened, options, Arc::new(NullHandler), runtime);
+    let (channel, task) = connection::open(opened, options, Arc::new(NullHandler), runtime);
     let task = tokio::spawn(task);
     let reply = channel.request("secret", Bytes::from_static(b"x"), timeout);
     with_timeout(reply).await.unwrap_err();

@@ -7,7 +7,7 @@ use phalanx::errors::StreamError;
 pub(super) use phalanx::testing::wait_converged;
 use phalanx::{IncomingStream, MessageError, MessagingConfig, Node};
 use phalanx_gossip::member::MemberId;
-use phalanx_node::transport::messages::ByteStream;
+use phalanx_node::messaging::connection::ByteStream;
 use tokio::sync::mpsc;
 
 use crate::support::wait_until;

@@ -11,11 +11,11 @@ use phalanx::simulation::{FaultEffect, FaultRule, IpProtocol};
 use phalanx::{ByteStream, Node, StartError};
 use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_messages::SessionOptions;
-use phalanx_node::transport::Transport;
-use phalanx_node::transport::handshake::SecuredStream;
-use phalanx_node::transport::messages::{
+use phalanx_node::messaging::connection::{
     self, IncomingCall, IncomingHandler, MessageIo, OfferedStream,
 };
+use phalanx_node::transport::Transport;
+use phalanx_node::transport::handshake::SecuredStream;
 use phalanx_node::transport::quic::QuicEndpoint;
 use phalanx_trust::{TlsContext, TlsPem};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -162,7 +162,7 @@ async fn unauthenticated_quic_peer_cannot_send_requests(fixture: NodeFixture) {
         side: ConnectionSide::Dialer,
         quic: secured.quic,
     };
-    let (channel, task) = messages::open(
+    let (channel, task) = connection::open(
         opened,
         SessionOptions::default(),
         Arc::new(NullHandler),
@@ -275,7 +275,7 @@ async fn dropped_session_finishes_no_stream(fixture: NodeFixture) {
         };
         let runtime = fixture.runtime("1");
         let (channel, task) =
-            messages::open(opened, SessionOptions::default(), inbox.clone(), runtime);
+            connection::open(opened, SessionOptions::default(), inbox.clone(), runtime);
         (channel, tokio::spawn(task))
     });
     let mut local = channel.open_stream("log", TIMEOUT).await.unwrap();

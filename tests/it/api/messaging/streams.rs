@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use phalanx::{HandlerError, HandlerGuard, IncomingStream, MessageError, MessagingConfig, Node};
 use phalanx_messages::StreamError;
-use phalanx_node::transport::messages::ByteStream;
+use phalanx_node::messaging::connection::ByteStream;
 use phalanx_test_support::quick_or_full;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;

@@ -4,6 +4,7 @@ use std::num::{NonZeroU32, NonZeroUsize};
 use std::time::Duration;
 
 use super::handler_queue::HandlerLimits;
+use crate::error::{ConfigField, ConfigFieldError, StartError, not_zero};
 use phalanx_messages::{Compression, SessionOptions};
 
 /// The longest message that may be configured, in bytes: 512 MiB.
@@ -92,6 +93,36 @@ impl Default for MessagingConfig {
 }
 
 impl MessagingConfig {
+    pub(crate) fn validate(&self) -> Result<(), StartError> {
+        let Self {
+            message_len_max,
+            heartbeat_interval,
+            heartbeat_timeout,
+            request_timeout,
+            idle_timeout,
+            ..
+        } = *self;
+        not_zero(message_len_max != 0).map_err(ConfigField::MessageLenMax.invalid())?;
+        if message_len_max > MESSAGE_LEN_MAX {
+            let too_large = ConfigFieldError::TooLarge {
+                value: message_len_max,
+                max: MESSAGE_LEN_MAX,
+            };
+            return Err(ConfigField::MessageLenMax.invalid()(too_large));
+        }
+        not_zero(!heartbeat_interval.is_zero())
+            .map_err(ConfigField::HeartbeatInterval.invalid())?;
+        not_zero(!request_timeout.is_zero()).map_err(ConfigField::RequestTimeout.invalid())?;
+        not_zero(!idle_timeout.is_zero()).map_err(ConfigField::IdleTimeout.invalid())?;
+        if heartbeat_timeout > heartbeat_interval {
+            Ok(())
+        } else {
+            Err(ConfigField::HeartbeatTimeout.invalid()(
+                ConfigFieldError::HeartbeatTimeoutTooShort,
+            ))
+        }
+    }
+
     /// Returns the limits of each subject.
     pub(super) fn limits(&self) -> HandlerLimits {
         HandlerLimits {

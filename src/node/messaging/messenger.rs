@@ -1,75 +1,22 @@
-//! [`Messenger`]: messages and streams between members.
-//!
-//! | module | owns |
-//! |---|---|
-//! | `blocking` | the warning about handlers that block their thread |
-//! | `calls` | requests of this node: their connections, and their retries |
-//! | `failures` | the warning about handlers that fail on one-way messages |
-//! | `fanout` | calls to many members: their dials, their backlog and their outcomes |
-//! | `http` | servers and clients of HTTP and gRPC over streams |
-//! | `pool` | the open connections, and the callers that wait for one |
-//! | `registry` | the handler of each subject |
-//! | `handler_queue` | one handler, its work, and the messages that wait for it |
-//! | `request` | the data that a handler receives, and the possible replies |
-//! | `config` | the options of messages |
-//! | `stats` | the results of this node's requests |
-//!
-//! ```text
-//! request ── ChannelPool ──┬── an open channel ─────────────────┬── transport::messages
-//!                          └── dial, authenticate, `HandOver` ──┘
-//! a member's call ── transport::messages ── HandlerRegistry ── handler ── reply
-//! ```
-//!
-//! The state machine authenticates both ends of a connection before the pool uses it. It closes the
-//! connection when the member dies, leaves or is no longer trusted. A node reaches itself over an
-//! in-memory connection, with the same code and the same limits.
-
-mod blocking;
-mod calls;
-mod config;
-mod failures;
-mod fanout;
-mod handler_queue;
-#[cfg(feature = "http")]
-pub mod http;
-mod pool;
-mod registry;
-mod request;
-mod stats;
+//! The application's handle for sending messages and registering handlers.
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
-use tokio::sync::{mpsc, watch};
-use tokio::time::Instant;
 
-pub use config::{MESSAGE_LEN_MAX, MessagingConfig};
-pub use fanout::MemberResults;
-pub use pool::MessagingStats;
-pub use registry::HandlerGuard;
-pub use request::{HandlerError, IncomingStream, IntoReply, Request};
-pub use stats::RequestStats;
-
-use crate::error::StopReason;
-use crate::runtime::clock::NodeClock;
-use crate::telemetry::log_limiter::LogLimiter;
-use crate::transport::messages::{
-    self, ByteStream, IncomingCall, IncomingHandler, MessageChannel, RemoteFailure,
+use super::blocking::warn_if_blocking;
+use super::connection::ByteStream;
+use super::handler_queue::HandlerFuture;
+use super::registry::{StreamHandlerFuture, is_valid_subject};
+#[cfg(doc)]
+use super::{HandlerError, MessagingConfig};
+use super::{
+    HandlerGuard, IncomingStream, IntoReply, MemberResults, MessageError, MessagingState,
+    MessagingStats, Request,
 };
-use blocking::warn_if_blocking;
 use phalanx_gossip::member::MemberId;
-use phalanx_gossip::wire::refusal::RefusalCode;
-pub use phalanx_messages::MessageError;
-use phalanx_messages::{
-    CertFingerprint, ConnectionPool, DeliveryStatus, PoolConnectionId, PoolNodeTask,
-};
-use pool::ChannelPool;
-use registry::{HandlerRegistry, is_valid_subject};
-pub(crate) use request::VerifiedSender;
-use stats::RequestRecorder;
 
 /// The text of the panic if a handler is registered for a subject that cannot have one.
 const NOT_A_SUBJECT: &str = "subject must be 1 to 255 bytes";
@@ -96,7 +43,7 @@ const NOT_A_SUBJECT: &str = "subject must be 1 to 255 bytes";
 /// # phalanx_node::doctest::with_node(example);
 /// ```
 #[derive(Clone)]
-pub struct Messenger(Arc<MessagingState>);
+pub struct Messenger(pub(crate) Arc<MessagingState>);
 
 impl Messenger {
     /// Registers a handler for the requests and one-way messages of a subject, until the guard is
@@ -152,7 +99,7 @@ impl Messenger {
                 let (subject, handler) = &*shared;
                 warn_if_blocking(subject, async { handler(request).await.into_reply() }).await
             };
-            Box::pin(future) as handler_queue::HandlerFuture
+            Box::pin(future) as HandlerFuture
         });
         self.0.registry.handle(subject, boxed)
     }
@@ -225,7 +172,7 @@ impl Messenger {
                 let handled = async { handler(stream).await.into_reply().map(drop) };
                 warn_if_blocking(subject, handled).await
             };
-            Box::pin(handling) as registry::StreamHandlerFuture
+            Box::pin(handling) as StreamHandlerFuture
         });
         self.0.registry.handle_streams(subject, boxed)
     }
@@ -514,274 +461,5 @@ impl Messenger {
 impl fmt::Debug for Messenger {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Messenger").finish_non_exhaustive()
-    }
-}
-
-/// The state that all messengers of a node share with its driver.
-pub(super) struct MessagingState {
-    options: MessagingConfig,
-    pub(super) pool: ChannelPool,
-    registry: Arc<HandlerRegistry>,
-    recorder: RequestRecorder,
-    backlog: Arc<fanout::BroadcastBacklog>,
-    /// Limits the warnings about failed broadcasts, by the name of the error.
-    warnings: Mutex<LogLimiter<&'static str>>,
-    local: MemberId,
-    /// True once the node refuses new work, because it leaves or has stopped.
-    is_closed: watch::Sender<bool>,
-    /// Each [`WorkGuard`] has a receiver.
-    own_work: watch::Sender<()>,
-    /// If this is set, a test receives each authenticated connection, and no session runs on it.
-    #[cfg(test)]
-    pub(super) raw_connections: std::sync::OnceLock<mpsc::UnboundedSender<messages::MessageIo>>,
-}
-
-impl MessagingState {
-    /// Creates the state, and the receiver of the pool's requests to the driver. `certificate` is
-    /// the SHA-256 of the node's own certificate.
-    pub(super) fn new(
-        local: MemberId,
-        certificate: Option<[u8; 32]>,
-        options: MessagingConfig,
-        clock: NodeClock,
-    ) -> (Arc<Self>, mpsc::UnboundedReceiver<PoolNodeTask>) {
-        let (sender, tasks) = mpsc::unbounded_channel();
-        let messaging = Self {
-            local: local.clone(),
-            options,
-            registry: Arc::new(HandlerRegistry::new(options, clock.clone())),
-            pool: ChannelPool::new(ConnectionPool::new(local, certificate), clock, sender),
-            recorder: RequestRecorder::default(),
-            backlog: Arc::default(),
-            warnings: Mutex::new(LogLimiter::new()),
-            is_closed: watch::Sender::default(),
-            own_work: watch::Sender::default(),
-            #[cfg(test)]
-            raw_connections: std::sync::OnceLock::new(),
-        };
-        (Arc::new(messaging), tasks)
-    }
-
-    pub(super) fn messenger(self: &Arc<Self>) -> Messenger {
-        Messenger(Arc::clone(self))
-    }
-
-    /// Admits work that the application starts. A leave waits until the guard is dropped.
-    ///
-    /// A closed node admits work only while a handler runs, because the handler may need it.
-    /// Otherwise, a program that never pauses would keep its node from leaving.
-    pub(super) fn begin_work(&self) -> Result<WorkGuard, MessageError> {
-        let is_admitted = || !*self.is_closed.borrow() || self.registry.running() > 0;
-        let guard = is_admitted().then(|| WorkGuard {
-            _receiver: self.own_work.subscribe(),
-        });
-        // A leave on another thread may have looked for work just before the guard existed.
-        guard.filter(|_| is_admitted()).ok_or_else(|| {
-            self.pool
-                .feed(|pool, _| pool.stopped_error(DeliveryStatus::NotSent))
-        })
-    }
-
-    pub(super) fn stats(&self) -> MessagingStats {
-        MessagingStats {
-            subjects: self.registry.len(),
-            one_way_failures: self.registry.one_way_failures(),
-            requests: self.recorder.stats(),
-            ..self.pool.stats()
-        }
-    }
-}
-
-// Called by the driver.
-impl MessagingState {
-    /// Begins to use a connection on which the node has presented this certificate. The returned
-    /// future runs the connection, and ends with it.
-    pub(super) fn open(
-        self: &Arc<Self>,
-        sender: VerifiedSender,
-        id: PoolConnectionId,
-        leaf: CertFingerprint,
-        opened: messages::MessageIo,
-    ) -> impl Future<Output = messages::ChannelClosed> + Send + 'static {
-        let to = sender.id.clone();
-        let (channel, task) = self.connect(sender, id, opened);
-        self.pool.add(&to, id, leaf, channel);
-        let guard = PoolGuard {
-            messaging: Arc::clone(self),
-            to,
-            id,
-        };
-        async move {
-            let _guard = guard;
-            task.await
-        }
-    }
-
-    /// Serves the other end of a node's connection with itself.
-    pub(super) fn serve_locally(
-        self: &Arc<Self>,
-        sender: VerifiedSender,
-        id: PoolConnectionId,
-        opened: messages::MessageIo,
-    ) -> impl Future<Output = messages::ChannelClosed> + Send + 'static {
-        self.connect(sender, id, opened).1
-    }
-
-    fn connect(
-        self: &Arc<Self>,
-        sender: VerifiedSender,
-        id: PoolConnectionId,
-        opened: messages::MessageIo,
-    ) -> (
-        MessageChannel,
-        impl Future<Output = messages::ChannelClosed> + Send + 'static,
-    ) {
-        let inbox = Arc::new(MessageDispatcher {
-            messaging: Arc::clone(self),
-            id,
-            is_closed: (sender.id != self.local).then(|| self.is_closed.subscribe()),
-            sender: Arc::new(sender),
-        });
-        let runtime = Arc::clone(&self.pool.clock.runtime);
-        messages::open(opened, (&self.options).into(), inbox, runtime)
-    }
-
-    /// Runs the timers of connections until it is dropped.
-    pub(super) async fn run_timers(self: Arc<Self>) {
-        self.pool.run_timers().await;
-    }
-
-    /// Refuses new work from now on. See [`MessagingState::begin_work`] for the exception.
-    pub(super) fn close(&self) {
-        self.is_closed.send_replace(true);
-    }
-
-    /// Waits until no handler runs, and all admitted work has ended.
-    pub(super) async fn finish_work(&self) {
-        // Handlers start calls, and calls to this node start handlers.
-        while self.registry.running() + self.own_work.receiver_count() > 0 {
-            self.registry.finished().await;
-            self.own_work.closed().await;
-        }
-    }
-
-    /// Waits until the streams have ended, and the other members have received all replies. See
-    /// [`ChannelPool::shutdown`] for the arguments.
-    pub(super) async fn shutdown(&self, silent: &[MemberId], since: Instant) {
-        self.pool.shutdown(silent, since).await;
-        // Another thread may have started a handler at the moment at which the node was closed.
-        self.finish_work().await;
-    }
-
-    /// Returns the work that would be cancelled if the node stopped now.
-    pub(super) fn open_work(&self) -> OpenWork {
-        OpenWork {
-            handlers: self.registry.running(),
-            calls: self.own_work.receiver_count() + self.pool.inbound_calls(),
-            streams: self.pool.stats().streams,
-        }
-    }
-
-    /// Cancels all handlers, calls and streams, because the leave has timed out.
-    pub(super) fn cancel_work(&self) {
-        self.pool
-            .feed(|pool, _| pool.stop(RefusalCode::Leaving, String::new()));
-        self.registry.stop();
-    }
-
-    /// Tells later callers that the node stops because the program has dropped it.
-    pub(super) fn report_node_dropped(&self) {
-        let reason = "its last `Node` was dropped, and a `Messenger` does not keep it running";
-        self.pool
-            .feed(|pool, _| pool.set_stop_reason(reason.to_owned()));
-    }
-
-    /// Closes all connections and drops all handlers, because the node has stopped.
-    pub(super) fn stop(&self, stop_reason: &StopReason) {
-        let code = match stop_reason {
-            StopReason::Refused { code, .. } => *code,
-            _ => RefusalCode::Leaving,
-        };
-        let reason = stop_reason.to_string();
-        self.pool.feed(|pool, _| pool.stop(code, reason));
-        self.close();
-        self.registry.stop();
-    }
-}
-
-impl fmt::Debug for MessagingState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MessagingState").finish_non_exhaustive()
-    }
-}
-
-/// The unfinished work of a node, in both directions.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct OpenWork {
-    /// Includes accepted one-way messages that are still queued.
-    pub(super) handlers: usize,
-    pub(super) calls: usize,
-    pub(super) streams: usize,
-}
-
-/// Delays a leave until it is dropped.
-pub(super) struct WorkGuard {
-    _receiver: watch::Receiver<()>,
-}
-
-/// Removes a connection from the pool when its task ends.
-struct PoolGuard {
-    messaging: Arc<MessagingState>,
-    to: MemberId,
-    id: PoolConnectionId,
-}
-
-impl Drop for PoolGuard {
-    fn drop(&mut self) {
-        self.messaging.pool.remove(&self.to, self.id);
-    }
-}
-
-/// Passes the messages of one connection to the handlers, in the name of the member at the other
-/// end.
-struct MessageDispatcher {
-    messaging: Arc<MessagingState>,
-    id: PoolConnectionId,
-    sender: Arc<VerifiedSender>,
-    /// See [`MessagingState::is_closed`]. This is `None` if the node itself is at the other end,
-    /// because its handlers may need each other to finish.
-    is_closed: Option<watch::Receiver<bool>>,
-}
-
-impl MessageDispatcher {
-    /// Returns whether this node refuses new work from the sender.
-    fn is_closed(&self) -> bool {
-        self.is_closed.as_ref().is_some_and(|it| *it.borrow())
-    }
-}
-
-impl IncomingHandler for MessageDispatcher {
-    fn call(&self, call: IncomingCall) {
-        if self.is_closed() {
-            call.refuse(RemoteFailure::Refused(RefusalCode::Leaving))
-        } else {
-            self.messaging.registry.call(&self.sender, call)
-        }
-    }
-
-    fn stream(&self, stream: messages::OfferedStream) {
-        if self.is_closed() {
-            stream.refuse(RemoteFailure::Refused(RefusalCode::Leaving))
-        } else {
-            self.messaging.registry.stream(&self.sender, stream)
-        }
-    }
-
-    fn set_stalled(&self, is_stalled: bool) {
-        // No firewall lies between a node and itself.
-        if let PoolConnectionId::Remote(_) = self.id {
-            let pool = &self.messaging.pool;
-            pool.set_stalled(&self.sender.id, self.id, is_stalled);
-        }
     }
 }

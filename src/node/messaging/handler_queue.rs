@@ -23,7 +23,7 @@ use tokio::sync::watch;
 
 use super::failures::FailureLog;
 use super::request::{HandlerError, Request, VerifiedSender};
-use crate::transport::messages::{IncomingCall, RemoteFailure, Responder};
+use crate::messaging::connection::{IncomingCall, RemoteFailure, Responder};
 
 /// The number of waiting messages at which messages without a caller are removed.
 const PRUNE_LEN_MIN: usize = 64;

@@ -29,8 +29,6 @@ use quinn::{Chunk, Connection, ReadError, RecvStream, SendStream, VarInt, WriteE
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::QuicConnection;
-use crate::transport::messages::{FrameSink, QuicFrameReceiver};
 use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_messages::StreamId;
 use phalanx_messages::wire::SessionFrame;
@@ -39,50 +37,52 @@ use phalanx_messages::wire::SessionFrame;
 /// have just ended still count there for a moment. QUIC keeps 80 bytes for each that it allows.
 const STREAMS_SPARE: usize = 256;
 
-impl QuicConnection {
-    /// Carries the streams of a session until the future is dropped.
-    pub async fn run_native_streams(
-        &self,
-        side: ConnectionSide,
-        mut frames: QuicFrameReceiver,
-        sink: FrameSink,
-    ) -> Infallible {
-        let connection = &self.inner;
-        let mut streams = BTreeMap::new();
-        let mut opening = VecDeque::new();
-        let mut arriving = VecDeque::new();
-        let mut tasks = JoinSet::new();
-        loop {
-            tokio::select! {
-                biased;
-                Some((id, frame)) = frames.recv() => {
-                    if frame == SessionFrame::Opened {
-                        let (stream, frames) = mpsc::unbounded_channel();
-                        streams.insert(id, stream);
-                        let allowed = 2 * streams.len() + STREAMS_SPARE;
-                        connection.set_max_concurrent_bi_streams((allowed as u32).into());
-                        if is_opener(side, id.number()) {
-                            opening.push_back((id, frames));
-                        } else {
-                            arriving.push_back((id, frames));
-                        }
-                    } else if let Some(stream) = streams.get(&id) {
-                        let _ = stream.send(frame);
+/// The frames of a session for streams that QUIC carries.
+type QuicFrameReceiver = mpsc::UnboundedReceiver<(StreamId, SessionFrame)>;
+/// Passes the peer's frames on such streams to the session.
+type FrameSink = Arc<dyn Fn(StreamId, SessionFrame) + Send + Sync>;
+
+/// Carries the streams of a session until the future is dropped.
+pub(super) async fn run(
+    connection: &Connection,
+    side: ConnectionSide,
+    mut frames: QuicFrameReceiver,
+    sink: FrameSink,
+) -> Infallible {
+    let mut streams = BTreeMap::new();
+    let mut opening = VecDeque::new();
+    let mut arriving = VecDeque::new();
+    let mut tasks = JoinSet::new();
+    loop {
+        tokio::select! {
+            biased;
+            Some((id, frame)) = frames.recv() => {
+                if frame == SessionFrame::Opened {
+                    let (stream, frames) = mpsc::unbounded_channel();
+                    streams.insert(id, stream);
+                    let allowed = 2 * streams.len() + STREAMS_SPARE;
+                    connection.set_max_concurrent_bi_streams((allowed as u32).into());
+                    if is_opener(side, id.number()) {
+                        opening.push_back((id, frames));
+                    } else {
+                        arriving.push_back((id, frames));
                     }
+                } else if let Some(stream) = streams.get(&id) {
+                    let _ = stream.send(frame);
                 }
-                Some(Ok(id)) = tasks.join_next() => drop(streams.remove(&id)),
-                Ok((send, recv)) = connection.open_bi(), if !opening.is_empty() => {
-                    let (id, frames) = opening.pop_front().expect("one is opening");
-                    let stream = QuicByteStream::new(id, connection, send, recv, &sink);
-                    tasks.spawn(stream.run(frames, true));
-                }
-                Ok((send, recv)) = connection.accept_bi(), if !arriving.is_empty() => {
-                    let (id, frames) = arriving.pop_front().expect("one is arriving");
-                    let stream = QuicByteStream::new(id, connection, send, recv, &sink);
-                    tasks.spawn(stream.run(frames, false));
-                }
-                else => std::future::pending().await,
             }
+            Some(Ok(id)) = tasks.join_next() => drop(streams.remove(&id)),
+            Ok((send, recv)) = connection.open_bi(), if !opening.is_empty() => {
+                let (id, frames) = opening.pop_front().expect("one is opening");
+                let stream = QuicByteStream::new(id, connection, send, recv, &sink);
+                tasks.spawn(stream.run(frames, true));
+            }
+            Ok((send, recv)) = connection.accept_bi(), if !arriving.is_empty() => {
+                let (id, frames) = arriving.pop_front().expect("one is arriving");
+                let stream = QuicByteStream::new(id, connection, send, recv, &sink);
+                tasks.spawn(stream.run(frames, false));
+            }
+            else => std::future::pending().await,
         }
     }
 }

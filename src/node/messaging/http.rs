@@ -31,7 +31,7 @@ use tower_service::Service;
 
 use super::request::VerifiedSender;
 use super::{HandlerError, HandlerGuard, IncomingStream, Messenger};
-use crate::transport::messages::ByteStream;
+use crate::messaging::connection::ByteStream;
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::MessageError;
 
@@ -88,7 +88,7 @@ impl Messenger {
         };
         HttpListener {
             incoming,
-            leaving: self.0.is_closed.subscribe(),
+            leaving: self.0.work.is_closed.subscribe(),
             local: HttpPeer(Arc::new(local)),
             _guard: guard,
         }

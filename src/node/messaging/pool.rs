@@ -12,9 +12,9 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
 use super::stats::RequestStats;
+use crate::messaging::connection::MessageChannel;
 use crate::runtime::clock::NodeClock;
 use crate::state::dial_limit::DialLimit;
-use crate::transport::messages::MessageChannel;
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::{
     CertFingerprint, ConnectionPool, DeliveryStatus, MessageError, PoolConnectionId, PoolNodeTask,
@@ -26,7 +26,7 @@ use phalanx_time::Timestamp;
 const DELIVERY_TIME: Duration = Duration::from_secs(1);
 
 /// The node's connections for messages.
-pub(crate) struct ChannelPool {
+pub(super) struct ChannelPool {
     pub(super) clock: NodeClock,
     /// Requests to the driver.
     tasks: mpsc::UnboundedSender<PoolNodeTask>,
@@ -178,12 +178,12 @@ impl ChannelPool {
         self.lock().pool.check_retry(error, retries)
     }
 
-    pub(crate) fn now(&self) -> Timestamp {
+    pub(super) fn now(&self) -> Timestamp {
         self.clock.now()
     }
 
     /// Returns the last round trip on the connection that this node uses for a member.
-    pub(crate) fn round_trip(&self, to: &MemberId) -> Option<Duration> {
+    pub(super) fn round_trip(&self, to: &MemberId) -> Option<Duration> {
         self.lock().routes.get(to)?.channel.usage().rtt
     }
 
@@ -215,10 +215,10 @@ impl ChannelPool {
     }
 }
 
-// Called by the driver.
+// Called on behalf of the node.
 impl ChannelPool {
     /// Gives the [`ConnectionPool`] one input, and handles its outputs.
-    pub(crate) fn feed<T>(&self, input: impl FnOnce(&mut ConnectionPool, Timestamp) -> T) -> T {
+    pub(super) fn feed<T>(&self, input: impl FnOnce(&mut ConnectionPool, Timestamp) -> T) -> T {
         self.with(|state, now| input(&mut state.pool, now))
     }
 
@@ -241,7 +241,7 @@ impl ChannelPool {
 
     /// Waits for the calls that a member has already started. If there is no connection yet, the
     /// member is assumed to be dialing, so the caller must set a timeout.
-    pub(crate) async fn flush(&self, member: &MemberId) {
+    pub(super) async fn flush(&self, member: &MemberId) {
         let channels = loop {
             let opened = self.channel_opened.notified();
             let channels = self.lock().channels_to(member);

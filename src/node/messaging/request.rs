@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::transport::messages::{self, ByteStream, RemoteFailure};
+use crate::messaging::connection::{self, ByteStream, RemoteFailure};
 use phalanx_gossip::member::MemberId;
 use phalanx_time::ErrorChain;
 
@@ -199,18 +199,18 @@ pub struct IncomingStream {
     pub(super) sender: Arc<VerifiedSender>,
     subject: String,
     /// The stream until it is accepted or refused, and the sender that returns it if it is dropped.
-    offer: Option<(messages::OfferedStream, DroppedStreamSender)>,
+    offer: Option<(connection::OfferedStream, DroppedStreamSender)>,
 }
 
 /// Receives a stream that the handler has dropped.
-type DroppedStreamSender = oneshot::Sender<messages::OfferedStream>;
+type DroppedStreamSender = oneshot::Sender<connection::OfferedStream>;
 
 impl IncomingStream {
     /// Returns the stream, and the receiver that gets it back if the handler drops it.
     pub(super) fn new(
         sender: Arc<VerifiedSender>,
-        stream: messages::OfferedStream,
-    ) -> (Self, oneshot::Receiver<messages::OfferedStream>) {
+        stream: connection::OfferedStream,
+    ) -> (Self, oneshot::Receiver<connection::OfferedStream>) {
         let (dropped, unanswered) = oneshot::channel();
         let subject = stream.subject().to_owned();
         let offer = Some((stream, dropped));
@@ -251,7 +251,7 @@ impl IncomingStream {
         self.take().refuse(reason.into().into());
     }
 
-    fn take(&mut self) -> messages::OfferedStream {
+    fn take(&mut self) -> connection::OfferedStream {
         let offer = self.offer.take();
         offer.expect("it is accepted or refused once").0
     }

@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::MessagingState;
 use super::pool::ChannelPool;
+use crate::messaging::connection::MessageChannel;
 use crate::state::dial_limit::DialLimit;
-use crate::transport::messages::MessageChannel;
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::MessageError;
 use phalanx_time::Timestamp;

@@ -125,6 +125,7 @@ impl SharedSession {
     }
 
     /// Handles a frame of the peer on a native stream.
+    #[cfg(feature = "quic")]
     pub(super) fn handle_native_frame(&self, id: StreamId, frame: SessionFrame) {
         self.with(|state, now| {
             state.bytes_in += frame.data().map_or(0, |data| data.len() as u64);

@@ -13,8 +13,8 @@ use super::config::MessagingConfig;
 use super::failures::FailureLog;
 use super::handler_queue::{HandlerQueue, MessageHandler};
 use super::request::{HandlerError, IncomingStream, VerifiedSender};
+use crate::messaging::connection::{self, IncomingCall, RemoteFailure};
 use crate::runtime::clock::NodeClock;
-use crate::transport::messages::{self, IncomingCall, RemoteFailure};
 use phalanx_messages::wire::SUBJECT_LEN_MAX;
 
 /// A handler of streams.
@@ -76,14 +76,18 @@ pub struct HandlerGuard {
 }
 
 impl HandlerRegistry {
-    pub(super) fn new(options: MessagingConfig, clock: NodeClock) -> Self {
+    pub(super) fn new(
+        options: MessagingConfig,
+        clock: NodeClock,
+        stop: watch::Sender<bool>,
+    ) -> Self {
         Self {
             options,
             clock,
             one_way_failures: Arc::default(),
             tables: RwLock::default(),
             next_id: AtomicU64::new(0),
-            stop: watch::Sender::new(false),
+            stop,
         }
     }
 
@@ -156,7 +160,7 @@ impl HandlerRegistry {
     }
 
     /// Passes a member's stream to its handler.
-    pub(super) fn stream(&self, sender: &Arc<VerifiedSender>, stream: messages::OfferedStream) {
+    pub(super) fn stream(&self, sender: &Arc<VerifiedSender>, stream: connection::OfferedStream) {
         let found = self.find(HandlerKind::Streams, stream.subject());
         let Some(RegisteredHandler::Streams(handler)) = found else {
             return stream.refuse(RemoteFailure::NoHandler);
@@ -186,16 +190,6 @@ impl HandlerRegistry {
 
     pub(super) fn one_way_failures(&self) -> u64 {
         self.one_way_failures.load(Ordering::Relaxed)
-    }
-
-    /// Waits until no handler is active.
-    pub(super) async fn finished(&self) {
-        self.stop.closed().await;
-    }
-
-    /// Returns the number of running handlers and of accepted messages queued behind them.
-    pub(super) fn running(&self) -> usize {
-        self.stop.receiver_count()
     }
 
     /// Drops all handlers and their work, because the node has stopped.

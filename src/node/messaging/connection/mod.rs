@@ -6,6 +6,7 @@
 //! | `incoming_call` | a request of the peer on its way to a handler, and the reply |
 //! | `channel` | the handle, with the requests and streams that this end begins |
 //! | `compression` | compression that does not delay other messages |
+//! | `quic_streams` | carrying each byte stream on its own QUIC stream |
 //! | `shared` | the data that handles and the task share, behind one lock |
 //! | `stream` | a byte stream's two halves |
 //! | `task` | reading, writing and flushing, and the callers to wake |
@@ -22,6 +23,8 @@
 mod channel;
 mod compression;
 mod incoming_call;
+#[cfg(feature = "quic")]
+mod quic_streams;
 mod shared;
 mod stream;
 mod task;
@@ -36,13 +39,12 @@ pub use channel::MessageChannel;
 pub use incoming_call::{IncomingCall, Responder};
 pub use stream::{ByteStream, OfferedStream, StreamReader, StreamWriter};
 
-use super::handshake::BoxedStream;
-use super::quic;
 use crate::runtime::traits::NodeRuntime;
+use crate::transport::handshake::BoxedStream;
+use crate::transport::quic;
 use phalanx_gossip::wire::hello::ConnectionSide;
 pub use phalanx_messages::wire::RemoteFailure;
-use phalanx_messages::wire::SessionFrame;
-use phalanx_messages::{CloseCause, CloseReason, StreamId};
+use phalanx_messages::{CloseCause, CloseReason};
 pub use phalanx_messages::{
     Compression, DeliveryStatus, MessageError, SessionOptions, StreamError,
 };
@@ -62,11 +64,6 @@ pub struct MessageIo {
     /// The QUIC connection, which carries each byte stream separately.
     pub quic: Option<quic::QuicConnection>,
 }
-
-/// The frames of a session for streams that QUIC carries.
-pub type QuicFrameReceiver = mpsc::UnboundedReceiver<(StreamId, SessionFrame)>;
-/// Passes the peer's frames on such streams to the session.
-pub type FrameSink = Arc<dyn Fn(StreamId, SessionFrame) + Send + Sync>;
 
 /// Receives the requests and streams that the peer begins. It runs on the task of the connection,
 /// so it must not block. It may keep them. They use the slots and windows of the peer until they
@@ -129,7 +126,7 @@ pub fn open(
 ) {
     let side = opened.side;
     let quic = opened.quic.take();
-    let (native_sender, native_receiver) = mpsc::unbounded_channel();
+    let (native_sender, native_frames) = mpsc::unbounded_channel();
     let native_sender = quic.is_some().then_some(native_sender);
     let shared = Arc::new(SharedSession::new(side, options, runtime, native_sender));
     if let Some(quic) = &quic {
@@ -138,13 +135,17 @@ pub fn open(
     let channel = MessageChannel::new(Arc::clone(&shared));
     let task = SessionTask::new(opened, Arc::clone(&shared), inbox).run();
     let run = async move {
-        let Some(quic) = quic else { return task.await };
-        let sink = Arc::new(move |id, frame| shared.handle_native_frame(id, frame));
-        tokio::select! {
-            biased;
-            closed = task => closed,
-            never = quic.run_native_streams(side, native_receiver, sink) => match never {},
+        #[cfg(feature = "quic")]
+        if let Some(quic) = quic {
+            let sink = Arc::new(move |id, frame| shared.handle_native_frame(id, frame));
+            return tokio::select! {
+                biased;
+                closed = task => closed,
+                never = quic_streams::run(quic.inner(), side, native_frames, sink) => match never {},
+            };
         }
+        drop(native_frames);
+        task.await
     };
     (channel, run)
 }

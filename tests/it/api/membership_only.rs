@@ -1,0 +1,64 @@
+//! Runs a member that was built without the `messaging` feature in a TLS cluster of full nodes.
+
+use std::process::Command;
+
+use phalanx::{MemberId, MemberState, MessageError, RefusalCode};
+
+use crate::support::{ChildProcess, NodeFixture, TIMEOUT, cargo, until};
+
+/// Builds only that package, so that no other package can enable the feature.
+fn build() -> String {
+    let mut build = cargo("build");
+    build.args(["--package", "membership_only", "--message-format", "json"]);
+    let output = build.output().unwrap();
+    let log = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{log}");
+    let messages = serde_json::Deserializer::from_slice(&output.stdout);
+    messages
+        .into_iter::<serde_json::Value>()
+        .find_map(|message| Some(message.unwrap()["executable"].as_str()?.to_owned()))
+        .expect("cargo reports the executable")
+}
+
+#[ignore = "it builds the library again without default features"]
+#[tokio::test(flavor = "multi_thread")]
+async fn membership_only_build_works_beside_full_nodes() {
+    let program = build();
+    let nodes = NodeFixture::tls();
+    let contact = nodes.start("contact", None).await;
+    nodes.issue("voter");
+    let voter = nodes.builder("voter").contact_point(contact.addr());
+    let voter = voter.voters(["lean", "voter"]).metadata("role", "store");
+    let voter = voter.start().await.unwrap();
+
+    nodes.issue("lean");
+    let files = nodes.files("lean");
+    let mut command = Command::new(program);
+    command.arg(contact.addr().to_string());
+    command.args([files.certificate_chain, files.private_key]);
+    let logs = tempfile::tempdir().unwrap();
+    let mut lean = ChildProcess::spawn("lean", &mut command, logs.path());
+    let output = |lean: &ChildProcess| String::from_utf8(lean.stdout()).unwrap();
+    let id = MemberId::new("lean").unwrap();
+
+    until(|| output(&lean).contains("up voter Some(\"store\")")).await;
+    until(|| contact.live().with("role", "observer").count() == 1).await;
+    until(|| output(&lean).contains("quorum Majority")).await;
+
+    let refused = contact.messenger().request(&id, "echo", "hello").await;
+    assert_eq!(
+        refused,
+        Err(MessageError::refused(RefusalCode::MessagingDisabled))
+    );
+    assert!(contact.live().get(&id).is_some());
+
+    let before = output(&lean).len();
+    voter.abort().await;
+    until(|| output(&lean)[before..].contains("down voter")).await;
+    until(|| output(&lean)[before..].contains("quorum Minority")).await;
+
+    lean.signal("INT");
+    assert!(lean.wait(TIMEOUT).success());
+    assert!(output(&lean).contains("Left {"), "{}", output(&lean));
+    until(|| contact.member(&id).map(|member| member.state()) == Some(MemberState::Left)).await;
+}
