@@ -7,8 +7,8 @@
 //! limited.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::io;
 use std::net::SocketAddr;
-use std::{fmt, io};
 
 use super::isolation::DNS_GRACE_PERIOD;
 use super::log_limiter::LogLimiter;
@@ -53,8 +53,6 @@ pub(crate) struct NodeLog {
     /// Limits each kind of line separately for each member, so that a run of suspicions cannot
     /// hide a death.
     member_limiter: LogLimiter<(Level, &'static str, MemberId)>,
-    /// The error behind the next refusal, so that one log line can have both.
-    pending_error: Option<String>,
     /// The latest refusals by this node and by others.
     refusals: VecDeque<LoggedRefusal>,
     /// The codes whose remedies were already logged.
@@ -66,7 +64,7 @@ pub(crate) struct NodeLog {
 /// A refusal, with the data that the last line of a node needs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LoggedRefusal {
-    correlation: Option<CorrelationId>,
+    pub(crate) correlation: Option<CorrelationId>,
     /// True if this node refused the other end.
     pub(crate) by_us: bool,
     /// The exact error, if this node knows it.
@@ -79,31 +77,18 @@ impl NodeLog {
             node,
             limiter: LogLimiter::new(),
             member_limiter: LogLimiter::new(),
-            pending_error: None,
             refusals: VecDeque::new(),
             explained: BTreeSet::new(),
             refused_join: None,
         }
     }
 
-    /// Stores the reason of the next refusal, so that one line has both.
-    pub(crate) fn set_pending_error(&mut self, detail: impl fmt::Display) {
-        self.pending_error = Some(detail.to_string());
-    }
-
-    /// Drops the stored reason, because no refusal was reported.
-    pub(crate) fn clear_pending_error(&mut self) {
-        self.pending_error = None;
-    }
-
-    /// Stores the error of the socket or of TLS after a failed dial. Logs errors that no refusal
-    /// will report.
+    /// Logs a failed dial, as far as no refusal will report it.
     pub(crate) fn dial_failed(&mut self, now: Timestamp, addr: SocketAddr, error: &LinkError) {
-        if let Some(source) = &error.source {
-            self.set_pending_error(ErrorChain(source));
-            if let Some(remedy) = resource_limit_remedy(source) {
-                return self.resource_exhausted(now, "cannot dial", source, remedy);
-            }
+        if let Some(source) = &error.source
+            && let Some(remedy) = resource_limit_remedy(source)
+        {
+            return self.resource_exhausted(now, "cannot dial", source, remedy);
         }
         let chain = ErrorChain(error);
         let correlation = error.correlation.map(display);
@@ -175,15 +160,13 @@ impl NodeLog {
     }
 
     /// Logs why a signed identity is refused, unless a refusal has already reported that.
-    pub(crate) fn identity_refused(&mut self, now: Timestamp) {
-        if let Some(error) = self.pending_error.take()
-            && self.allow(
-                now,
-                Level::WARN,
-                "a signed identity was refused",
-                RefusalCode::CertificateRejected,
-            )
-        {
+    pub(crate) fn identity_refused(&mut self, now: Timestamp, error: &str) {
+        if self.allow(
+            now,
+            Level::WARN,
+            "a signed identity was refused",
+            RefusalCode::CertificateRejected,
+        ) {
             tracing::warn!(error, "a signed identity was refused");
         }
     }
@@ -191,7 +174,7 @@ impl NodeLog {
     /// Logs an event, subject to rate limits, and returns whether to publish it. Only excess
     /// refusals are dropped, since outsiders could otherwise flood subscribers with them.
     pub(crate) fn event(&mut self, now: Timestamp, event: &Event) -> bool {
-        self.record_refusal(event);
+        self.record_dial_back(event);
         if let Event::Stopped {
             code,
             addr,
@@ -285,7 +268,7 @@ impl NodeLog {
 
     /// Logs an event that the application does not receive.
     pub(crate) fn suppressed_event(&mut self, event: &Event) {
-        self.record_refusal(event);
+        self.record_dial_back(event);
         let mut details = event.details();
         details.severity = Severity::Debug;
         self.write(&details, None);
@@ -300,22 +283,20 @@ impl NodeLog {
         found.cloned().unwrap_or_default()
     }
 
-    fn record_refusal(&mut self, event: &Event) {
-        let dialed_back = match event {
-            Event::Refused {
-                by_us, correlation, ..
-            } => {
-                self.refusals.truncate(REFUSALS_MAX);
-                return self.refusals.push_front(LoggedRefusal {
-                    correlation: *correlation,
-                    by_us: *by_us,
-                    detail: self.pending_error.take(),
-                });
-            }
-            Event::JoinRefused { dialed_back, .. } => *dialed_back,
-            _ => None,
-        };
-        if let (Some(addr), Some(refusal)) = (dialed_back, self.refusals.front_mut()) {
+    /// Remembers a refusal for later log lines. Call this before logging its event.
+    pub(crate) fn record_refusal(&mut self, refusal: LoggedRefusal) {
+        self.refusals.truncate(REFUSALS_MAX);
+        self.refusals.push_front(refusal);
+    }
+
+    /// Explains the latest refusal if it was caused by a failed dial-back.
+    fn record_dial_back(&mut self, event: &Event) {
+        if let Event::JoinRefused {
+            dialed_back: Some(addr),
+            ..
+        } = event
+            && let Some(refusal) = self.refusals.front_mut()
+        {
             let detail = format!("the contact point cannot reach this node at {addr}");
             refusal.detail.get_or_insert(detail);
         }

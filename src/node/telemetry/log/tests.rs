@@ -58,8 +58,7 @@ fn suppressed_lines_keep_their_level() {
     let mut log = NodeLog::new(MemberId::new("1").unwrap());
     for _ in 0..=LINES_MAX {
         log.woken_late(Timestamp::ZERO);
-        log.set_pending_error("expired");
-        log.identity_refused(Timestamp::ZERO);
+        log.identity_refused(Timestamp::ZERO, "expired");
     }
     let suppressed = log.limiter.take_suppressed(Timestamp::ZERO + WINDOW);
     let levels = BTreeSet::from_iter(suppressed.iter().map(|((level, ..), _)| *level));
