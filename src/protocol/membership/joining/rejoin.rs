@@ -158,7 +158,7 @@ impl JoinCoordinator {
         {
             // If the member is alive in this view, it must become suspect, no matter which node
             // responds at its address.
-            table.address_reused.insert(lost.id.clone());
+            table.mark_address_reused(lost.id.clone());
         }
         if let ClusterMatch::Other(origin) = cluster_match {
             self.handle_address_reused(context, peer.addr, Some(origin));

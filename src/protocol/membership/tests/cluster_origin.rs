@@ -12,10 +12,7 @@ const OTHER: ClusterOrigin = ClusterOrigin([2; 16]);
 fn member() -> Membership {
     let mut node = node(None);
     let (mut context, parts) = node.split();
-    parts
-        .joining
-        .cluster
-        .observe_cluster(&mut context, OURS, None);
+    parts.joining.observe_cluster(&mut context, OURS, None);
     outputs(&mut node);
     node
 }
@@ -223,8 +220,7 @@ fn foreign_node_at_live_members_address_is_not_joined() {
         node.parts
             .peers
             .table
-            .address_reused
-            .contains(&MemberId::new("2").unwrap())
+            .is_address_reused(&MemberId::new("2").unwrap())
     );
     assert_eq!(dial(&mut node), None, "that is known now");
     add_member(&mut node, &record("2", 2, 6));
@@ -287,10 +283,7 @@ fn merged_cluster_keeps_older_formation_stamp() {
         let mut node = node(None);
         let mut observe = |origin, contact| {
             let (mut context, parts) = node.split();
-            parts
-                .joining
-                .cluster
-                .observe_cluster(&mut context, origin, contact);
+            parts.joining.observe_cluster(&mut context, origin, contact);
             let kept = parts.joining.cluster().origin;
             (kept, events(outputs(&mut node)).len())
         };
@@ -308,7 +301,7 @@ fn merged_cluster_keeps_older_formation_stamp() {
 fn founding_node_gives_all_joiners_same_formation_stamp() {
     let mut node = node(None);
     let (mut context, parts) = node.split();
-    let cluster = &mut parts.joining.cluster;
+    let cluster = parts.joining.origin_tracker();
     let later = NOW + std::time::Duration::from_secs(60);
     let founded = cluster.origin_for_join(NOW, None);
     assert_eq!((founded.formed_at(), cluster.info().origin), (NOW, None));
@@ -337,7 +330,6 @@ fn concurrent_cluster_formation_reports_no_merge() {
         let origin = ClusterOrigin::new(NOW, [random; 8]);
         parts
             .joining
-            .cluster
             .observe_cluster(&mut context, origin, Some(addr(2)));
     }
     assert_eq!(
