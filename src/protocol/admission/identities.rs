@@ -269,8 +269,18 @@ impl IdentityCache {
 
     /// Evicts one verified identity.
     pub(super) fn forget(&mut self, digest: &IdentityDigest) {
-        if self.verified.remove(digest).is_some() {
-            self.oldest_first.retain(|other| other != digest);
+        let Self {
+            interner: _,
+            verified,
+            oldest_first,
+            from_handshakes: _,
+            fetched: _,
+            in_flight: _,
+            started: _,
+            wall_clock: _,
+        } = self;
+        if verified.remove(digest).is_some() {
+            oldest_first.retain(|other| other != digest);
         }
     }
 

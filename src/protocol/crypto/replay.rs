@@ -48,7 +48,8 @@ impl ReplayWindows {
 
     /// Drops the window of a forgotten member.
     pub fn forget(&mut self, sender: &MemberId) {
-        self.windows.remove(sender);
+        let Self { windows } = self;
+        windows.remove(sender);
     }
 }
 

@@ -111,8 +111,19 @@ impl ProbeBurst {
 
     /// Removes a forgotten member.
     pub(crate) fn forget(&mut self, index: MemberIndex) {
-        self.last_suspect.take_if(|(suspect, _)| *suspect == index);
-        if let Some(burst) = &mut self.running {
+        let Self {
+            timeouts: _,
+            // Only compared with each other, so a stale index can at worst mistime one burst.
+            timed_out: _,
+            failed_at: _,
+            not_before: _,
+            last_suspect,
+            next_suspicion_burst_at: _,
+            is_after_suspicions: _,
+            running,
+        } = self;
+        last_suspect.take_if(|(suspect, _)| *suspect == index);
+        if let Some(burst) = running {
             burst.unacked.retain(|unacked| *unacked != index);
         }
     }

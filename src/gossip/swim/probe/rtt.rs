@@ -78,7 +78,8 @@ impl ProbeStats {
     }
 
     pub(crate) fn forget(&mut self, member: &MemberId) {
-        self.0.remove(member);
+        let Self(by_member) = self;
+        by_member.remove(member);
     }
 
     pub(crate) fn get(&self, member: &str) -> Option<PeerProbeStats> {

@@ -70,7 +70,14 @@ impl LeaveAnnouncer {
 
     /// Removes a member that is no longer live.
     pub(crate) fn forget(&mut self, index: MemberIndex) {
-        self.unacked.remove(&index);
+        let Self {
+            unacked,
+            acks: _,
+            acks_needed: _,
+            rounds: _,
+            next_at: _,
+        } = self;
+        unacked.remove(&index);
     }
 
     /// Returns the channel for the current round, given the one a member would normally get.

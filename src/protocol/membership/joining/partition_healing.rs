@@ -370,7 +370,8 @@ impl DeadMemberAddresses {
 
     /// Removes a member that should not be redialed.
     pub(super) fn forget(&mut self, id: &MemberId) {
-        self.deaths.retain(|death| death.member.id != *id);
+        let Self { deaths, sampled: _ } = self;
+        deaths.retain(|death| death.member.id != *id);
     }
 }
 

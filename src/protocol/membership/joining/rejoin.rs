@@ -257,8 +257,26 @@ impl JoinCoordinator {
 
     /// Stops redialing a member that an operator has forgotten.
     pub(in crate::membership) fn forget(&mut self, id: &MemberId) {
-        self.healer.address_book().forget(id);
-        self.reused_addresses.retain(|_, other| other != id);
+        let Self {
+            cluster: _,
+            bootstrap: _,
+            has_replaced_contacts: _,
+            tls_mode_split: _,
+            healer,
+            in_flight: _,
+            accepted: _,
+            reused_addresses,
+            readiness: _,
+            awaits_contact: _,
+            address_status: _,
+            is_address_accepted: _,
+            has_known_peer: _,
+            alone_since: _,
+            retry: _,
+            dry_runs: _,
+        } = self;
+        healer.address_book().forget(id);
+        reused_addresses.retain(|_, other| other != id);
     }
 
     /// Tries all addresses again that have refused this node, because its truststore has changed.

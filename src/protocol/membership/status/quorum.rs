@@ -332,7 +332,15 @@ impl QuorumTracker {
 
     /// Forgets the voters of a member whose process has ended.
     pub(in crate::membership) fn forget(&mut self, member: &MemberId) {
-        self.mismatches.remove(member);
+        let Self {
+            // Voters are configured, so they outlive their membership.
+            voters: _,
+            next_at: _,
+            probes: _,
+            quorum_at: _,
+            mismatches,
+        } = self;
+        mismatches.remove(member);
     }
 
     /// Forgets the voters of a member if they belong to a generation before this one.

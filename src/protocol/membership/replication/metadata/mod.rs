@@ -254,7 +254,16 @@ impl MetadataStore {
     /// Drops the metadata of a forgotten member.
     pub(in crate::membership) fn forget(&mut self, id: &MemberId) {
         self.stop_fetching(id);
-        self.by_member.remove(id);
+        let Self {
+            own_id: _,
+            local: _,
+            published: _,
+            publish_at: _,
+            by_member,
+            // Handled by `stop_fetching`.
+            fetches: _,
+        } = self;
+        by_member.remove(id);
     }
 
     /// Shows content to the application. `record` is authentic, and commits to the content.
