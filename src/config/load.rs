@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::admin::AdminConfig;
 use crate::diagnostic::{ConfigError, Diagnostic, Diagnostics};
-use crate::schema::Setting;
+use crate::schema::{Setting, suffix};
 use crate::settings::ResolvedSettings;
 use crate::source::origin::SettingSource;
 use crate::source::read_text;
@@ -131,7 +131,10 @@ fn resolve(
     overrides.retain(|raw| !has_flag(raw));
     overrides.extend(from_flags);
     let settings = ResolvedSettings::resolve(section, from_file, &overrides, &mut diagnostics);
-    let is_switch_set = !settings.by_suffix(".security.enabled").source.is_default();
+    let is_switch_set = !settings
+        .by_suffix(suffix!(".security.enabled"))
+        .source
+        .is_default();
     for unknown in std::mem::take(&mut diagnostics.unknown) {
         unknown.report(section, is_switch_set, &mut diagnostics);
     }

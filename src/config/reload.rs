@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 
 use crate::diagnostic::ConfigError;
 use crate::load::{LoadedConfig, environment, load_with_flags};
+use crate::schema::{KeySuffix, suffix};
 use crate::settings::ResolvedSettings;
 use crate::source::reader::FlagValue;
 use phalanx_gossip::member::Role;
@@ -143,7 +144,7 @@ impl ReloadableConfig {
         let changed = current.changed(&settings);
         // A join token in a contact point is for the whole node, and a new one needs a restart.
         let has_same_token = contact_token(&current) == contact_token(&settings);
-        let is_contacts = |key: &str| key.ends_with(CONTACT_POINTS) && has_same_token;
+        let is_contacts = |key: &str| CONTACT_POINTS.matches(key) && has_same_token;
         // TLS can't be switched at run time, so the settings that depend on it must wait too.
         let has_same_switch = !changed.iter().any(|key| key.ends_with(".security.enabled"));
         let is_applied = |key: &str| (has_same_switch && is_reloadable(key)) || is_contacts(key);
@@ -188,7 +189,7 @@ impl ReloadableConfig {
 }
 
 /// The end of the key with the contact points.
-const CONTACT_POINTS: &str = ".initialContactPoints";
+const CONTACT_POINTS: KeySuffix = suffix!(".initialContactPoints");
 
 /// Returns the join token in the contact points, if they have one.
 fn contact_token(settings: &ResolvedSettings) -> Option<&Secret> {

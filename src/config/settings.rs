@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::schema::{self, Setting, SettingKey};
+use super::schema::{self, KeySuffix, Setting, SettingKey};
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::lint::inline_secrets;
 use crate::source::origin::SettingSource;
@@ -150,11 +150,17 @@ impl ResolvedSettings {
     }
 
     /// Returns the first setting whose path ends with `suffix`.
-    pub(super) fn by_suffix(&self, suffix: &str) -> &Setting {
+    pub(super) fn by_suffix(&self, suffix: KeySuffix) -> &Setting {
         let found = self
             .iter()
-            .find(|setting| setting.key.path.ends_with(suffix));
-        found.unwrap_or_else(|| panic!("the schema has no key that ends with {suffix}"))
+            .find(|setting| suffix.matches(&setting.key.path));
+        found.unwrap_or_else(|| panic!("{suffix:?} belongs to the other role"))
+    }
+
+    /// Returns the setting at `path`, which must be the path of one of this role's keys.
+    pub(super) fn by_path(&self, path: &str) -> &Setting {
+        let found = self.iter().find(|setting| setting.key.path == path);
+        found.unwrap_or_else(|| panic!("this role has no key {path}"))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Validation that involves more than one setting.
 
 use super::draft::ConfigDraft;
-use super::schema::{self, Setting};
+use super::schema::{self, KeySuffix, Setting, suffix};
 use super::settings::ResolvedSettings;
 use crate::admin::{AdminConfig, AdminTlsConfig};
 use crate::diagnostic::{Diagnostic, Diagnostics};
@@ -17,23 +17,38 @@ use phalanx_trust::{Secret, TlsConfig};
 
 /// Pairs of settings for the same thing. Only one of each pair may be set. With TLS, a node without
 /// a key store needs one of each of the first two pairs.
-const EXCLUSIVE: [[&str; 2]; 10] = [
+const EXCLUSIVE: [[KeySuffix; 2]; 10] = [
     [
-        ".security.certificateChainPath",
-        ".security.certificateChain",
+        suffix!(".security.certificateChainPath"),
+        suffix!(".security.certificateChain"),
     ],
-    [".security.privateKeyPath", ".security.privateKey"],
     [
-        ".security.privateKeyPassword",
-        ".security.privateKeyPasswordFile",
+        suffix!(".security.privateKeyPath"),
+        suffix!(".security.privateKey"),
     ],
-    [".keyStore.filePath", ".security.certificateChainPath"],
-    [".keyStore.filePath", ".security.certificateChain"],
-    [".keyStore.filePath", ".security.privateKeyPath"],
-    [".keyStore.filePath", ".security.privateKey"],
-    [".cluster.token", ".cluster.tokenFile"],
-    [".server.token", ".server.tokenFile"],
-    [".ssl.keyStore", ".ssl.certificate"],
+    [
+        suffix!(".security.privateKeyPassword"),
+        suffix!(".security.privateKeyPasswordFile"),
+    ],
+    [
+        suffix!(".keyStore.filePath"),
+        suffix!(".security.certificateChainPath"),
+    ],
+    [
+        suffix!(".keyStore.filePath"),
+        suffix!(".security.certificateChain"),
+    ],
+    [
+        suffix!(".keyStore.filePath"),
+        suffix!(".security.privateKeyPath"),
+    ],
+    [
+        suffix!(".keyStore.filePath"),
+        suffix!(".security.privateKey"),
+    ],
+    [suffix!(".cluster.token"), suffix!(".cluster.tokenFile")],
+    [suffix!(".server.token"), suffix!(".server.tokenFile")],
+    [suffix!(".ssl.keyStore"), suffix!(".ssl.certificate")],
 ];
 
 /// Adds a warning if all settings are for the other kind of node.
@@ -71,11 +86,13 @@ pub(super) fn build_config(
         settings,
         diagnostics,
     };
-    let switch = validator.setting(".security.enabled");
+    let switch = validator.setting(suffix!(".security.enabled"));
     validator.exclusive_settings();
     if section == Role::Broker {
         node.member_id = validator.broker_id();
-        if validator.setting(".zone").is_set() && validator.setting(".voters").texts().is_empty() {
+        if validator.setting(suffix!(".zone")).is_set()
+            && validator.setting(suffix!(".voters")).texts().is_empty()
+        {
             // Each zone numbers its own brokers, so the size does not determine their ids.
             node.voters.clear();
         }
@@ -119,7 +136,7 @@ struct ConfigValidator<'a> {
 
 impl<'a> ConfigValidator<'a> {
     /// Returns the setting whose path has this suffix.
-    fn setting(&self, suffix: &str) -> &'a Setting {
+    fn setting(&self, suffix: KeySuffix) -> &'a Setting {
         self.settings.by_suffix(suffix)
     }
 
@@ -134,7 +151,7 @@ impl<'a> ConfigValidator<'a> {
     }
 
     fn exclusive_settings(&mut self) {
-        let has_tls = self.setting(".security.enabled").bool();
+        let has_tls = self.setting(suffix!(".security.enabled")).bool();
         for pair in EXCLUSIVE {
             let [one, other] = pair.map(|suffix| self.setting(suffix));
             let is_unused = !has_tls && one.key.needs_tls();
@@ -147,8 +164,8 @@ impl<'a> ConfigValidator<'a> {
 
     /// Returns the node id, with the zone before it if each zone numbers its brokers from 0.
     fn broker_id(&mut self) -> Option<MemberId> {
-        let zone = self.setting(".zone");
-        let node_id = self.setting(".nodeId").int();
+        let zone = self.setting(suffix!(".zone"));
+        let node_id = self.setting(suffix!(".nodeId")).int();
         let id = if zone.is_set() {
             format!("{}_{node_id}", zone.text())
         } else {
@@ -164,8 +181,8 @@ impl<'a> ConfigValidator<'a> {
     /// probably a mistake. One broker of a cluster may have no contact point, but if none has one,
     /// each forms its own cluster.
     fn cluster_size(&mut self, node: &NodeConfig) {
-        let size = self.setting(".clusterSize");
-        let node_id = self.setting(".nodeId");
+        let size = self.setting(suffix!(".clusterSize"));
+        let node_id = self.setting(suffix!(".nodeId"));
         let brokers = size.int();
         if node_id.int() >= brokers && !size.source.is_default() {
             let text = format!(
@@ -178,7 +195,7 @@ impl<'a> ConfigValidator<'a> {
             let text = format!(
                 "the cluster has {brokers} brokers, but this one has no contact point, so it is alone until another broker connects to it"
             );
-            let contacts = self.setting(".initialContactPoints").key;
+            let contacts = self.setting(suffix!(".initialContactPoints")).key;
             self.warning(size, text, &format!("list all brokers in {contacts}"));
         }
     }
@@ -188,18 +205,18 @@ impl<'a> ConfigValidator<'a> {
         if count > VOTERS_MAX {
             let text = format!("it lists {count} voters, and the limit is {VOTERS_MAX}");
             let remedy = "choose 3, 5 or 7 members, and list the same ones on all nodes";
-            self.error(self.setting(".voters"), text, remedy);
+            self.error(self.setting(suffix!(".voters")), text, remedy);
         }
     }
 
     /// Adds ten times the offset to each port. 0 stands for a free port and stays 0. The port of a
     /// flag stays too, because flags override all other settings.
     fn shift_ports(&mut self, node: &mut NodeConfig) {
-        let offset = self.setting(".portOffset");
+        let offset = self.setting(suffix!(".portOffset"));
         for (suffix, port) in [
-            (".internalApi.port", Some(&mut node.bind_port)),
-            (".advertisedPort", node.advertised_port.as_mut()),
-            (".quic.port", node.quic_port.as_mut()),
+            (suffix!(".internalApi.port"), Some(&mut node.bind_port)),
+            (suffix!(".advertisedPort"), node.advertised_port.as_mut()),
+            (suffix!(".quic.port"), node.quic_port.as_mut()),
         ] {
             let is_flag = matches!(self.setting(suffix).source, SettingSource::Flag { .. });
             let Some(port) = port.filter(|port| **port != 0 && !is_flag) else {
@@ -221,9 +238,9 @@ impl<'a> ConfigValidator<'a> {
     /// Checks schemes and tokens. A scheme does not switch TLS on, so a scheme that disagrees with
     /// the switch is a mistake. A token in a contact point is for the whole node.
     fn contact_points(&mut self, node: &mut NodeConfig) {
-        let contacts = self.setting(".initialContactPoints");
-        let switch = self.setting(".security.enabled");
-        let token = self.setting(".cluster.token");
+        let contacts = self.setting(suffix!(".initialContactPoints"));
+        let switch = self.setting(suffix!(".security.enabled"));
+        let token = self.setting(suffix!(".cluster.token"));
         if token.is_set() {
             self.token(token, &token.secret());
         }
@@ -271,7 +288,7 @@ impl<'a> ConfigValidator<'a> {
         let mut settings = self.settings.iter();
         let has_rules = settings.any(|setting| setting.key.is_identity_rule() && is_given(setting));
         for (path, warning) in std::mem::take(&mut self.diagnostics.other_access_control) {
-            let own = self.setting(path);
+            let own = self.settings.by_path(path);
             let has_equivalent = (own.key.is_identity_rule() && has_rules)
                 || (path.contains(".cluster.token") && node.token.is_some());
             if is_given(own) || has_equivalent {
@@ -287,8 +304,8 @@ impl<'a> ConfigValidator<'a> {
 
     /// Collects the metadata, beginning with the zone of a broker.
     fn metadata(&mut self, node: &mut NodeConfig) {
-        let setting = self.setting(".cluster.metadata");
-        let zone = (node.role == Role::Broker).then(|| self.setting(".zone"));
+        let setting = self.setting(suffix!(".cluster.metadata"));
+        let zone = (node.role == Role::Broker).then(|| self.setting(suffix!(".zone")));
         let zone = zone.filter(|zone| zone.is_set());
         let zone = zone.map(|zone| format!("zone={}", zone.text()));
         for entry in zone.into_iter().chain(setting.texts()) {
@@ -317,8 +334,8 @@ impl<'a> ConfigValidator<'a> {
 
     fn intervals(&mut self, node: &mut NodeConfig) {
         if node.messaging.heartbeat_timeout <= node.messaging.heartbeat_interval {
-            let timeout = self.setting(".heartbeatTimeout");
-            let interval = self.setting(".heartbeatInterval");
+            let timeout = self.setting(suffix!(".heartbeatTimeout"));
+            let interval = self.setting(suffix!(".heartbeatInterval"));
             let text = format!("must be longer than {}", interval.key);
             self.error(timeout, text, "increase it, or reduce the other");
         }
@@ -327,19 +344,19 @@ impl<'a> ConfigValidator<'a> {
         if params.probe_timeout * 3 > params.probe_interval {
             let text = "more than a third of the probe interval, \
                 which is lengthened to three times the timeout";
-            self.warning(self.setting(".probeTimeout"), text, "");
+            self.warning(self.setting(suffix!(".probeTimeout")), text, "");
         }
     }
 
     /// Checks TLS. With it, a node needs a certificate and its key. Without it, no setting may
     /// require it, and a setting that it makes void causes a warning.
     fn security(&mut self, node: &NodeConfig) {
-        let switch = self.setting(".security.enabled");
+        let switch = self.setting(suffix!(".security.enabled"));
         if !switch.bool() {
             if node.transport == Transport::Quic {
                 let text = format!("quic requires TLS, but {} is false", switch.key);
                 self.error(
-                    self.setting(".transport"),
+                    self.setting(suffix!(".transport")),
                     text,
                     "switch TLS on, or use tcp",
                 );
@@ -351,7 +368,7 @@ impl<'a> ConfigValidator<'a> {
                     self.warning(setting, text, "set it to true if you want TLS");
                 }
             }
-        } else if !self.setting(".keyStore.filePath").is_set() {
+        } else if !self.setting(suffix!(".keyStore.filePath")).is_set() {
             for pair in &EXCLUSIVE[..2] {
                 let [path, text] = pair.map(|suffix| self.setting(suffix));
                 // A wrong value is reported on its own.
@@ -372,11 +389,11 @@ impl<'a> ConfigValidator<'a> {
     /// Returns `None` if nothing is set or TLS is off.
     fn management_tls(&mut self, mut tls: AdminTlsConfig) -> Option<AdminTlsConfig> {
         let [enabled, certificate, key, store, authorities] = [
-            ".ssl.enabled",
-            ".ssl.certificate",
-            ".ssl.certificatePrivateKey",
-            ".ssl.keyStore",
-            ".ssl.trustCertificate",
+            suffix!(".ssl.enabled"),
+            suffix!(".ssl.certificate"),
+            suffix!(".ssl.certificatePrivateKey"),
+            suffix!(".ssl.keyStore"),
+            suffix!(".ssl.trustCertificate"),
         ]
         .map(|suffix| self.setting(suffix));
         if enabled.is_set() && !enabled.bool() {
@@ -390,7 +407,7 @@ impl<'a> ConfigValidator<'a> {
                 self.error(trigger, text, "set both");
             }
         }
-        match self.setting(".ssl.clientAuth").text().as_str() {
+        match self.setting(suffix!(".ssl.clientAuth")).text().as_str() {
             "none" => tls.clients = None,
             mode => tls
                 .clients
@@ -402,8 +419,8 @@ impl<'a> ConfigValidator<'a> {
 
     /// Reports that client certificates are required, but cannot be verified.
     fn missing_client_ca(&mut self) {
-        let client_auth = self.setting(".ssl.clientAuth");
-        let authorities = self.setting(".ssl.trustCertificate");
+        let client_auth = self.setting(suffix!(".ssl.clientAuth"));
+        let authorities = self.setting(suffix!(".ssl.trustCertificate"));
         if client_auth.text() == "need" && !authorities.is_set() {
             let text = format!("is need, but {} is not set", authorities.key);
             let remedy = "set it to a PEM file with the CAs of the clients, or remove clientAuth";
@@ -414,16 +431,16 @@ impl<'a> ConfigValidator<'a> {
     /// Reports client CAs that protect nothing. Without TLS and a token, that is an error, because
     /// the metrics would be open.
     fn unused_client_ca(&mut self, admin: &AdminConfig) {
-        let authorities = self.setting(".ssl.trustCertificate");
+        let authorities = self.setting(suffix!(".ssl.trustCertificate"));
         if !authorities.is_set() || admin.has_client_ca() {
             return;
         }
         if admin.tls.is_some() {
-            let client_auth = self.setting(".ssl.clientAuth");
+            let client_auth = self.setting(suffix!(".ssl.clientAuth"));
             let text = format!("has no effect, because {} is none", client_auth.key);
             return self.warning(authorities, text, "use want or need, or remove the CAs");
         }
-        let switch = self.setting(".ssl.enabled");
+        let switch = self.setting(suffix!(".ssl.enabled"));
         let text = format!("has no effect, because {} is false", switch.key);
         if admin.token.is_some() {
             self.warning(authorities, text, "switch TLS on, or remove the CAs");
@@ -437,12 +454,12 @@ impl<'a> ConfigValidator<'a> {
     /// Refuses addresses that other machines can reach without a token. A name is checked when it
     /// is resolved.
     fn admin_auth(&mut self, admin: &AdminConfig) {
-        let token = self.setting(".server.token");
+        let token = self.setting(suffix!(".server.token"));
         if token.is_set() {
             self.token(token, &token.secret());
         }
-        let address = self.setting(".server.address");
-        let metrics_address = self.setting(".metrics.address");
+        let address = self.setting(suffix!(".server.address"));
+        let metrics_address = self.setting(suffix!(".metrics.address"));
         let ip = |setting: &Setting| setting.text().parse().ok();
         let for_api = ip(address)
             .filter(|_| admin.port.is_some())
@@ -468,7 +485,11 @@ impl<'a> ConfigValidator<'a> {
         let port = node.bind_port;
         if has_both && port != 0 && node.quic_port == Some(port) {
             let text = format!("gossip also has UDP port {port}");
-            self.error(self.setting(".quic.port"), text, "give each its own port");
+            self.error(
+                self.setting(suffix!(".quic.port")),
+                text,
+                "give each its own port",
+            );
         }
     }
 
@@ -476,16 +497,16 @@ impl<'a> ConfigValidator<'a> {
     /// second one.
     fn same_ports(&mut self, node: &NodeConfig, admin: &AdminConfig) {
         let node_port = match node.role {
-            Role::Broker => ".internalApi.port",
-            Role::Gateway => ".cluster.port",
+            Role::Broker => suffix!(".internalApi.port"),
+            Role::Gateway => suffix!(".cluster.port"),
         };
         let metrics = admin.metrics.as_ref();
         let listeners = [
             Some((node_port, &node.bind_host, node.bind_port)),
             admin
                 .port
-                .map(|port| (".server.port", &admin.address, port)),
-            metrics.map(|metrics| (".metrics.port", &metrics.address, metrics.port)),
+                .map(|port| (suffix!(".server.port"), &admin.address, port)),
+            metrics.map(|metrics| (suffix!(".metrics.port"), &metrics.address, metrics.port)),
         ];
         let listeners: Vec<_> = listeners.into_iter().flatten().collect();
         let ip_of = |host: &str| match host {
@@ -493,14 +514,14 @@ impl<'a> ConfigValidator<'a> {
             host => host.to_owned(),
         };
         for (index, (suffix, address, port)) in listeners.iter().enumerate() {
-            let is_same = |(_, other, other_port): &&(&str, &String, u16)| {
+            let is_same = |(_, other, other_port): &&(KeySuffix, &String, u16)| {
                 let is_shared =
                     ip_of(other) == ip_of(address) || is_wildcard(other) || is_wildcard(address);
                 *port != 0 && port == other_port && is_shared
             };
             if let Some((other, ..)) = listeners[..index].iter().find(is_same) {
-                let text = format!("{} also has port {port}", self.setting(other).key);
-                self.error(self.setting(suffix), text, "give each its own port");
+                let text = format!("{} also has port {port}", self.setting(*other).key);
+                self.error(self.setting(*suffix), text, "give each its own port");
             }
         }
     }

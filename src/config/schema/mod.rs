@@ -4,6 +4,7 @@
 //! reference come from it. A row can belong to several sections. Names and defaults are Zeebe's.
 
 mod key;
+mod suffix;
 #[rustfmt::skip]
 mod table;
 
@@ -12,6 +13,7 @@ use std::sync::LazyLock;
 pub(crate) use crate::spelling::normalize;
 pub use crate::spelling::variable;
 pub use key::{Setting, SettingKey, SettingSpec};
+pub(crate) use suffix::{KeySuffix, suffix};
 
 use phalanx_gossip::member::Role;
 use table::{GROUPS, OLD_NAMES, SettingGroup};

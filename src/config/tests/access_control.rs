@@ -91,7 +91,7 @@ fn empty_list_clears_identity_rules_but_blank_cannot() {
         let roots = [&yaml, &format!("{RULES}: {later}")].map(|it| yaml::parse(it).unwrap());
         let file = Path::new("c.yaml");
         let loaded = load_mappings(Role::Broker, file, &roots.each_ref(), std::iter::empty());
-        let rules = loaded.map(|loaded| loaded.settings.by_suffix(RULES).values.len());
+        let rules = loaded.map(|loaded| loaded.settings.by_path(RULES).values.len());
         assert_eq!(rules.ok(), count, "{later}");
     }
 }
@@ -352,7 +352,7 @@ async fn reload_rejects_emptied_security_setting() {
             matches!(result, Err(ConfigReloadError::Config(_))),
             "{empty}: {result:?}"
         );
-        assert_eq!(configuration.settings().by_suffix(RULES).texts(), ["a"]);
+        assert_eq!(configuration.settings().by_path(RULES).texts(), ["a"]);
     }
     // Removal on purpose stays possible, and other bare keys do not matter.
     for yaml in [
