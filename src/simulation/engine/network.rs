@@ -390,7 +390,7 @@ impl Network {
         }
     }
 
-    /// Ends every fault, waits until the invariants L1 to L10 hold, and checks that they still hold
+    /// Ends every fault, waits until the liveness invariants hold, and checks that they still hold
     /// later. Returns how long the healing took.
     ///
     /// # Errors

@@ -1,4 +1,4 @@
-//! [`Invariant`]: every invariant with its number and name; and [`InvariantViolation`].
+//! [`Invariant`]: every invariant with its name; and [`InvariantViolation`].
 
 use std::fmt;
 use std::time::Duration;
@@ -7,10 +7,10 @@ use super::nodes::NodeId;
 use phalanx_gossip::member::MemberId;
 
 macro_rules! invariants {
-    ($( $(#[$doc:meta])+ $variant:ident = $number:literal $name:ident, )+) => {
-        /// A property that holds in every run, whatever the faults. The numbers of safety
-        /// invariants begin with S, and these are checked after every step. The numbers of liveness
-        /// invariants begin with L, and these are checked after the network is healed.
+    ($( $(#[$doc:meta])+ $variant:ident = $name:ident, )+) => {
+        /// A property that holds in every run, whatever the faults. Safety invariants are checked
+        /// throughout the run. Liveness invariants, from `CrashesAreDetected` onwards, are checked
+        /// after the network is healed.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
         pub enum Invariant {
@@ -18,16 +18,15 @@ macro_rules! invariants {
         }
 
         impl Invariant {
-            /// Every invariant, by number.
+            /// Every invariant, in declaration order.
             pub const ALL: &'static [Self] = &[$( Self::$variant, )+];
         }
 
-        /// Prints the number and the name. The name is also the name of the function that checks
-        /// the invariant.
+        /// Prints the name, which is shared by the function that checks the invariant.
         impl fmt::Display for Invariant {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str(match self {
-                    $( Self::$variant => concat!($number, " ", stringify!($name)), )+
+                    $( Self::$variant => stringify!($name), )+
                 })
             }
         }
@@ -37,72 +36,72 @@ macro_rules! invariants {
 invariants! {
     /// The version that a node has recorded for a live member is replaced only by a version that
     /// supersedes it.
-    VersionsNeverDecrease = "S1" versions_never_decrease,
+    VersionsNeverDecrease = versions_never_decrease,
     /// A dead or left member becomes live again only in a higher incarnation or a later generation.
     /// After its tombstone has expired, an older version comes back only if another member reports
     /// it.
-    RevivalRequiresNewerVersion = "S2" revival_requires_newer_version,
+    RevivalRequiresNewerVersion = revival_requires_newer_version,
     /// The member itself has issued every generation and incarnation that any node has seen.
-    OnlyOwnerIssuesVersions = "S3" only_owner_issues_versions,
+    OnlyOwnerIssuesVersions = only_owner_issues_versions,
     /// The generation and incarnation of a running node never decrease.
-    LocalVersionNeverDecreases = "S4" local_version_never_decreases,
+    LocalVersionNeverDecreases = local_version_never_decreases,
     /// No node suspects itself, reports itself dead or sends datagrams to itself.
-    NodeNeverTargetsItself = "S5" node_never_targets_itself,
+    NodeNeverTargetsItself = node_never_targets_itself,
     /// If a node receives an accusation that its own version does not supersede, it has refuted it
     /// by the end of the step.
-    AccusationsAreRefutedImmediately = "S6" accusations_are_refuted_immediately,
+    AccusationsAreRefutedImmediately = accusations_are_refuted_immediately,
     /// A suspicion follows a probe that failed in the same step, a refused connection, or the
     /// report of another member. A death follows a suspicion, and the report of another member is
     /// not enough. Both concern a member that the node sees as live.
-    SuspicionAndDeathHaveCause = "S7" suspicion_and_death_have_cause,
+    SuspicionAndDeathHaveCause = suspicion_and_death_have_cause,
     /// A node declares a suspect dead only after it has pinged the suspect three times, one probe
     /// timeout apart. One ping is enough if it had more than eight suspects. The suspicion has
     /// lasted between its floor and its ceiling, or the suspect's host has refused a connection.
-    DeathsFollowFinalCheck = "S8" deaths_follow_final_check,
+    DeathsFollowFinalCheck = deaths_follow_final_check,
     /// The score of local health stays within its bounds. It multiplies the time between probes by
     /// the score plus one. The probes after a probe burst are out of order and do not count.
-    LocalHealthScalesProbeInterval = "S9" local_health_scales_probe_interval,
+    LocalHealthScalesProbeInterval = local_health_scales_probe_interval,
     /// Only live members are probed. No member is probed over and over while others wait, except
     /// after a probe burst. No member waits for longer than two rounds.
-    MembersAreProbedRoundRobin = "S10" members_are_probed_round_robin,
+    MembersAreProbedRoundRobin = members_are_probed_round_robin,
     /// The events that a node has reported to its application reproduce its view.
-    EventsMatchView = "S11" events_match_view,
+    EventsMatchView = events_match_view,
     /// No datagram is longer than the agreed limit.
-    DatagramsRespectSizeLimit = "S12" datagrams_respect_size_limit,
+    DatagramsRespectSizeLimit = datagrams_respect_size_limit,
     /// A datagram that is refused changes no view.
-    RefusedDatagramsChangeNothing = "S13" refused_datagrams_change_nothing,
+    RefusedDatagramsChangeNothing = refused_datagrams_change_nothing,
     /// All members have the same cluster name and the same security mode.
-    MembersAreAdmissible = "S14" members_are_admissible,
+    MembersAreAdmissible = members_are_admissible,
     /// After all views agree, none has two live members at one address.
-    LiveAddressesAreUnique = "S15" live_addresses_are_unique,
+    LiveAddressesAreUnique = live_addresses_are_unique,
     /// A member that has left is not reported dead.
-    LeftMembersAreNotReportedDead = "S16" left_members_are_not_reported_dead,
+    LeftMembersAreNotReportedDead = left_members_are_not_reported_dead,
     /// No tombstone exists for longer than its lifetime.
-    TombstonesExpire = "S18" tombstones_expire,
+    TombstonesExpire = tombstones_expire,
     /// No node requests a wakeup in the past, or wakeups in a busy loop.
-    NoSpuriousWakeups = "S20" no_spurious_wakeups,
+    NoSpuriousWakeups = no_spurious_wakeups,
     /// A node sends datagrams only to members that it has admitted.
-    DatagramsGoToMembersOnly = "S21" datagrams_go_to_members_only,
+    DatagramsGoToMembersOnly = datagrams_go_to_members_only,
     /// The reply to a refused datagram is no longer than that datagram. Otherwise an attacker could
     /// use a node to amplify traffic against others.
-    NoAmplification = "S22" no_amplification,
+    NoAmplification = no_amplification,
     /// No update is sent more often than the number of members demands.
-    RetransmitsAreBounded = "S23" retransmits_are_bounded,
+    RetransmitsAreBounded = retransmits_are_bounded,
     /// Every node that does not run is seen as live by no other node.
-    CrashesAreDetected = "L1" crashes_are_detected,
+    CrashesAreDetected = crashes_are_detected,
     /// Every running node is seen as alive by all nodes that belong to its cluster, in its latest
     /// version.
-    ViewsConverge = "L3" views_converge,
+    ViewsConverge = views_converge,
     /// No running node is seen in an earlier generation.
-    NewGenerationReplacesOld = "L6" new_generation_replaces_old,
+    NewGenerationReplacesOld = new_generation_replaces_old,
     /// No update is still waiting to be sent.
-    GossipQueueEmpties = "L7" gossip_queue_empties,
+    GossipQueueEmpties = gossip_queue_empties,
     /// The score of local health is back at 0, or at most 2 if acks come after the probe timeout.
-    LocalHealthRecovers = "L8" local_health_recovers,
+    LocalHealthRecovers = local_health_recovers,
     /// The latest metadata of each running node are known to all nodes that belong to its cluster.
-    MetadataConverges = "L10" metadata_converges,
+    MetadataConverges = metadata_converges,
     /// Views that agree stay unchanged.
-    ViewsStayStable = "L9" views_stay_stable,
+    ViewsStayStable = views_stay_stable,
 }
 
 /// A violation of an invariant.

@@ -126,9 +126,9 @@ fn scenario_checks_liveness_after_last_fault() {
                 Input(drop_inputs_while_unhealthy),
                 Output(degrade_health_near_end),
             ][..],
-            "L8 local_health_recovers",
+            "local_health_recovers",
         ),
-        (&[Output(change_metadata_forever)], "L9 views_stay_stable"),
+        (&[Output(change_metadata_forever)], "views_stay_stable"),
     ] {
         let mut runner = SimRunner::new(&case).with_fault_hooks(faults);
         let failure = run(&case, &mut runner).failure;
@@ -473,7 +473,7 @@ fn shrink_minimizes_invariant_violation() {
     let case = parse(&text).unwrap().case(1);
     let failing = |case: &ScenarioCase| RunOutcome {
         failure: (case.scenario.timeline.len() == 1).then(|| ScenarioFailure {
-            rule: "S1 versions_never_decrease".to_owned(),
+            rule: "versions_never_decrease".to_owned(),
             at: Duration::from_secs(7),
             node: None,
             message: "planted".to_owned(),

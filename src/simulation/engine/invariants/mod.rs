@@ -6,21 +6,24 @@
 //! Whole views are checked one node at a time. Mutation tests show that each invariant detects a
 //! known bug.
 //!
-//! | number | subject | checked |
-//! |---|---|---|
-//! | S1–S3, S14, S16 | versions, return of dead members, ownership, admission, leaving | when a view changes (`view_changes`) |
-//! | S4, S6, S9, S10, S23 | local version, refutation, local health, the order of probes, transmissions of updates | when the step of a node ends (`step_checks`) |
-//! | S5 | no node targets itself | when a view changes, and when a datagram leaves |
-//! | S7, S8 | causes of suspicions and deaths | when a view changes |
-//! | S10, S11, S18 | round-robin probes, events match the view, tombstones expire | on a whole view (`view_audit`), once every 1,024 events |
-//! | S12, S13, S21, S22 | datagrams: length, effect of refused ones, recipients, replies | when one leaves or arrives (`datagrams`) |
-//! | S15 | one id, one node | by the tests of admission, because admission refuses a second node with an id while the first one responds |
-//! | S15 | one address, one member | after the network is healed, with L1 to L9 |
-//! | S17 | wall clocks | by comparing two runs that differ only in a wall clock (`tests`) |
-//! | S19 | determinism | by comparing two runs of one seed |
-//! | S20 | no spurious wakeup | when a node is woken, or requests a wakeup (`step_checks`) |
-//! | L1, L3, L6–L10 | completeness, convergence, later generations, empty gossip queue, recovery, stability, metadata | by [`Network::heal_and_check`](crate::Network::heal_and_check) (`liveness`); L4 and L5 are L3 after a cut and after a join |
-//! | L2, L11 | accuracy, and endurance on two-hop paths | by the expectations of scenarios, because they depend on the faults: `no_false_positives` in `links/wan-two-zones`, and `never` in `links/one-way-pair-with-relays`, which fails if no relay is asked |
+//! | checked | invariants |
+//! |---|---|
+//! | when a view changes (`view_changes`) | `versions_never_decrease`, `revival_requires_newer_version`, `only_owner_issues_versions`, `members_are_admissible`, `left_members_are_not_reported_dead`, `node_never_targets_itself`, `suspicion_and_death_have_cause`, `deaths_follow_final_check` |
+//! | at the end of a node's step (`step_checks`) | `local_version_never_decreases`, `accusations_are_refuted_immediately`, `local_health_scales_probe_interval`, `members_are_probed_round_robin`, `retransmits_are_bounded` |
+//! | when a node is woken or requests a wakeup (`step_checks`) | `no_spurious_wakeups` |
+//! | on a whole view, every 1,024 events (`view_audit`) | `members_are_probed_round_robin`, `events_match_view`, `tombstones_expire` |
+//! | when a datagram leaves or arrives (`datagrams`) | `node_never_targets_itself`, `datagrams_respect_size_limit`, `refused_datagrams_change_nothing`, `datagrams_go_to_members_only`, `no_amplification` |
+//! | by [`Network::heal_and_check`](crate::Network::heal_and_check) (`liveness`) | `crashes_are_detected`, `views_converge`, `new_generation_replaces_old`, `gossip_queue_empties`, `local_health_recovers`, `metadata_converges`, `views_stay_stable`, `live_addresses_are_unique` |
+//!
+//! A few properties are tested elsewhere:
+//!
+//! * The admission tests check that member ids are unique, since admission refuses a second node
+//!   with the same id while the first still responds.
+//! * Determinism and independence from wall clocks are checked by comparing two runs of one seed,
+//!   in the latter case with different wall clocks (`tests`).
+//! * Accuracy and endurance on two-hop paths depend on the faults, so scenarios check them:
+//!   `no_false_positives` in `links/wan-two-zones`, and `never` in
+//!   `links/one-way-pair-with-relays`, which fails if no relay is asked.
 
 mod checker;
 mod datagrams;
