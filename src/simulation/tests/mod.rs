@@ -1,34 +1,13 @@
 //! Tests of the network's parts. Most use two nodes, links of 10 ms, and one fault at a time.
 
-mod advertised_address;
-mod all_faults;
-mod backpressure;
-mod blocked_udp;
-mod broken_links;
-mod chaos;
-mod cluster_origin;
-mod concurrent_start;
-mod contact_points;
-mod detection_time;
-mod fanout;
+mod api;
+mod detection;
 pub(crate) mod fault_injection;
-mod following_members;
-mod leave;
-mod live_view;
+mod joining;
 mod membership;
-mod metadata;
 mod network;
-mod new_key;
 mod performance;
-mod quorum;
-mod quorum_availability;
-mod refusal_alert;
-mod retransmission;
-mod slow_links;
-mod suspension;
 mod testbed;
-mod testbed_failures;
-mod upgrade;
 mod whole_nodes;
 
 use std::time::Duration;

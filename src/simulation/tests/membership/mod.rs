@@ -6,8 +6,12 @@ mod cert_renewal;
 mod flapping;
 mod idle_connections;
 mod impostor;
+mod live_view;
 mod messages;
+mod metadata;
 mod partition_healing;
+mod quorum;
+mod quorum_availability;
 mod shared_certificates;
 mod tls;
 

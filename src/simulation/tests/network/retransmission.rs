@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use super::{secs, seeds};
 use crate::scenario::{LoadedScenario, SimRunner, run};
+use crate::tests::{secs, seeds};
 use crate::{PacketOutcome, Transcript, TranscriptDetail, TranscriptEntry, for_each_seed};
 use phalanx_node::NodeBuilder;
 

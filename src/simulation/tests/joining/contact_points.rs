@@ -1,7 +1,7 @@
 //! Contact points that change, refuse a node, or are silent.
 
-use super::*;
 use crate::FaultRule;
+use crate::tests::*;
 use phalanx_gossip::member::ContactPoint;
 
 fn set_contact_points(network: &mut Network, node: NodeId, numbers: &[u32]) {

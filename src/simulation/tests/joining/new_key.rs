@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use super::{secs, seeds};
+use crate::tests::{secs, seeds};
 use crate::{CertValidity, CertificateAuthority, NodeCertificate, TranscriptEntry, for_each_seed};
 use phalanx_trust::{InlinePem, SystemRoots, TlsConfig};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{formed, secs};
+use crate::tests::{formed, secs};
 use crate::{FaultEffect, FaultRule, Latency, Network, NetworkOptions, PacketKind};
 
 /// Counts the handshake frames that all nodes have sent.

@@ -5,7 +5,7 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::leave::{Setup, TestResult, millis};
-use super::secs;
+use crate::tests::secs;
 use crate::{Testbed, for_each_seed};
 use phalanx_gossip::member::MemberState;
 use phalanx_gossip::wire::next_release::PROTOCOLS;

@@ -1,6 +1,6 @@
 //! Every fault at once. The test checks only that the same seed gives the same run.
 
-use super::*;
+use crate::tests::*;
 use crate::{
     Bandwidth, ClockChange, ClockSelection, FaultEffect, FaultRule, IpProtocol, LinkSet, LossModel,
     Probability,

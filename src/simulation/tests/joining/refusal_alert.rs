@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::sleep;
 
-use super::secs;
 use crate::for_each_seed;
+use crate::tests::secs;
 use phalanx_node::runtime::traits::NodeRuntime;
 use phalanx_node::{AdminHandle, DEFAULT_PORT, Node};
 use phalanx_test_support::{repository, seeds};

@@ -1,7 +1,7 @@
 //! Two clusters have the same name, but no common contact point. The addresses of their members
 //! change hands.
 
-use super::*;
+use crate::tests::*;
 use std::net::SocketAddr;
 
 fn addr(number: u32) -> SocketAddr {

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::{TEN_MS, formed, secs};
 use crate::engine::network::Network;
 use crate::engine::options::NetworkOptions;
+use crate::tests::{TEN_MS, formed, secs};
 use crate::{FaultEffect, FaultRule, IpProtocol, LinkSet, LossModel, NodeId, TranscriptEntry};
 use phalanx_gossip::event::Event;
 use phalanx_test_support::seeds;

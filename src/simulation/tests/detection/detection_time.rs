@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use super::*;
 use crate::model::traffic::PacketKind;
+use crate::tests::*;
 use crate::{FaultEffect, FaultRule, LinkSet, LossModel, NodeSet};
 use phalanx_gossip::member::MemberState;
 use phalanx_gossip::swim::SwimConfig;

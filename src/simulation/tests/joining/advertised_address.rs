@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::secs;
+use crate::tests::secs;
 use crate::{Testbed, for_each_seed};
 use phalanx_node::{DEFAULT_PORT, Node};
 use phalanx_test_support::seeds;

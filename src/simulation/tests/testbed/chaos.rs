@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::secs;
-use super::testbed_failures::{TestResult, assert_contains, failure_of};
+use super::failures::{TestResult, assert_contains, failure_of};
+use crate::tests::secs;
 use crate::{ProcessState, Testbed, for_each_seed};
 use phalanx_gossip::member::{MemberId, MemberState};
 use phalanx_messages::DeliveryStatus;

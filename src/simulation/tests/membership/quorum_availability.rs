@@ -75,7 +75,7 @@ fn node_reaching_majority_never_reports_minority() {
     assert_quorum_is_available(seeds((0..6).rev()));
 }
 
-/// `cargo test --release -p phalanx-simulation --lib tests::quorum -- --ignored`
+/// `cargo test --release -p phalanx-simulation --lib membership::quorum -- --ignored`
 #[test]
 #[ignore = "takes minutes without --release"]
 fn node_reaching_majority_never_reports_minority_for_200_seeds() {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::secs;
+use crate::tests::secs;
 use crate::{FaultEffect, FaultRule, IpProtocol, Latency, LossModel, Testbed, for_each_seed};
 use phalanx_gossip::event::Event;
 use phalanx_gossip::member::{MemberId, MemberState};

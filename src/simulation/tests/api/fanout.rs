@@ -5,7 +5,7 @@ use std::error::Error;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
-use super::secs;
+use crate::tests::secs;
 use crate::{Testbed, for_each_seed};
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;

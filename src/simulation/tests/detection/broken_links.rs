@@ -4,8 +4,8 @@ use std::path::Path;
 
 use tokio::time::{sleep, timeout};
 
-use super::secs;
 use crate::scenario::{LoadedScenario, SimRunner, run};
+use crate::tests::secs;
 use crate::{FaultEffect, for_each_seed};
 use phalanx_node::Node;
 use phalanx_test_support::{repository, seeds};

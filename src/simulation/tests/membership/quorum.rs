@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
-use super::secs;
+use crate::tests::secs;
 use crate::{Testbed, for_each_seed};
 use phalanx_node::{AdminHandle, Node};
 use phalanx_protocol::membership::QuorumStatus::{self, Majority, Minority, Unknown};
@@ -227,7 +227,7 @@ fn different_voters_show_in_metrics() {
     });
 }
 
-/// `cargo test --release -p phalanx-simulation --lib tests::quorum -- --ignored`
+/// `cargo test --release -p phalanx-simulation --lib membership::quorum -- --ignored`
 #[test]
 #[ignore = "takes minutes without --release"]
 fn quorum_status_is_correct_for_200_seeds() {

@@ -1,7 +1,7 @@
 //! The metadata that applications set reach all members over connections, from any member that has
 //! them.
 
-use super::*;
+use crate::tests::*;
 use crate::{FaultRule, NodeTraffic, PacketKind};
 use phalanx_gossip::member::{METADATA_LEN_MAX, MemberId, Metadata, MetadataError};
 use phalanx_protocol::membership::{Event, LiveView, MemberMetadata, MembershipOptions};

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use tokio::time::sleep;
 
 use super::leave::{Setup, cluster, counter, id, log_lines, millis};
-use super::secs;
 use crate::for_each_seed;
+use crate::tests::secs;
 use phalanx_node::{HandlerError, MessagingConfig, Request};
 use phalanx_test_support::seeds;
 

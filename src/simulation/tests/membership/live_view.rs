@@ -1,7 +1,7 @@
 //! The live views of all members agree soon after any event.
 
-use super::*;
 use crate::FaultRule;
+use crate::tests::*;
 use phalanx_protocol::membership::LiveView;
 use phalanx_test_support::seeds;
 

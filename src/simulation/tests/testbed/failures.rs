@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::secs;
+use crate::tests::secs;
 use crate::{FaultEffect, FaultRule, LossModel, Testbed, for_each_seed};
 use phalanx_node::{Node, Request};
 

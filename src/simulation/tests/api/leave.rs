@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep};
 
-use super::secs;
+use crate::tests::secs;
 use crate::{FaultEffect, FaultRule, Latency, LossModel, Testbed, for_each_seed};
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::{DeliveryStatus, MessageError};

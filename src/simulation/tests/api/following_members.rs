@@ -3,8 +3,8 @@
 use tokio::time::sleep;
 
 use super::leave::{Setup, cluster, delay, id, millis};
-use super::secs;
 use crate::for_each_seed;
+use crate::tests::secs;
 use phalanx_node::StreamItem;
 use phalanx_protocol::membership::{LiveChange, LiveView};
 use phalanx_test_support::seeds;

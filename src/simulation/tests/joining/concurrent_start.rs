@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use super::*;
 use crate::TlsFlights;
+use crate::tests::*;
 
 const NODES: u16 = 20;
 

@@ -1,0 +1,7 @@
+//! Tests of the `Node` API as an application uses it.
+
+mod backpressure;
+mod fanout;
+mod following_members;
+mod leave;
+mod upgrade;
