@@ -49,18 +49,30 @@ fn main() {
     for (name, mut chain) in [
         ("46 CAs sharing a key and the root's name", twins(46)),
         ("5 such CAs", twins(5)),
-        ("15 CAs sharing a name", namesakes("other", 15, 0, false)),
+        (
+            "15 CAs sharing a name",
+            namesakes("other", 15, 0, Expired::None),
+        ),
         (
             "15 CAs named like the root",
-            namesakes("root", 15, 0, false),
+            namesakes("root", 15, 0, Expired::None),
         ),
-        ("5 CAs named like the root", namesakes("root", 5, 0, false)),
-        ("the same, one expired", namesakes("root", 5, 0, true)),
+        (
+            "5 CAs named like the root",
+            namesakes("root", 5, 0, Expired::None),
+        ),
+        (
+            "the same, one expired",
+            namesakes("root", 5, 0, Expired::One),
+        ),
         (
             "the same, with 1,200 extensions each",
-            namesakes("root", 5, 1200, true),
+            namesakes("root", 5, 1200, Expired::One),
         ),
-        ("the same, none expired", namesakes("root", 5, 1200, false)),
+        (
+            "the same, none expired",
+            namesakes("root", 5, 1200, Expired::None),
+        ),
     ] {
         chain.insert(1, chain[0].clone());
         assert!(chain.iter().map(|der| der.len() + 5).sum::<usize>() < 1 << 16);
@@ -92,15 +104,22 @@ fn twins(count: usize) -> Chain {
     chain.map(Into::into).collect()
 }
 
+/// How many of the CAs have expired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Expired {
+    None,
+    One,
+}
+
 /// CAs with one name but different keys can be arranged in any order, which maximizes the work of
 /// a verifier that builds paths before checking signatures. An expired CA prompts a second attempt.
-fn namesakes(name: &str, count: usize, extensions: u64, is_one_expired: bool) -> Chain {
+fn namesakes(name: &str, count: usize, extensions: u64, expired: Expired) -> Chain {
     let mut cas: Vec<_> = (0..count).map(|_| Party::ca(name)).collect();
     for ca in &mut cas {
         let extension = |id| CustomExtension::from_oid_content(&[1, 2, id], Vec::new());
         ca.params.custom_extensions = (0..extensions).map(extension).collect();
     }
-    if is_one_expired {
+    if expired == Expired::One {
         cas[4].params.not_after = date_time_ymd(2020, 1, 1);
     }
     let mut chain = vec![Party::leaf().signed_by(&cas[0]).into()];

@@ -42,10 +42,18 @@ const TAKEOVER_DELAY: Duration = Duration::from_secs(5);
 #[allow(dead_code, reason = "a test tries fewer")]
 const SEEDS: RangeInclusive<u64> = 1..=200;
 
+/// Which version of the program to run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Variant {
+    Correct,
+    /// Contains a deliberate bug that lets a node treat a shard as its own for too long.
+    Buggy,
+}
+
 /// The work of one node for the shards.
 pub(crate) struct ShardWorker {
     node: Node,
-    has_bug: bool,
+    variant: Variant,
     started: Instant,
     /// For each shard, the member to which this node has granted it, and the end of the grant.
     granted: Mutex<BTreeMap<u8, (MemberId, Instant)>>,
@@ -54,12 +62,12 @@ pub(crate) struct ShardWorker {
 }
 
 impl ShardWorker {
-    /// Starts the work on a node. With the bug, the node can treat a shard as its own for too long.
-    pub(crate) fn join(node: Node, has_bug: bool) -> Arc<Self> {
+    /// Starts the work on a node.
+    pub(crate) fn join(node: Node, variant: Variant) -> Arc<Self> {
         let messenger = node.messenger();
         let shards = Arc::new(Self {
             node,
-            has_bug,
+            variant,
             started: Instant::now(),
             granted: Mutex::default(),
             leases: Mutex::default(),
@@ -133,7 +141,7 @@ impl ShardWorker {
                 if *votes > NODES / 2 {
                     // This is the bug. If the node was paused after its requests, the grants have
                     // expired by now.
-                    let since = if self.has_bug {
+                    let since = if self.variant == Variant::Buggy {
                         Instant::now()
                     } else {
                         requested_at
@@ -183,7 +191,7 @@ async fn nightly_report(node: Node) {
 /// # Errors
 ///
 /// If a shard has two owners, or none for a minute.
-pub(crate) async fn test(network: Testbed, has_bug: bool) -> Result<(), BoxError> {
+pub(crate) async fn test(network: Testbed, variant: Variant) -> Result<(), BoxError> {
     let latency = Latency::between(Duration::from_millis(10), Duration::from_millis(40));
     network.add_rule(FaultRule::everywhere(None, FaultEffect::Delay(latency)));
     let paused = 1 + network.random(NODES.into());
@@ -191,7 +199,7 @@ pub(crate) async fn test(network: Testbed, has_bug: bool) -> Result<(), BoxError
     for number in 1..=NODES.into() {
         let node = network.node(number).voters(1..=NODES);
         let start =
-            async move { Ok::<_, StartError>(ShardWorker::join(node.start().await?, has_bug)) };
+            async move { Ok::<_, StartError>(ShardWorker::join(node.start().await?, variant)) };
         // Only a node in its own process can be paused.
         let started = if number == paused {
             network.spawn(number, start).await?
@@ -264,7 +272,7 @@ async fn run(number: u16) -> Result<(), BoxError> {
         .start()
         .await?;
     tokio::spawn(nightly_report(node.clone()));
-    let shards = ShardWorker::join(node, false);
+    let shards = ShardWorker::join(node, Variant::Correct);
     let mut shown = Vec::new();
     loop {
         let leases: Vec<u8> = shards.leases().into_keys().collect();
@@ -281,12 +289,13 @@ fn main() -> Result<(), BoxError> {
     if let Some(number) = std::env::args().nth(1) {
         return run(number.parse()?);
     }
-    let with_bug = || simulation::for_each_seed(SEEDS, async |network| test(network, true).await);
+    let with_bug =
+        || simulation::for_each_seed(SEEDS, async |network| test(network, Variant::Buggy).await);
     if catch_unwind(with_bug).is_ok() {
         return Err("the test does not find the bug".into());
     }
     println!("With the bug, the test fails as it should.");
-    simulation::for_each_seed(SEEDS, async |network| test(network, false).await);
+    simulation::for_each_seed(SEEDS, async |network| test(network, Variant::Correct).await);
     println!("Without the bug, all seeds pass.");
     Ok(())
 }

@@ -65,7 +65,7 @@ enum FuzzStep {
     Frame(u8, u8, Vec<u8>),
     Closed(u8),
     Time(u16),
-    Port(u8, bool),
+    Port(u8, PortState),
 }
 
 impl FuzzStep {
@@ -80,7 +80,14 @@ impl FuzzStep {
             ),
             3 => Self::Closed(read_byte(bytes)?),
             4 => Self::Time(u16::from_be_bytes([read_byte(bytes)?, read_byte(bytes)?])),
-            _ => Self::Port(read_byte(bytes)?, read_byte(bytes)? != 0),
+            _ => {
+                let check = read_byte(bytes)?;
+                let state = match read_byte(bytes)? {
+                    0 => PortState::Open,
+                    _ => PortState::Refused,
+                };
+                Self::Port(check, state)
+            }
         })
     }
 
@@ -100,7 +107,9 @@ impl FuzzStep {
                 out.push(4);
                 return out.extend(millis.to_be_bytes());
             }
-            Self::Port(check, is_closed) => return out.extend([5, *check, u8::from(*is_closed)]),
+            Self::Port(check, state) => {
+                return out.extend([5, *check, u8::from(*state == PortState::Refused)]);
+            }
         };
         out.extend(
             u16::try_from(payload.len())
@@ -221,13 +230,8 @@ impl FuzzNode {
                     core.handle_timeout(self.now);
                 }
             }
-            FuzzStep::Port(check, is_closed) => {
-                let state = if *is_closed {
-                    PortState::Refused
-                } else {
-                    PortState::Open
-                };
-                core.handle_port(now, u64::from(*check), state);
+            FuzzStep::Port(check, state) => {
+                core.handle_port(now, u64::from(*check), *state);
             }
         }
     }
@@ -334,7 +338,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
                         }
                         MembershipOutput::CheckPort { check, .. } => {
                             let check = u8::try_from(check).expect("few checks");
-                            steps.push_back((host, FuzzStep::Port(check, false)));
+                            steps.push_back((host, FuzzStep::Port(check, PortState::Open)));
                         }
                         _ => {}
                     }

@@ -41,7 +41,7 @@ pub use diagnostic::{ConfigError, Diagnostic};
 pub use embed::load_builder;
 pub use load::{LoadedConfig, environment, load, load_mappings, load_with_flags};
 pub use phalanx_gossip::member::{ContactPoint, ContactPointError, HostError};
-pub use reload::{ConfigReloadError, ConfigReloadOutcome, ReloadableConfig};
+pub use reload::{ConfigReloadError, ConfigReloadOutcome, ReloadableConfig, TrustOverlap};
 pub use schema::Setting;
 pub use settings::{DisplayValue, ResolvedSettings, SettingEntry};
 pub use source::origin::{FilePosition, SettingSource};

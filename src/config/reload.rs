@@ -15,6 +15,16 @@ use phalanx_node::TlsSource;
 use phalanx_node::{Node, ReloadError, ReloadOutcome};
 use phalanx_trust::Secret;
 
+/// Whether replaced certificates remain trusted for a while after a reload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum TrustOverlap {
+    /// Keep trusting them during the overlap period.
+    Keep,
+    /// Trust only what the certificate files list now.
+    Skip,
+}
+
 /// The settings of a running node, and their file.
 ///
 /// [`ReloadableConfig::default`] is for a node that was configured in code. It has no settings and
@@ -91,8 +101,8 @@ impl ReloadableConfig {
     }
 
     /// Reads the file again, and applies certificates, their rules and contact points. The result
-    /// lists all other new settings, which need a restart. Without `overlap`, the node at once
-    /// trusts only what the certificate files list, like [`Node::reload_tls_without_overlap`].
+    /// lists all other new settings, which need a restart. With [`TrustOverlap::Skip`], it
+    /// behaves like [`Node::reload_tls_without_overlap`].
     ///
     /// # Errors
     ///
@@ -101,7 +111,7 @@ impl ReloadableConfig {
     pub async fn reload(
         &self,
         node: &Node,
-        overlap: bool,
+        overlap: TrustOverlap,
     ) -> Result<ConfigReloadOutcome, ConfigReloadError> {
         let _one_at_a_time = self.reloading.lock().await;
         let Some(ConfigLocation {
@@ -110,7 +120,7 @@ impl ReloadableConfig {
             flags,
         }) = &self.location
         else {
-            let trust = if overlap {
+            let trust = if overlap == TrustOverlap::Keep {
                 node.reload_tls().await?
             } else {
                 node.reload_tls_without_overlap().await?
@@ -166,7 +176,7 @@ impl ReloadableConfig {
             }
             reloaded => Some(reloaded?),
         };
-        if !overlap && trust.is_some() {
+        if overlap == TrustOverlap::Skip && trust.is_some() {
             trust = Some(node.reload_tls_without_overlap().await?);
         }
         if has_new_contacts {

@@ -25,7 +25,7 @@ use crate::term::exit::CommandError;
 use crate::term::exit::ExitStatus;
 use crate::term::output::warnings;
 use phalanx_admin::{AdminServer, LEAVE_TIMEOUT};
-use phalanx_config::{ConfigReloadError, LoadedConfig, ReloadableConfig};
+use phalanx_config::{ConfigReloadError, LoadedConfig, ReloadableConfig, TrustOverlap};
 use phalanx_gossip::member::Role;
 use phalanx_node::{EventStream, Node, ReloadError, StopReason};
 
@@ -285,7 +285,7 @@ async fn serve(
 
 /// Reads the configuration and the certificate files again. The log has the result.
 async fn reload(node: &Node, configuration: &ReloadableConfig) {
-    match configuration.reload(node, true).await {
+    match configuration.reload(node, TrustOverlap::Keep).await {
         Err(ConfigReloadError::Trust(ReloadError::NoFiles)) => {
             tracing::info!("SIGHUP: this node has no certificate files to load");
         }

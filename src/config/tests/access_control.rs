@@ -347,7 +347,7 @@ async fn reload_rejects_emptied_security_setting() {
         .unwrap();
     for empty in ["['']", "''", "", "~"] {
         fs::write(&file, format!("{RULES}: {empty}")).unwrap();
-        let result = configuration.reload(&node, true).await;
+        let result = configuration.reload(&node, TrustOverlap::Keep).await;
         assert!(
             matches!(result, Err(ConfigReloadError::Config(_))),
             "{empty}: {result:?}"
@@ -383,13 +383,16 @@ async fn reload_that_disables_tls_leaves_tls_settings_unapplied() {
     let node = builder.start().await.unwrap();
 
     fs::write(&file, format!("{contacts}: 127.0.0.1:1")).unwrap();
-    let outcome = configuration.reload(&node, true).await.unwrap();
+    let outcome = configuration
+        .reload(&node, TrustOverlap::Keep)
+        .await
+        .unwrap();
     assert_eq!(outcome.applied, [contacts]);
     assert!(outcome.needs_restart.iter().any(|key| key == RULES));
 
     // The rules are still in force, so a bare key must not clear them.
     fs::write(&file, yaml.replace("[a]", "")).unwrap();
-    let result = configuration.reload(&node, true).await;
+    let result = configuration.reload(&node, TrustOverlap::Keep).await;
     assert!(
         matches!(result, Err(ConfigReloadError::Config(_))),
         "{result:?}"

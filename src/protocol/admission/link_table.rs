@@ -28,6 +28,13 @@ pub const UNAUTHENTICATED_MAX: usize = 1_024;
 /// The retry delay for peers above the limit.
 const BUSY_RETRY_DELAY: Duration = Duration::from_millis(100);
 
+/// Which end of a connection issued a refusal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RefusedBy {
+    Us,
+    Peer,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct LinkTable {
     open: BTreeMap<LinkId, LinkEntry>,
@@ -510,10 +517,10 @@ impl LinkTable {
         link: LinkId,
         code: RefusalCode,
         cause: Option<RefusalCode>,
-        by_us: bool,
+        by: RefusedBy,
     ) -> Option<LinkRefusal> {
         let entry = self.open.get(&link)?;
-        Some(entry.refusal(link, code, cause, by_us))
+        Some(entry.refusal(link, code, cause, by == RefusedBy::Us))
     }
 
     pub(super) fn next_timeout(&self) -> Option<Timestamp> {

@@ -9,6 +9,12 @@ use std::time::Duration;
 
 use phalanx_time::Timestamp;
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ClockKind {
+    Wall,
+    Monotonic,
+}
+
 /// The clocks of a node that change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize, serde::Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -78,9 +84,9 @@ impl NodeClocks {
     }
 
     pub(crate) fn change(&mut self, now: Timestamp, clocks: ClockSelection, change: ClockChange) {
-        self.wall.change(now, change, true);
+        self.wall.change(now, change, ClockKind::Wall);
         if clocks == ClockSelection::Both {
-            self.monotonic.change(now, change, false);
+            self.monotonic.change(now, change, ClockKind::Monotonic);
         }
     }
 
@@ -120,7 +126,8 @@ impl NodeClocks {
 
 impl DriftingClock {
     /// Changes the clock. Only a wall clock can run back, or be set to the network's time.
-    fn change(&mut self, now: Timestamp, change: ClockChange, is_wall: bool) {
+    fn change(&mut self, now: Timestamp, change: ClockChange, kind: ClockKind) {
+        let is_wall = kind == ClockKind::Wall;
         let reading = self.read(now);
         self.reading = match change {
             ClockChange::Ahead(by) => reading + by,

@@ -247,7 +247,8 @@ impl Testbed {
             !self.processes.is_paused(node),
             "member {id} is paused already; resume it first"
         );
-        self.set_paused(node, true, "pauses");
+        self.processes.set_paused(node, true);
+        self.record_state_change(node, "pauses");
     }
 
     /// Resumes a paused process. It immediately sees how much time has passed.
@@ -263,11 +264,11 @@ impl Testbed {
             self.processes.is_paused(node),
             "member {id} is not paused; pause it first"
         );
-        self.set_paused(node, false, "resumes");
+        self.processes.set_paused(node, false);
+        self.record_state_change(node, "resumes");
     }
 
-    fn set_paused(&self, node: NodeId, is_paused: bool, text: &str) {
-        self.processes.set_paused(node, is_paused);
+    fn record_state_change(&self, node: NodeId, text: &str) {
         let state = self.state_of(node);
         self.network.lock().record_activity(node, state, text);
     }

@@ -94,10 +94,16 @@ pub fn for_each_seed(
     );
     let faults = env::var(FAULTS_VAR).ok();
     for seed in seeds {
-        if let Some(failed) = run(seed, faults.clone(), false, &test) {
+        if let Some(failed) = run(seed, faults.clone(), Verbosity::Normal, &test) {
             eprintln!("seed {seed} fails, and is run again to explain the failure");
-            let rerun =
-                |other: Option<String>| run(seed, other.or_else(|| faults.clone()), true, &test);
+            let rerun = |other: Option<String>| {
+                run(
+                    seed,
+                    other.or_else(|| faults.clone()),
+                    Verbosity::Quiet,
+                    &test,
+                )
+            };
             panic!("seed {seed}: {}", explain(failed, rerun));
         }
     }
@@ -152,14 +158,21 @@ fn shrink(mut failed: FailedRun, rerun: impl Fn(&[String]) -> Option<FailedRun>)
     }
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verbosity {
+    Normal,
+    Quiet,
+}
+
 /// Runs a test with one seed. Returns the run if it fails. `faults` replace those of a chaos test.
 /// A quiet run prints neither panics nor log lines.
 fn run(
     seed: u64,
     faults: Option<String>,
-    is_quiet: bool,
+    verbosity: Verbosity,
     test: &impl AsyncFn(Testbed) -> Result<(), TestError>,
 ) -> Option<FailedRun> {
+    let is_quiet = verbosity == Verbosity::Quiet;
     seed_tls(seed);
     let first_failure = FirstFailure::new(is_quiet);
     FirstFailure::set_current(Some(Arc::clone(&first_failure)));

@@ -157,9 +157,20 @@ impl CertBuilder {
     }
 }
 
+/// Whether a verifier must reject the certificate if it doesn't understand the extension.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Criticality {
+    Critical,
+    NonCritical,
+}
+pub(crate) use Criticality::{Critical, NonCritical};
+
 /// Returns an extension, which may be critical.
-pub(crate) fn extension(oid: &[u8], critical: bool, value: &[u8]) -> Vec<u8> {
-    let critical: &[u8] = if critical { &[0x01, 1, 0xff] } else { &[] };
+pub(crate) fn extension(oid: &[u8], criticality: Criticality, value: &[u8]) -> Vec<u8> {
+    let critical: &[u8] = match criticality {
+        Critical => &[0x01, 1, 0xff],
+        NonCritical => &[],
+    };
     sequence(&[&tlv(0x06, oid), critical, &tlv(0x04, value)])
 }
 
@@ -168,26 +179,26 @@ pub(crate) fn ca_constraints(path_len: Option<u8>) -> Vec<u8> {
     let path_len = path_len.map_or_else(Vec::new, |len| tlv(0x02, &[len]));
     extension(
         &[0x55, 0x1d, 19],
-        true,
+        Critical,
         &sequence(&[&[0x01, 1, 0xff], &path_len]),
     )
 }
 
 /// Returns basicConstraints with `CA:FALSE`.
 pub(crate) fn not_ca_constraints() -> Vec<u8> {
-    extension(&[0x55, 0x1d, 19], true, &sequence(&[]))
+    extension(&[0x55, 0x1d, 19], Critical, &sequence(&[]))
 }
 
 /// Returns a subjectKeyIdentifier, which OpenSSL 3.2 and later add to every certificate.
 pub(crate) fn key_identifier() -> Vec<u8> {
-    extension(&[0x55, 0x1d, 14], false, &tlv(0x04, &[7; 20]))
+    extension(&[0x55, 0x1d, 14], NonCritical, &tlv(0x04, &[7; 20]))
 }
 
 /// Returns a key usage. `bits` is the first byte of the bit string. digitalSignature is 0x80, and
 /// keyCertSign is 0x04.
 pub(crate) fn key_usage(bits: u8) -> Vec<u8> {
     let unused = u8::try_from(bits.trailing_zeros()).unwrap();
-    extension(&[0x55, 0x1d, 15], true, &[0x03, 2, unused, bits])
+    extension(&[0x55, 0x1d, 15], Critical, &[0x03, 2, unused, bits])
 }
 
 /// Returns an extended key usage. 1 is serverAuth, 2 is clientAuth, 4 is emailProtection, and 0
@@ -202,34 +213,38 @@ pub(crate) fn extended_key_usage(usages: &[u8]) -> Vec<u8> {
         .collect();
     extension(
         &[0x55, 0x1d, 37],
-        false,
+        NonCritical,
         &sequence(&usages.iter().map(Vec::as_slice).collect::<Vec<_>>()),
     )
 }
 
 /// Returns certificate policies. Each value is the encoded contents of an object
 /// identifier.
-pub(crate) fn policies(policies: &[&[u8]], critical: bool) -> Vec<u8> {
+pub(crate) fn policies(policies: &[&[u8]], criticality: Criticality) -> Vec<u8> {
     let policies: Vec<Vec<u8>> = policies
         .iter()
         .map(|policy| sequence(&[&tlv(0x06, policy)]))
         .collect();
     let policies: Vec<&[u8]> = policies.iter().map(Vec::as_slice).collect();
-    extension(&[0x55, 0x1d, 32], critical, &sequence(&policies))
+    extension(&[0x55, 0x1d, 32], criticality, &sequence(&policies))
 }
 
 /// Returns a subjectAltName with one DNS name.
 pub(crate) fn dns_name(name: &str) -> Vec<u8> {
     extension(
         &[0x55, 0x1d, 17],
-        false,
+        NonCritical,
         &sequence(&[&tlv(0x82, name.as_bytes())]),
     )
 }
 
 /// Returns a subjectAltName with one IP address.
 pub(crate) fn ip_address(address: &[u8]) -> Vec<u8> {
-    extension(&[0x55, 0x1d, 17], false, &sequence(&[&tlv(0x87, address)]))
+    extension(
+        &[0x55, 0x1d, 17],
+        NonCritical,
+        &sequence(&[&tlv(0x87, address)]),
+    )
 }
 
 /// Returns name constraints that permit one DNS name and all names below it.
@@ -244,7 +259,7 @@ pub(crate) fn excluded_dns(name: &str) -> Vec<u8> {
 
 fn name_constraint(subtrees: u8, name: &str) -> Vec<u8> {
     let subtrees = tlv(subtrees, &sequence(&[&tlv(0x82, name.as_bytes())]));
-    extension(&[0x55, 0x1d, 30], true, &sequence(&[&subtrees]))
+    extension(&[0x55, 0x1d, 30], Critical, &sequence(&[&subtrees]))
 }
 
 /// Returns the text of a chain file.

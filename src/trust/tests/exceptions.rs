@@ -45,7 +45,7 @@ fn irregular_leaf_is_subject_to_the_rules_for_its_issuer() {
 #[test]
 fn leaf_refused_by_webpki_is_not_retried_as_an_exception() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));
-    let leaf = CertBuilder::v3("peer", "root").with(policies(&[ANY_POLICY], true));
+    let leaf = CertBuilder::v3("peer", "root").with(policies(&[ANY_POLICY], Critical));
     let leaf = leaf.sign(&TestKey::new(), &pki.root_key);
     assert_refused(&pki.verifier(), &[&leaf], "unsupported");
 }

@@ -243,7 +243,7 @@ fn certificate_signed_by_leaf_is_rejected() {
 /// position in the path does not matter.
 fn invalid_variants(valid: &CertBuilder) -> [(CertBuilder, &'static str); 4] {
     let with = |extension| valid.clone().with(extension);
-    let critical = extension(&[0x2a, 3], true, &[5, 0]);
+    let critical = extension(&[0x2a, 3], Critical, &[5, 0]);
     [
         (valid.clone().valid_until("251231235959Z"), "expired"),
         (valid.clone().valid_from("260101000001Z"), "not-yet-valid"),
@@ -289,7 +289,7 @@ fn intermediate_dates_and_extensions_are_enforced() {
         plain.clone(),
         with(key_usage(0x04)),
         with(extended_key_usage(&[1, 2])),
-        with(extension(&[0x2a, 3], false, &[5, 0])),
+        with(extension(&[0x2a, 3], NonCritical, &[5, 0])),
     ] {
         assert_accepted(&verifier, &sign(int).each_ref());
     }
@@ -570,7 +570,7 @@ fn malformed_certificates_are_rejected() {
             "malformed",
             sign(CertBuilder::v3("peer", "root").with(extension(
                 &[0x55, 0x1d, 15],
-                true,
+                Critical,
                 &[0x30, 0],
             ))),
         ),
@@ -578,7 +578,7 @@ fn malformed_certificates_are_rejected() {
             "bytes behind",
             sign(CertBuilder::v3("peer", "root").with(extension(
                 &[0x55, 0x1d, 19],
-                true,
+                Critical,
                 &[0x30, 0, 0],
             ))),
         ),

@@ -85,15 +85,19 @@ fn unsupported_critical_extension_is_rejected_with_remedy() {
     let rows = [
         (key_usage(0x84), None),
         (
-            extension(&[0x55, 0x1d, 36], true, &[0x30, 3, 0x80, 1, 0]),
+            extension(&[0x55, 0x1d, 36], Critical, &[0x30, 3, 0x80, 1, 0]),
             Some("policyConstraints 2.5.29.36; nodes cannot enforce policies"),
         ),
         (
-            extension(&[0x2b, 6, 1, 4, 1, 0x82, 0x37, 21, 10], true, &[0x30, 0]),
+            extension(
+                &[0x2b, 6, 1, 4, 1, 0x82, 0x37, 21, 10],
+                Critical,
+                &[0x30, 0],
+            ),
             Some("application policies of Microsoft"),
         ),
         (
-            extension(&[0x2a, 3], true, &[5, 0]),
+            extension(&[0x2a, 3], Critical, &[5, 0]),
             Some("1.2.3; nodes do not know it. Issue the certificate without"),
         ),
     ];
@@ -129,7 +133,7 @@ fn certificates_above_anchor_are_ignored() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));
     let policy_key = TestKey::new();
     let int_key = TestKey::new();
-    let constraints = extension(&[0x55, 0x1d, 36], true, &[0x30, 3, 0x80, 1, 0]);
+    let constraints = extension(&[0x55, 0x1d, 36], Critical, &[0x30, 3, 0x80, 1, 0]);
     let policy = CertBuilder::ca("policy", "root")
         .with(constraints)
         .sign(&policy_key, &pki.root_key);

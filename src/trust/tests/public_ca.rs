@@ -52,7 +52,7 @@ impl PublicCaFixture {
 
 fn leaf(subject: &'static str, san: Vec<u8>) -> CertBuilder {
     CertBuilder::v3(subject, "R12")
-        .with(policies(&[ANY_POLICY, PUBLIC_POLICY], false))
+        .with(policies(&[ANY_POLICY, PUBLIC_POLICY], NonCritical))
         .with(san)
 }
 
@@ -85,7 +85,7 @@ fn public_ca_certificate_must_name_contact_point_host() {
         }
         // This certificate of the same CA does not have the policy of public certificates.
         let private = CertBuilder::v3("node", "R12")
-            .with(policies(&[ANY_POLICY], false))
+            .with(policies(&[ANY_POLICY], NonCritical))
             .sign(&TestKey::new(), &public.int_key);
         assert_accepted(&context, &[&private]);
     }

@@ -236,7 +236,7 @@ fn intermediates_of_one_public_ca_trust_each_other() {
         let int_key = TestKey::new();
         let int_der = CertBuilder::ca(int, "X1").sign(&int_key, &root_key);
         let own_der = CertBuilder::v3(own, int)
-            .with(policies(&[PUBLIC_POLICY], false))
+            .with(policies(&[PUBLIC_POLICY], NonCritical))
             .with(dns_name(host))
             .sign(&own_key, &int_key);
         fs::write(path("own.pem"), chain_file(&[&own_der, &int_der])).unwrap();

@@ -23,9 +23,9 @@ fn assert_unsupported(root: &CertBuilder, leaf: &CertBuilder, cause: &str) {
 fn policy_extensions() -> [Vec<u8>; 3] {
     let mapping = [0x30, 12, 0x30, 10, 6, 3, 0x2a, 3, 4, 6, 3, 0x2a, 3, 5];
     [
-        policies(&[ANY_POLICY], true),
-        extension(&[0x55, 0x1d, 33], true, &mapping),
-        extension(&[0x55, 0x1d, 54], true, &[2, 1, 0]),
+        policies(&[ANY_POLICY], Critical),
+        extension(&[0x55, 0x1d, 33], Critical, &mapping),
+        extension(&[0x55, 0x1d, 54], Critical, &[2, 1, 0]),
     ]
 }
 
@@ -41,11 +41,12 @@ fn directory_name_and_uri_constraints_are_unsupported() {
     let attribute = [&[0x06, 3, 0x55, 4, 3], &tlv(0x0c, b"peer")[..]].concat();
     let directory = tlv(0xa4, &tlv(SEQUENCE, &tlv(0x31, &tlv(SEQUENCE, &attribute))));
     let uri = tlv(SEQUENCE, &tlv(0x86, b"spiffe://a.test/x"));
-    let leaf = CertBuilder::v3("peer", "root").with(extension(&[0x55, 0x1d, 17], false, &uri));
+    let leaf =
+        CertBuilder::v3("peer", "root").with(extension(&[0x55, 0x1d, 17], NonCritical, &uri));
     for base in [directory, tlv(0x86, b"a.test")] {
         for subtrees in [0xa0, 0xa1] {
             let value = tlv(SEQUENCE, &tlv(subtrees, &tlv(SEQUENCE, &base)));
-            let constraints = extension(&[0x55, 0x1d, 30], true, &value);
+            let constraints = extension(&[0x55, 0x1d, 30], Critical, &value);
             let root = CertBuilder::ca("root", "root").with(constraints);
             assert_unsupported(&root, &leaf, "directory names or URIs");
         }

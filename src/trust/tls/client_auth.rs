@@ -212,8 +212,8 @@ mod tests {
 
     use super::*;
     use crate::tests::cert_builder::{
-        ANY_POLICY, CertBuilder, NOW, PUBLIC_POLICY, TestKey, chain_file, extended_key_usage,
-        policies,
+        ANY_POLICY, CertBuilder, NOW, NonCritical, PUBLIC_POLICY, TestKey, chain_file,
+        extended_key_usage, policies,
     };
     use crate::verify::identity::IdentityRules;
     use crate::verify::revocation::RevokedKeys;
@@ -249,7 +249,7 @@ mod tests {
         for (presented, expected) in [
             (revoked, "is revoked"),
             (
-                issue(leaf().with(policies(&[ANY_POLICY, PUBLIC_POLICY], false))),
+                issue(leaf().with(policies(&[ANY_POLICY, PUBLIC_POLICY], NonCritical))),
                 "public CA",
             ),
             (

@@ -87,7 +87,7 @@ fn http_and_grpc_work_on_simulated_network() {
 #[test]
 fn shard_never_has_two_owners() {
     simulation::for_each_seed(seeds(1..=3), async |network| {
-        shards::test(network, false).await
+        shards::test(network, shards::Variant::Correct).await
     });
 }
 

@@ -43,6 +43,20 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 const DRAW_INTERVAL: Duration = Duration::from_millis(500);
 const LEAVING: &str = "the nodes are leaving; press Ctrl-C to kill them";
 
+/// Why the nodes are told to leave.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum LeaveTrigger {
+    Signal,
+    CheckFinished,
+}
+
+/// Whether the cluster keeps running, or stops once it has formed (`--check`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum RunMode {
+    Interactive,
+    Check,
+}
+
 /// Arguments of `phalanx local`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct LocalClusterArgs {
@@ -112,7 +126,12 @@ async fn run_cluster(
         out,
         err,
     };
-    cluster.print(&cluster.describe(!args.check), cluster.to_json());
+    let mode = if args.check {
+        RunMode::Check
+    } else {
+        RunMode::Interactive
+    };
+    cluster.print(&cluster.describe(mode), cluster.to_json());
     let exit = if args.check {
         cluster.check().await?
     } else {
@@ -161,12 +180,12 @@ impl LocalCluster<'_> {
             tokio::select! {
                 () = sleep(CHECK_INTERVAL) => {}
                 signal = self.signals.next_shutdown() => {
-                    self.leave(true).await?;
+                    self.leave(LeaveTrigger::Signal).await?;
                     return Err(interrupted(signal));
                 }
             }
         };
-        let left = self.leave(false).await?.as_secs_f64();
+        let left = self.leave(LeaveTrigger::CheckFinished).await?.as_secs_f64();
         Ok(self.print(
             &format!("formed in {formed:.3} s after the last start, left in {left:.3} s"),
             json!({ "formed_secs": formed, "left_secs": left }),
@@ -188,7 +207,7 @@ impl LocalCluster<'_> {
             let views = MemberStateMatrix::fetch(&self.plan).await;
             let table = views.to_table();
             if table != drawn {
-                let nodes = self.describe(true);
+                let nodes = self.describe(RunMode::Interactive);
                 let human = if is_live {
                     format!("{CLEAR}{nodes}\n{table}\n\nPress Ctrl-C to stop all nodes")
                 } else {
@@ -202,7 +221,7 @@ impl LocalCluster<'_> {
                 return Err(exited.swap_remove(0));
             }
         }
-        let left = self.leave(true).await?.as_secs_f64();
+        let left = self.leave(LeaveTrigger::Signal).await?.as_secs_f64();
         Ok(self.print(
             &format!("all nodes left in {left:.3} s"),
             json!({ "left_secs": left }),
@@ -210,8 +229,9 @@ impl LocalCluster<'_> {
     }
 
     /// Makes all running nodes leave, and waits for them. Returns the time that it took. After a first
-    /// signal, SIGINT kills them. `is_signaled` is true if the first signal has already come.
-    async fn leave(&mut self, mut is_signaled: bool) -> Result<Duration, CommandError> {
+    /// signal, SIGINT kills them.
+    async fn leave(&mut self, trigger: LeaveTrigger) -> Result<Duration, CommandError> {
+        let mut is_signaled = trigger == LeaveTrigger::Signal;
         let start = Instant::now();
         if is_signaled {
             self.err.write_line(LEAVING);
@@ -273,7 +293,7 @@ impl LocalCluster<'_> {
     }
 
     /// Returns a table of the nodes with their processes and addresses, and the place of the logs.
-    fn describe(&self, keeps_running: bool) -> String {
+    fn describe(&self, mode: RunMode) -> String {
         let rows = self
             .plan
             .nodes
@@ -287,7 +307,7 @@ impl LocalCluster<'_> {
                     format!("http://{}", node.admin),
                 ]
             });
-        let hint = if keeps_running {
+        let hint = if mode == RunMode::Interactive {
             let admin = self.plan.nodes[0].admin;
             format!("Open a dashboard in a browser, or run: phalanx members --admin {admin}\n")
         } else {

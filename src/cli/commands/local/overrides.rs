@@ -105,12 +105,12 @@ mod tests {
     fn credentials_conflict_only_with_tls_flag() {
         let key = "ZEEBE_BROKER_NETWORK_SECURITY_PRIVATE_KEY_PATH";
         let policy = "ZEEBE_BROKER_NETWORK_SECURITY_CLIENTAUTH";
-        let sort = |tls| {
+        let [plaintext, with_tls] = [false, true].map(|tls| {
             let environment = [key, policy].map(|name| (name.to_owned(), "a".to_owned()));
             Overrides::new(environment.into_iter(), tls, |_, _| false)
-        };
-        assert_eq!(sort(false).applied, [policy, key]);
-        assert_eq!(sort(true).applied, [policy]);
-        assert_eq!(sort(true).conflicting, [key]);
+        });
+        assert_eq!(plaintext.applied, [policy, key]);
+        assert_eq!(with_tls.applied, [policy]);
+        assert_eq!(with_tls.conflicting, [key]);
     }
 }

@@ -66,6 +66,24 @@ pub(crate) struct PortChecks {
     evidence: BTreeMap<MemberIndex, ProcessExitEvidence>,
 }
 
+/// What a refused port would show, given the evidence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum EvidenceStrength {
+    /// The process has exited.
+    Proof,
+    /// The process may still be running.
+    Hint,
+}
+
+/// What prompted a port check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum PortCheckTrigger {
+    /// This node's own probe or connection.
+    LocalEvidence,
+    /// Another member's report that the member is dead.
+    RemoteAccusation,
+}
+
 /// Evidence that decides whether a refused port proves the exit of a process.
 #[derive(Clone, Copy, Debug)]
 struct ProcessExitEvidence {
@@ -152,7 +170,12 @@ impl ProbeHandler<'_> {
             .is_some_and(|evidence| evidence.is_proof);
         if is_current && (end == DisconnectKind::Closed || !has_proof) {
             let ttl = self.sender.context.config.failure_timeout;
-            self.record_evidence(member, end == DisconnectKind::Closed, ttl);
+            let strength = if end == DisconnectKind::Closed {
+                EvidenceStrength::Proof
+            } else {
+                EvidenceStrength::Hint
+            };
+            self.record_evidence(member, strength, ttl);
         }
     }
 
@@ -161,8 +184,11 @@ impl ProbeHandler<'_> {
     pub(crate) fn handle_death_accusation(&mut self, member: MemberIndex) {
         if self.evidence(member).is_none() {
             let ttl = self.sender.context.config.effective_probe_interval();
-            self.record_evidence(member, true, ttl);
-            if self.start_port_check(member, true).is_none() {
+            self.record_evidence(member, EvidenceStrength::Proof, ttl);
+            if self
+                .start_port_check(member, PortCheckTrigger::RemoteAccusation)
+                .is_none()
+            {
                 self.prober.ports.evidence.remove(&member);
             }
         }
@@ -182,7 +208,7 @@ impl ProbeHandler<'_> {
     /// Checks whether a process listens at the port of a live member. Returns the number of the
     /// check, or `None` if none was started.
     pub(crate) fn check_port(&mut self, member: MemberIndex) -> Option<u64> {
-        self.start_port_check(member, false)
+        self.start_port_check(member, PortCheckTrigger::LocalEvidence)
     }
 
     /// Handles the result of a check.
@@ -253,14 +279,14 @@ impl ProbeHandler<'_> {
         let evidence = self.prober.ports.evidence.get(&member);
         if evidence.is_some_and(|evidence| evidence.is_proof && evidence.since <= sent_at) {
             let ttl = self.sender.context.config.effective_probe_interval();
-            self.record_evidence(member, false, ttl);
+            self.record_evidence(member, EvidenceStrength::Hint, ttl);
         }
     }
 
-    fn record_evidence(&mut self, member: MemberIndex, is_proof: bool, ttl: Duration) {
+    fn record_evidence(&mut self, member: MemberIndex, strength: EvidenceStrength, ttl: Duration) {
         let evidence = ProcessExitEvidence {
             generation: self.sender.view.members.version(member).generation,
-            is_proof,
+            is_proof: strength == EvidenceStrength::Proof,
             until: self.now + ttl,
             since: self.now,
             witness: WitnessAckState::NotNeeded,
@@ -275,7 +301,8 @@ impl ProbeHandler<'_> {
         (evidence.generation == generation && evidence.until > self.now).then_some(evidence)
     }
 
-    fn start_port_check(&mut self, member: MemberIndex, is_remote_accusation: bool) -> Option<u64> {
+    fn start_port_check(&mut self, member: MemberIndex, trigger: PortCheckTrigger) -> Option<u64> {
+        let is_remote_accusation = trigger == PortCheckTrigger::RemoteAccusation;
         let view = self.sender.view;
         let has_capacity = self.prober.ports.running.len() < PORT_CHECKS_MAX;
         let is_live = view.members.version(member).state.is_live();

@@ -32,6 +32,13 @@ use phalanx_time::Timestamp;
 /// incarnation.
 pub const INCARNATION_JUMP_MAX: u32 = 1 << 20;
 
+/// The kind of update about this node that it has to supersede.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ForeignUpdate {
+    Record,
+    Accusation,
+}
+
 /// The record of this node, and whether this node has left.
 #[derive(Debug)]
 pub(crate) struct LocalRecord {
@@ -138,7 +145,7 @@ impl LocalRecord {
         if theirs.incarnation < current.incarnation {
             return false;
         }
-        self.bump_incarnation(now, context, theirs.incarnation, true)
+        self.bump_incarnation(now, context, theirs.incarnation, ForeignUpdate::Record)
     }
 
     fn handle_accusation(
@@ -151,7 +158,13 @@ impl LocalRecord {
         let is_ours = accusation.incarnation == current.incarnation
             || accusation.incarnation > current.incarnation && !self.signer.is_signing();
         let applies = accusation.generation == current.generation && is_ours && !self.has_left;
-        applies && self.bump_incarnation(now, context, accusation.incarnation, false)
+        applies
+            && self.bump_incarnation(
+                now,
+                context,
+                accusation.incarnation,
+                ForeignUpdate::Accusation,
+            )
     }
 
     pub(crate) const fn member(&self) -> &Member {
@@ -174,19 +187,19 @@ impl LocalRecord {
 
     /// Issues an incarnation above this one. If that is not possible, asks for a new generation,
     /// but only if other members may accept the foreign update. They do if it is a record
-    /// (`is_record`), or an accusation of the version that this node has issued.
+    /// or an accusation of the version that this node has issued.
     fn bump_incarnation(
         &mut self,
         now: Timestamp,
         context: &mut SwimContext,
         above: Incarnation,
-        is_record: bool,
+        cause: ForeignUpdate,
     ) -> bool {
         let current = self.member.version();
         let jump = above.get().saturating_sub(current.incarnation.get());
         let next = above.next().filter(|_| jump <= INCARNATION_JUMP_MAX);
         let Some(incarnation) = next else {
-            if is_record || jump == 0 {
+            if cause == ForeignUpdate::Record || jump == 0 {
                 self.request_generation(context, current.generation);
             }
             return false;

@@ -45,18 +45,19 @@ impl StaleMembers {
         is_due.then(|| self.members.iter().copied().collect())
     }
 
-    /// Handles a newer record of a live member. `is_new` is true if the member was not live in this
-    /// generation before. Returns whether the member is stale.
-    pub(crate) fn handle_record(
-        &mut self,
-        now: Timestamp,
-        index: MemberIndex,
-        is_new: bool,
-    ) -> bool {
+    /// Handles the first record of a member that wasn't live in this generation before. Returns
+    /// whether the member is stale.
+    pub(crate) fn handle_join(&mut self, now: Timestamp, index: MemberIndex) -> bool {
+        if now < self.backlog_until {
+            self.members.insert(index);
+        }
+        self.handle_update(now, index)
+    }
+
+    /// Handles a newer record of a live member. Returns whether the member is stale.
+    pub(crate) fn handle_update(&mut self, now: Timestamp, index: MemberIndex) -> bool {
         if now >= self.backlog_until {
             self.remove(index);
-        } else if is_new {
-            self.members.insert(index);
         }
         self.contains(index)
     }

@@ -139,12 +139,17 @@ impl SwimCluster {
         self.now.saturating_since(start)
     }
 
-    /// Ends a process. If its host still runs, the host closes the connections and refuses new
-    /// ones.
-    pub(super) fn crash(&mut self, node: usize, has_host: bool) {
+    /// Takes a node's host down, so that it falls silent.
+    pub(super) fn crash_host(&mut self, node: usize) {
         self.nodes[node].up = false;
-        self.nodes[node].refuses = has_host;
-        for other in (0..self.nodes.len()).filter(|_| has_host) {
+        self.nodes[node].refuses = false;
+    }
+
+    /// Kills a process, whose host then closes its connections and refuses new ones.
+    pub(super) fn kill_process(&mut self, node: usize) {
+        self.nodes[node].up = false;
+        self.nodes[node].refuses = true;
+        for other in 0..self.nodes.len() {
             let now = self.now;
             let name = name(node);
             self.with(other, |swim| {
@@ -158,25 +163,31 @@ impl SwimCluster {
         self.with(node, |swim| swim.leave(now));
     }
 
-    /// Cuts or repairs datagrams and dials in one direction.
-    pub(super) fn cut(&mut self, from: usize, to: usize, datagrams: bool, dials: bool) {
-        for (set, cut) in [
-            (&mut self.datagrams_cut, datagrams),
-            (&mut self.dials_cut, dials),
-        ] {
-            if cut {
-                set.insert((from, to));
-            } else {
-                set.remove(&(from, to));
-            }
+    /// Drops datagrams in one direction, while dials get through.
+    pub(super) fn cut_datagrams(&mut self, from: usize, to: usize) {
+        self.datagrams_cut.insert((from, to));
+        self.dials_cut.remove(&(from, to));
+    }
+
+    /// Restores datagrams and dials in one direction.
+    pub(super) fn repair(&mut self, from: usize, to: usize) {
+        self.datagrams_cut.remove(&(from, to));
+        self.dials_cut.remove(&(from, to));
+    }
+
+    /// Blocks all traffic between two groups.
+    pub(super) fn partition(&mut self, a: &[usize], b: &[usize]) {
+        for (x, y) in a.iter().flat_map(|x| b.iter().map(move |y| (*x, *y))) {
+            self.datagrams_cut.extend([(x, y), (y, x)]);
+            self.dials_cut.extend([(x, y), (y, x)]);
         }
     }
 
-    /// Cuts or repairs the network between two groups.
-    pub(super) fn partition(&mut self, a: &[usize], b: &[usize], cut: bool) {
+    /// Restores all traffic between two groups.
+    pub(super) fn heal(&mut self, a: &[usize], b: &[usize]) {
         for (x, y) in a.iter().flat_map(|x| b.iter().map(move |y| (*x, *y))) {
-            self.cut(x, y, cut, cut);
-            self.cut(y, x, cut, cut);
+            self.repair(x, y);
+            self.repair(y, x);
         }
     }
 

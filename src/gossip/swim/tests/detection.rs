@@ -281,7 +281,7 @@ fn relay_nacks_unknown_target_immediately() {
 #[test]
 fn one_way_udp_block_is_reported_at_both_ends() {
     let mut cluster = SwimCluster::new(2, &SwimConfig::lan(), 5);
-    cluster.cut(0, 1, true, false);
+    cluster.cut_datagrams(0, 1);
     cluster.run(10 * SECOND);
     let flagged = |cluster: &SwimCluster, node: usize| {
         let member = cluster.swim(node).members().next().unwrap();
@@ -289,7 +289,7 @@ fn one_way_udp_block_is_reported_at_both_ends() {
         member.is_udp_unreachable()
     };
     assert!(flagged(&cluster, 0) && flagged(&cluster, 1));
-    cluster.cut(0, 1, false, false);
+    cluster.repair(0, 1);
     cluster.run(10 * SECOND);
     assert!(!flagged(&cluster, 0) && !flagged(&cluster, 1));
     let about = |event: &&Event| matches!(event, Event::UdpReachable(_) | Event::UdpUnreachable(_));
@@ -304,10 +304,10 @@ fn brief_udp_outages_switch_to_tcp_without_a_warning() {
         swim.exchanges_datagrams(swim.members().next().unwrap())
     };
     for _ in 0..5 {
-        cluster.cut(0, 1, true, false);
+        cluster.cut_datagrams(0, 1);
         cluster.run(3 * SECOND);
         assert!(!uses_datagrams(&cluster));
-        cluster.cut(0, 1, false, false);
+        cluster.repair(0, 1);
         cluster.run(2 * SECOND);
         assert!(uses_datagrams(&cluster));
     }
@@ -342,7 +342,7 @@ fn ack_and_nack_return_on_the_channel_of_the_request() {
 #[test]
 fn relays_keep_disconnected_pair_alive() {
     let mut cluster = SwimCluster::new(4, &SwimConfig::lan(), 6);
-    cluster.partition(&[0], &[1], true);
+    cluster.partition(&[0], &[1]);
     cluster.run(120 * SECOND);
     assert!(cluster.is_converged());
     assert_eq!(

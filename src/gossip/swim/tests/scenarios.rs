@@ -32,7 +32,7 @@ fn three_node_cluster_uses_minimum_suspicion_timeout() {
     for seed in seeds(1..=10) {
         let mut cluster = SwimCluster::new(3, &SwimConfig::lan(), seed);
         cluster.run(20 * SECOND);
-        cluster.crash(2, false);
+        cluster.crash_host(2);
         let now = cluster.now;
         for other in 0..2 {
             cluster.with(other, |swim| {
@@ -60,7 +60,7 @@ fn crash_is_detected_in_time_without_false_positives() {
         let config = SwimConfig::lan();
         let mut cluster = SwimCluster::new(n as usize, &config, seed);
         cluster.run(15 * SECOND);
-        cluster.crash(0, false);
+        cluster.crash_host(0);
         cluster.run_until(detected_by(&config, n), |cluster| {
             cluster.all_see(0, MemberState::Dead)
         });
@@ -168,14 +168,14 @@ fn assert_partition_heals(n: usize, seed: u64) {
     let mut cluster = SwimCluster::new(n, &SwimConfig::lan(), seed);
     let (a, b): (Vec<_>, Vec<_>) = (0..n).partition(|node| *node < n / 2);
     cluster.run(15 * SECOND);
-    cluster.partition(&a, &b, true);
+    cluster.partition(&a, &b);
     cluster.run(120 * SECOND);
     assert!(
         a.iter()
             .all(|node| cluster.swim(*node).view().live_len() == a.len())
     );
     cluster.events.clear();
-    cluster.partition(&a, &b, false);
+    cluster.heal(&a, &b);
     cluster.sync(0, n - 1);
     let took = cluster.run_until(15 * SECOND, SwimCluster::is_converged);
     println!("{n} healed after {took:?}");
@@ -219,10 +219,10 @@ fn view_hash_mismatch_repairs_missed_update() {
     };
     let all: Vec<_> = (0..8).collect();
     cluster.with(7, |swim| swim.set_local(now, newer));
-    cluster.partition(&all[..7], &all[7..], true);
+    cluster.partition(&all[..7], &all[7..]);
     cluster.run(Duration::from_millis(900));
     cluster.with(7, |swim| swim.dissemination.clear());
-    cluster.partition(&all[..7], &all[7..], false);
+    cluster.heal(&all[..7], &all[7..]);
     cluster.run_until(5 * SECOND, |cluster| {
         let hash = cluster.swim(7).view().hash();
         (0..8).all(|node| cluster.swim(node).view().hash() == hash)
@@ -233,7 +233,7 @@ fn view_hash_mismatch_repairs_missed_update() {
 fn failure_detection_works_with_udp_blocked() {
     let mut cluster = SwimCluster::new(5, &SwimConfig::lan(), 71);
     for (from, to) in (0..5).flat_map(|from| (0..5).map(move |to| (from, to))) {
-        cluster.cut(from, to, true, false);
+        cluster.cut_datagrams(from, to);
     }
     cluster.run(60 * SECOND);
     let died = cluster
@@ -246,8 +246,8 @@ fn failure_detection_works_with_udp_blocked() {
         .members()
         .filter(|member| member.is_udp_unreachable());
     assert_eq!(flagged.count(), 4);
-    cluster.crash(4, false);
+    cluster.crash_host(4);
     cluster.run_until(60 * SECOND, |cluster| cluster.all_see(4, MemberState::Dead));
-    cluster.crash(3, true);
+    cluster.kill_process(3);
     cluster.run_until(SECOND, |cluster| cluster.all_see(3, MemberState::Dead));
 }

@@ -10,7 +10,7 @@ const SECOND: Duration = Duration::from_secs(1);
 fn cluster_with_dead_member(seed: u64) -> SwimCluster {
     let mut cluster = SwimCluster::new(5, &SwimConfig::lan(), seed);
     cluster.run(5 * SECOND);
-    cluster.crash(4, true);
+    cluster.kill_process(4);
     cluster.run_until(30 * SECOND, |cluster| cluster.all_see(4, MemberState::Dead));
     cluster
 }

@@ -6,7 +6,7 @@ fn replies_of_any_length_round_trip() {
     let mut pair = SessionPair::new(SessionOptions::default());
     for len in [0, 1, 65_536, 65_537, 4 << 20] {
         let payload = Bytes::from(vec![7; len]);
-        let id = pair.call("echo", payload.clone(), true);
+        let id = pair.request("echo", payload.clone());
         let received = pair.received_call();
         assert_eq!((&*received.subject, received.wants_reply), ("echo", true));
         assert_eq!(received.deadline, LATER);
@@ -28,7 +28,7 @@ fn replies_of_any_length_round_trip() {
 #[test]
 fn one_way_call_is_acked_before_handling() {
     let mut pair = SessionPair::new(SessionOptions::default());
-    let id = pair.call("news", Bytes::from_static(b"x"), false);
+    let id = pair.send("news", Bytes::from_static(b"x"));
     let received = pair.received_call();
     assert!(pair.listener.session.accept(pair.now, received.id));
     pair.deliver();
@@ -57,12 +57,12 @@ fn remote_failures_map_to_distinct_errors() {
         ),
     ];
     for (failure, error) in rows {
-        let id = pair.call("x", Bytes::new(), true);
+        let id = pair.request("x", Bytes::new());
         let received = pair.received_call();
         pair.respond(received.id, Err(failure));
         assert_eq!(pair.dialer.events(), [completed(id, Err(error))]);
     }
-    let id = pair.call("x", Bytes::new(), true);
+    let id = pair.request("x", Bytes::new());
     let received = pair.received_call();
     pair.respond(received.id, Ok(vec![0; (4 << 20) + 1].into()));
     let max = 4 << 20;
@@ -74,7 +74,7 @@ fn remote_failures_map_to_distinct_errors() {
 #[test]
 fn call_times_out_at_both_ends() {
     let mut pair = SessionPair::new(SessionOptions::default());
-    let id = pair.call("slow", Bytes::new(), true);
+    let id = pair.request("slow", Bytes::new());
     let received = pair.received_call();
     assert!(pair.listener.session.is_caller_waiting(received.id));
     pair.advance_time(LATER.saturating_since(START));
@@ -104,17 +104,17 @@ fn request_queued_behind_concurrency_limit_times_out_unsent() {
         ..SessionOptions::default()
     };
     let mut pair = SessionPair::new(options);
-    let first = pair.call("a", Bytes::new(), true);
+    let first = pair.request("a", Bytes::new());
     let received = pair.received_call();
-    let second = pair.call("b", Bytes::new(), true);
-    let third = pair.call("c", Bytes::new(), true);
+    let second = pair.request("b", Bytes::new());
+    let third = pair.request("c", Bytes::new());
     assert_eq!(pair.listener.events(), []);
     pair.dialer.session.cancel(pair.now, second);
     pair.respond(received.id, Ok(Bytes::new()));
     assert_eq!(pair.dialer.events(), [completed(first, Ok(Bytes::new()))]);
     let received = pair.received_call();
     assert_eq!(received.subject, "c");
-    let fourth = pair.call("d", Bytes::new(), true);
+    let fourth = pair.request("d", Bytes::new());
     pair.advance_time(LATER.saturating_since(START));
     let timed_out = |id, delivery| completed(id, Err(MessageError::TimedOut { delivery }));
     assert_eq!(
@@ -135,7 +135,7 @@ fn request_holds_flow_control_credit_until_receiver_releases_it() {
     };
     let mut pair = SessionPair::new(options);
     for subject in ["a", "b", "c"] {
-        pair.call(subject, vec![0; 1_000].into(), true);
+        pair.request(subject, vec![0; 1_000].into());
     }
     let events = pair.listener.events();
     let [SessionEvent::CallReceived(a), SessionEvent::CallReceived(b)] = &events[..] else {
@@ -178,7 +178,7 @@ fn cancel_aborts_reply_in_progress() {
     let mut pair = SessionPair::new(SessionOptions::default());
     let long = Bytes::from(vec![0; 4 << 20]);
     for has_started in [true, false] {
-        let id = pair.call("long", Bytes::new(), true);
+        let id = pair.request("long", Bytes::new());
         let received = pair.received_call();
         let reply = Ok(EncodedPayload::plain(long.clone()));
         pair.listener.session.respond(pair.now, received.id, reply);
@@ -197,9 +197,7 @@ fn cancel_aborts_reply_in_progress() {
         assert!(ends.iter().all(|end| end.session.calls() == 0));
     }
     // The whole window is free again.
-    let ids: Vec<_> = (0..4)
-        .map(|_| pair.call("long", Bytes::new(), true))
-        .collect();
+    let ids: Vec<_> = (0..4).map(|_| pair.request("long", Bytes::new())).collect();
     for event in pair.listener.events() {
         if let SessionEvent::CallReceived(received) = event {
             pair.respond(received.id, Ok(long.clone()));
@@ -233,7 +231,7 @@ fn small_request_arrives_before_earlier_large_request() {
 #[test]
 fn shutdown_finishes_open_calls_and_refuses_new_streams() {
     let mut pair = SessionPair::new(SessionOptions::default());
-    let id = pair.call("a", Bytes::new(), true);
+    let id = pair.request("a", Bytes::new());
     let received = pair.received_call();
     pair.listener.session.shutdown(pair.now);
     pair.deliver();
@@ -365,7 +363,7 @@ fn connection_with_full_socket_stalls() {
 #[test]
 fn unanswered_call_stalls_connection_until_bytes_arrive() {
     let mut pair = SessionPair::new(SessionOptions::default());
-    pair.call("x", Bytes::new(), true);
+    pair.request("x", Bytes::new());
     let mut delayed = Vec::new();
     let mut events = Vec::new();
     while events.is_empty() {
@@ -513,7 +511,7 @@ fn unknown_frames_are_skipped_after_settings() {
             .receive_frame(id, &SessionFrame::Unknown(0x07));
     }
     assert!(pair.listener.buffer.is_empty() && !pair.listener.session.has_output());
-    pair.call("subject", Bytes::new(), true);
+    pair.request("subject", Bytes::new());
     pair.received_call();
 
     let mut end = TestEndpoint::new(ConnectionSide::Listener, SessionOptions::default());

@@ -30,14 +30,14 @@ fn received_calls(pair: &mut SessionPair) -> Vec<(String, usize)> {
 fn stuck_handler_leaves_request_slots_for_other_handlers() {
     let mut pair = SessionPair::new(OPTIONS);
     for _ in 0..100 {
-        pair.call("stuck", Bytes::new(), true);
+        pair.request("stuck", Bytes::new());
     }
     assert_eq!(received_calls(&mut pair).len(), 8);
     for _ in 0..100 {
-        pair.call("stuck too", Bytes::new(), false);
+        pair.send("stuck too", Bytes::new());
     }
     assert_eq!(received_calls(&mut pair).len(), 4);
-    pair.call("other", Bytes::new(), true);
+    pair.request("other", Bytes::new());
     assert_eq!(received_calls(&mut pair), [("other".to_owned(), 0)]);
 }
 
@@ -50,13 +50,13 @@ fn stuck_handler_uses_at_most_half_receive_window() {
         };
         let mut pair = SessionPair::new(options);
         for _ in 0..2_000 {
-            pair.call("stuck", vec![0; len].into(), true);
+            pair.request("stuck", vec![0; len].into());
         }
         let used = received_calls(&mut pair).len() * len;
         assert!(used <= 1_000 && used > 1_000 - len, "{used} by {len}");
         // However other subjects use the rest, the longest message still gets credit.
         for len in [10, 1_000, 990, 1_000] {
-            pair.call("other", vec![0; len].into(), true);
+            pair.request("other", vec![0; len].into());
             let received = pair.received_call();
             assert_eq!(received.message.len(), len);
             pair.respond(received.id, Ok(Bytes::new()));
@@ -69,7 +69,7 @@ fn stuck_handler_uses_at_most_half_receive_window() {
 fn requests_already_being_handled_use_no_receive_window() {
     let mut pair = SessionPair::new(OPTIONS);
     for _ in 0..8 {
-        pair.call("slow", vec![0; 1_000].into(), true);
+        pair.request("slow", vec![0; 1_000].into());
         let received = pair.received_call();
         pair.listener.session.release(pair.now, received.id);
         pair.deliver();
@@ -81,9 +81,9 @@ fn requests_already_being_handled_use_no_receive_window() {
 fn requests_queued_for_stuck_handler_still_complete_or_expire() {
     let mut pair = SessionPair::new(OPTIONS);
     let stuck: Vec<_> = (0..12)
-        .map(|_| pair.call("stuck", Bytes::new(), true))
+        .map(|_| pair.request("stuck", Bytes::new()))
         .collect();
-    let other = pair.call("other", Bytes::new(), true);
+    let other = pair.request("other", Bytes::new());
     let events = pair.listener.events();
     let mut received = events.into_iter().filter_map(|event| match event {
         SessionEvent::CallReceived(received) => Some(received.id),
@@ -127,7 +127,7 @@ fn requests_queued_for_stuck_handler_still_complete_or_expire() {
 fn queued_calls_start_in_order() {
     let mut pair = SessionPair::new(OPTIONS);
     for number in 0..50 {
-        pair.call("slow", number.to_string().into(), true);
+        pair.request("slow", number.to_string().into());
     }
     for number in 0..50 {
         let Some(SessionEvent::CallReceived(received)) = pair.listener.session.poll_event() else {

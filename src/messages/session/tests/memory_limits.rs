@@ -37,10 +37,10 @@ fn check(end: &mut TestEndpoint) {
     assert!(out <= 3 * BURST_LEN, "{out} bytes on their way out");
 }
 
-fn request(wants_reply: bool, len: u32, data: usize) -> SessionFrame {
+fn request(len: u32, data: usize) -> SessionFrame {
     let head = RequestHead {
         subject: Bytes::from_static(b"x"),
-        wants_reply,
+        wants_reply: true,
         remaining_ms: 1_000,
         encoding: PayloadEncoding::Plain,
         len,
@@ -63,7 +63,7 @@ fn ping_flood_uses_bounded_memory() {
 fn flood_of_cancelled_requests_is_protocol_violation() {
     let mut end = stalled_listener();
     for id in 1..10_000 {
-        end.receive_frame(id * 2, &request(true, 100, 1));
+        end.receive_frame(id * 2, &request(100, 1));
         end.receive_frame(id * 2, &SessionFrame::Cancel);
         check(&mut end);
         if end.session.close_reason().is_some() {
@@ -79,11 +79,11 @@ fn flood_of_cancelled_requests_is_protocol_violation() {
 #[test]
 fn partially_received_requests_allocate_only_received_bytes() {
     let mut end = stalled_listener();
-    end.receive_frame(2, &request(true, 64 * 1024, 1));
-    end.receive_frame(4, &request(true, 64 * 1024, 1));
+    end.receive_frame(2, &request(64 * 1024, 1));
+    end.receive_frame(4, &request(64 * 1024, 1));
     check(&mut end);
     assert!(end.session.memory_len() < 16 * 1024);
-    end.receive_frame(6, &request(true, 1, 1));
+    end.receive_frame(6, &request(1, 1));
     assert_eq!(
         end.violation(),
         Some(ProtocolViolationError::Credit("requests"))
@@ -100,7 +100,7 @@ fn unread_replies_block_further_calls() {
     end.receive_frame(0, &SessionFrame::Settings(options.settings()));
     let mut handled = 0;
     for id in 1..=1_000 {
-        end.receive_frame(id * 2, &request(true, 0, 0));
+        end.receive_frame(id * 2, &request(0, 0));
         while let Some(event) = end.session.poll_event() {
             if let SessionEvent::CallReceived(call) = event {
                 let reply = EncodedPayload::plain(vec![0; 1 << 20].into());
@@ -195,7 +195,7 @@ fn cancelled_replies_do_not_overflow_window() {
     let mut end = with_largest_windows();
     let reply = EncodedPayload::plain(vec![0; OVERFLOW_LEN as usize].into());
     for number in 1..=OVERFLOW_COUNT {
-        end.receive_frame(number * 2, &request(true, 0, 0));
+        end.receive_frame(number * 2, &request(0, 0));
     }
     for event in end.events() {
         if let SessionEvent::CallReceived(call) = event {

@@ -122,16 +122,27 @@ impl SessionPair {
         self.deliver();
     }
 
-    fn call(&mut self, subject: &str, payload: Bytes, wants_reply: bool) -> CallId {
-        let id = self.dialer.session.call(
-            self.now,
-            NewCall {
-                subject,
-                message: EncodedPayload::plain(payload),
-                wants_reply,
-                deadline: LATER,
-            },
-        );
+    fn request(&mut self, subject: &str, payload: Bytes) -> CallId {
+        self.call(NewCall {
+            subject,
+            message: EncodedPayload::plain(payload),
+            wants_reply: true,
+            deadline: LATER,
+        })
+    }
+
+    /// Sends a one-way message.
+    fn send(&mut self, subject: &str, payload: Bytes) -> CallId {
+        self.call(NewCall {
+            subject,
+            message: EncodedPayload::plain(payload),
+            wants_reply: false,
+            deadline: LATER,
+        })
+    }
+
+    fn call(&mut self, call: NewCall<'_>) -> CallId {
+        let id = self.dialer.session.call(self.now, call);
         self.deliver();
         id.unwrap()
     }

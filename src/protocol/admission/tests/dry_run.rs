@@ -54,7 +54,7 @@ fn dry_run_reports_join_refusal() {
         let expected = dry_run_outcome(&world, Some((RefusalCode::GenerationTooFar, None)), None);
         assert_eq!(world.outcomes(1), [expected]);
         assert_eq!(
-            world.refusals(0, true),
+            world.refusals_by(0),
             [(RefusalCode::GenerationTooFar, None)]
         );
         (0..2).for_each(|n| world.assert_idle(n));
@@ -111,16 +111,14 @@ fn dry_run_beside_running_node_reports_no_refusal() {
         }
         assert_eq!(world.outcomes(2), [dry_run_outcome(&world, refused, at); 7]);
         world.dry_run(2, 1);
-        for (n, by_us) in [(0, true), (0, false), (1, true), (1, false)] {
-            assert_eq!(world.refusals(n, by_us), [], "node {n}");
+        for n in [0, 1] {
+            assert_eq!(world.refusals_by(n), [], "node {n}");
+            assert_eq!(world.refusals_of(n), [], "node {n}");
         }
         world.join(2, 0);
         world.join(2, 1);
-        assert_eq!(world.refusals(0, true), Vec::from_iter(refused));
-        assert_eq!(
-            world.refusals(1, true),
-            [(RefusalCode::MemberIdInUse, None)]
-        );
+        assert_eq!(world.refusals_by(0), Vec::from_iter(refused));
+        assert_eq!(world.refusals_by(1), [(RefusalCode::MemberIdInUse, None)]);
     }
 }
 
@@ -151,7 +149,7 @@ fn connectivity_check_leaves_no_connection_or_member() {
         check(&mut world, 1, 0);
         assert_eq!(check_results(&world, 1), [None]);
         assert!(world.authenticated(0).is_empty() && world.authenticated(1).is_empty());
-        assert!(world.refusals(0, true).is_empty());
+        assert!(world.refusals_by(0).is_empty());
         (0..2).for_each(|n| world.assert_idle(n));
     }
 }

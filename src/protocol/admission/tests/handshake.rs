@@ -4,7 +4,9 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::harness::{AdmissionNetwork, another_trust, ip, options, sign};
+use super::harness::{
+    AdmissionNetwork, another_trust, ip, options, plain_options, sign, tls_options,
+};
 use crate::admission::*;
 use crate::crypto::GossipKeyPair;
 use phalanx_gossip::member::{ClusterOrigin, Generation};
@@ -16,12 +18,12 @@ use phalanx_gossip::wire::hello::{
 /// Checks that `by` has refused `of` with this code, and that both ends report it.
 pub(super) fn assert_refused(world: &AdmissionNetwork, by: usize, of: usize, code: RefusalCode) {
     assert_eq!(
-        world.refusals(by, true),
+        world.refusals_by(by),
         [(code, None)],
         "the one that refuses"
     );
     assert_eq!(
-        world.refusals(of, false),
+        world.refusals_of(of),
         [(code, None)],
         "the one that is refused"
     );
@@ -111,9 +113,9 @@ fn identity_must_match_tls_certificate() {
 
 #[test]
 fn stolen_identity_without_private_key_is_refused() {
-    let mut impostor = options(2, true);
-    impostor.id = options(1, true).id;
-    let mut world = AdmissionNetwork::new(vec![options(0, true), options(1, true), impostor]);
+    let mut impostor = tls_options(2);
+    impostor.id = tls_options(1).id;
+    let mut world = AdmissionNetwork::new(vec![tls_options(0), tls_options(1), impostor]);
     let stolen = world.nodes[1]
         .admission
         .state
@@ -201,8 +203,8 @@ fn signed_identity_contradicting_hello_frame_is_refused() {
         mutate(&mut fields);
         credentials.signed_identity = sign(&trust, fields);
         world.join(1, 0);
-        assert_eq!(world.refusals(0, true), [(code, None)], "{what}");
-        assert_eq!(world.refusals(1, false), [(code, None)], "{what}");
+        assert_eq!(world.refusals_by(0), [(code, None)], "{what}");
+        assert_eq!(world.refusals_of(1), [(code, None)], "{what}");
     }
 }
 
@@ -268,10 +270,7 @@ fn config_mismatch_is_reported_at_both_ends() {
             |it| it.cluster_id = Some("green".to_owned()),
             RefusalCode::ClusterIdMismatch,
         ),
-        (
-            |it| it.id = options(0, false).id,
-            RefusalCode::MemberIdInUse,
-        ),
+        (|it| it.id = plain_options(0).id, RefusalCode::MemberIdInUse),
     ];
     for (change, code) in cases {
         for tls in [false, true] {
@@ -331,7 +330,7 @@ fn invalid_hello_gets_specific_refusal_code() {
         ),
         (
             "our own id",
-            |it| it.id = options(usize::from(it.id.as_str() == "0"), false).id,
+            |it| it.id = plain_options(usize::from(it.id.as_str() == "0")).id,
             RefusalCode::MemberIdInUse,
         ),
     ];
@@ -347,8 +346,8 @@ fn invalid_hello_gets_specific_refusal_code() {
                 true
             }));
             world.join(1, 0);
-            assert_eq!(world.refusals(1, true), [(code, None)], "{what}");
-            assert_eq!(world.refusals(0, false), [(code, None)], "{what}");
+            assert_eq!(world.refusals_by(1), [(code, None)], "{what}");
+            assert_eq!(world.refusals_of(0), [(code, None)], "{what}");
         }
     }
 }
@@ -427,19 +426,19 @@ fn unknown_frames_prolong_no_join() {
             world.join(1, 0);
             let link = world.nodes[0].admission.links.ids()[0];
             for _ in 0..4 {
-                assert_eq!(world.refusals(0, true), []);
+                assert_eq!(world.refusals_by(0), []);
                 world.inject(0, link, Frame::Unknown { kind: 0xff, len });
                 world.advance(Duration::from_secs(1));
             }
             world.advance(Duration::from_millis(1_500));
-            assert_eq!(world.refusals(0, true), [(code, None)]);
+            assert_eq!(world.refusals_by(0), [(code, None)]);
         }
     }
 }
 
 #[test]
 fn tls_and_plaintext_nodes_refuse_each_other() {
-    let mut world = AdmissionNetwork::new(vec![options(0, false), options(1, true)]);
+    let mut world = AdmissionNetwork::new(vec![plain_options(0), tls_options(1)]);
     world.join(1, 0);
     world.join(0, 1);
     for n in 0..2 {
@@ -463,7 +462,7 @@ fn silent_dialer_hits_handshake_timeout() {
         assert!(world.frames.is_empty());
         world.advance(Duration::from_secs(1));
         assert_eq!(
-            world.refusals(0, true),
+            world.refusals_by(0),
             [(RefusalCode::HandshakeTimeout, None)]
         );
         assert_eq!(world.sent(0), ["Refused"]);
@@ -578,7 +577,7 @@ fn incoming_handshake_waits_until_own_identity_is_signed() {
         world.set_generation(0, 1);
         assert_eq!(world.outcomes(1), [JoinOutcome::Joined]);
         for n in 0..2 {
-            assert!(world.refusals(n, true).is_empty() && world.refusals(n, false).is_empty());
+            assert!(world.refusals_by(n).is_empty() && world.refusals_of(n).is_empty());
             world.assert_idle(n);
         }
     }
@@ -594,7 +593,7 @@ fn closing_connection_sends_refusal_or_bye_frame() {
             .admission
             .close(now, link, Some(RefusalCode::Overflow));
         world.run();
-        assert_eq!(world.refusals(0, false), [(RefusalCode::Overflow, None)]);
+        assert_eq!(world.refusals_of(0), [(RefusalCode::Overflow, None)]);
         let link = world.dial_member(1, 0);
         world.nodes[1].admission.close(now, link, None);
         world.run();
@@ -691,5 +690,5 @@ fn handshake_with_pre_renewal_certificate_still_authenticates() {
     let before = world.authenticated(1).len();
     world.dial_member(1, 0);
     assert_eq!(world.authenticated(1).len(), before + 1);
-    assert!(world.refusals(1, true).is_empty() && world.refusals(0, true).is_empty());
+    assert!(world.refusals_by(1).is_empty() && world.refusals_by(0).is_empty());
 }

@@ -90,11 +90,11 @@ struct LinkEndpoint {
 
 impl AdmissionNetwork {
     pub(super) fn plain(nodes: usize) -> Self {
-        Self::new((0..nodes).map(|n| options(n, false)).collect())
+        Self::new((0..nodes).map(plain_options).collect())
     }
 
     pub(super) fn tls(nodes: usize) -> Self {
-        Self::new((0..nodes).map(|n| options(n, true)).collect())
+        Self::new((0..nodes).map(tls_options).collect())
     }
 
     /// Creates one network without TLS and one with it.
@@ -675,15 +675,23 @@ impl AdmissionNetwork {
         self.nodes[n].events.iter().filter_map(outcome).collect()
     }
 
-    /// Returns the codes and causes of refusals. If `by_us` is true, these are refusals by this
-    /// node, otherwise refusals of it.
-    pub(super) fn refusals(
+    /// Returns the codes and causes of the refusals that node `n` issued.
+    pub(super) fn refusals_by(&self, n: usize) -> Vec<(RefusalCode, Option<RefusalCode>)> {
+        self.refusals(n, |refusal| refusal.by_us)
+    }
+
+    /// Returns the codes and causes of the refusals that node `n` received.
+    pub(super) fn refusals_of(&self, n: usize) -> Vec<(RefusalCode, Option<RefusalCode>)> {
+        self.refusals(n, |refusal| !refusal.by_us)
+    }
+
+    fn refusals(
         &self,
         n: usize,
-        by_us: bool,
+        filter: fn(&LinkRefusal) -> bool,
     ) -> Vec<(RefusalCode, Option<RefusalCode>)> {
         let refusal = |event: &AdmissionAction| match event {
-            AdmissionAction::Refused(refusal) if refusal.by_us == by_us => {
+            AdmissionAction::Refused(refusal) if filter(refusal) => {
                 Some((refusal.code, refusal.cause))
             }
             _ => None,
@@ -763,17 +771,31 @@ impl AdmissionNetwork {
     }
 }
 
-pub(super) fn options(n: usize, tls: bool) -> AdmissionOptions {
+pub(super) fn plain_options(n: usize) -> AdmissionOptions {
     let [high, low] = u16::try_from(n + 1).unwrap().to_be_bytes();
     AdmissionOptions {
         cluster: "zeebe-cluster".to_owned(),
         cluster_id: None,
         id: MemberId::new(&n.to_string()).unwrap(),
         advertised: SocketAddr::from((Ipv4Addr::new(10, 0, high, low), 26_502)),
-        tls,
+        tls: false,
         handshake_timeout: Duration::from_secs(10),
         dial_back: DialBackPolicy::Any,
         token: None,
+    }
+}
+
+pub(super) fn tls_options(n: usize) -> AdmissionOptions {
+    AdmissionOptions {
+        tls: true,
+        ..plain_options(n)
+    }
+}
+
+pub(super) fn options(n: usize, tls: bool) -> AdmissionOptions {
+    AdmissionOptions {
+        tls,
+        ..plain_options(n)
     }
 }
 

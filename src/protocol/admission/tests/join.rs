@@ -25,7 +25,7 @@ fn join_succeeds_after_dial_back() {
         assert_eq!(committed, [world.record(1)], "the record as it came");
         for n in 0..2 {
             assert_eq!(world.authenticated(n).len(), 1);
-            assert!(world.refusals(n, true).is_empty() && world.refusals(n, false).is_empty());
+            assert!(world.refusals_by(n).is_empty() && world.refusals_of(n).is_empty());
             world.assert_idle(n);
         }
     }
@@ -91,7 +91,7 @@ fn self_dial_is_detected_without_refusal() {
     for mut world in AdmissionNetwork::both(1) {
         world.join(0, 0);
         assert_eq!(world.outcomes(0), [JoinOutcome::OwnAddress]);
-        assert!(world.refusals(0, true).is_empty() && world.refusals(0, false).is_empty());
+        assert!(world.refusals_by(0).is_empty() && world.refusals_of(0).is_empty());
         world.assert_idle(0);
     }
 }
@@ -106,10 +106,7 @@ fn joiner_with_id_of_contact_is_refused() {
         assert!(refused(RefusalCode::MemberIdInUse, None)(
             &world.outcomes(1)[0]
         ));
-        assert_eq!(
-            world.refusals(0, true),
-            [(RefusalCode::MemberIdInUse, None)]
-        );
+        assert_eq!(world.refusals_by(0), [(RefusalCode::MemberIdInUse, None)]);
     }
 }
 
@@ -128,7 +125,7 @@ fn unreachable_advertised_address_fails_join() {
         assert_eq!(world.outcomes(1), [outcome]);
         let expected = [(RefusalCode::DialBackFailed, Some(RefusalCode::Unreachable))];
         assert_eq!(
-            (world.refusals(0, true), world.refusals(1, false)),
+            (world.refusals_by(0), world.refusals_of(1)),
             (expected.to_vec(), expected.to_vec())
         );
         (0..2).for_each(|n| world.assert_idle(n));
@@ -268,10 +265,7 @@ fn joiner_receives_code_of_join_refusal() {
         assert!(refused(RefusalCode::MemberIdInUse, None)(
             &world.outcomes(1)[0]
         ));
-        assert_eq!(
-            world.refusals(0, true),
-            [(RefusalCode::MemberIdInUse, None)]
-        );
+        assert_eq!(world.refusals_by(0), [(RefusalCode::MemberIdInUse, None)]);
     }
 }
 
@@ -284,14 +278,8 @@ fn joiner_can_refuse_contact_point_during_handshake() {
         world.join(1, 0);
         let is_busy = |outcome: &JoinOutcome| matches!(outcome, JoinOutcome::Busy { .. });
         assert!(is_busy(&world.outcomes(1)[0]), "it may do later");
-        assert_eq!(
-            world.refusals(1, true),
-            [(RefusalCode::MemberIdInUse, None)]
-        );
-        assert_eq!(
-            world.refusals(0, false),
-            [(RefusalCode::MemberIdInUse, None)]
-        );
+        assert_eq!(world.refusals_by(1), [(RefusalCode::MemberIdInUse, None)]);
+        assert_eq!(world.refusals_of(0), [(RefusalCode::MemberIdInUse, None)]);
         assert_eq!(world.sent(1).last(), Some(&"Refused"));
         assert!(!world.sent(1).contains(&"Ready"));
         for n in 0..2 {
@@ -312,10 +300,7 @@ fn joiner_refuses_contact_after_receiving_view() {
         joiner.refuse_listener(now, link, RefusalCode::MemberIdInUse);
         world.run();
         assert!(matches!(world.outcomes(1)[..], [JoinOutcome::Busy { .. }]));
-        assert_eq!(
-            world.refusals(0, false),
-            [(RefusalCode::MemberIdInUse, None)]
-        );
+        assert_eq!(world.refusals_of(0), [(RefusalCode::MemberIdInUse, None)]);
         assert!(world.committed(0).is_empty());
         (0..2).for_each(|n| world.assert_idle(n));
     }
@@ -532,7 +517,7 @@ fn join_is_refused_when_joiner_starts_leaving() {
         world.nodes[1].admission.set_leaving(now);
         world.advance(OLD_ADDRESS_TIMEOUT);
         assert!(refused(RefusalCode::Leaving, None)(&world.outcomes(1)[0]));
-        assert_eq!(world.refusals(0, true), [(RefusalCode::Leaving, None)]);
+        assert_eq!(world.refusals_by(0), [(RefusalCode::Leaving, None)]);
     }
 }
 

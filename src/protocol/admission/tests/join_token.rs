@@ -55,8 +55,8 @@ fn join_requires_matching_tokens() {
             let expected: Vec<_> = code.into_iter().map(|code| (code, None)).collect();
             let contact = usize::from(!by_contact);
             let joiner = usize::from(by_contact);
-            assert_eq!(world.refusals(contact, true), expected, "{case}");
-            assert_eq!(world.refusals(joiner, false), expected, "{case}");
+            assert_eq!(world.refusals_by(contact), expected, "{case}");
+            assert_eq!(world.refusals_of(joiner), expected, "{case}");
             if let Some(code) = code {
                 let outcome = &world.outcomes(1)[0];
                 assert!(
@@ -132,7 +132,7 @@ fn replayed_token_proof_is_refused() {
             world.join(1, 0);
             let refuser = usize::from(!is_request);
             assert_eq!(
-                world.refusals(refuser, true).last(),
+                world.refusals_by(refuser).last(),
                 Some(&(RefusalCode::TokenMismatch, None))
             );
         }
@@ -148,9 +148,6 @@ fn replayed_token_proof_is_refused() {
             true
         }));
         world.join(1, 0);
-        assert_eq!(
-            world.refusals(1, true),
-            [(RefusalCode::TokenMismatch, None)]
-        );
+        assert_eq!(world.refusals_by(1), [(RefusalCode::TokenMismatch, None)]);
     }
 }

@@ -46,7 +46,7 @@ fn joins_above_limit_get_retry_delay() {
     assert!(
         first >= Duration::from_millis(50) && first < second && second < Duration::from_secs(1)
     );
-    assert_eq!(world.refusals(0, true), [(RefusalCode::Busy, None); 2]);
+    assert_eq!(world.refusals_by(0), [(RefusalCode::Busy, None); 2]);
 }
 
 #[test]
@@ -138,7 +138,7 @@ fn concurrent_identity_verifications_are_limited_overall_and_per_ip() {
     let third = verifications(&mut world);
     assert_eq!(third.len(), 1);
     world.verify(0, third[0].0, &third[0].1);
-    assert!(world.refusals(0, true).is_empty());
+    assert!(world.refusals_by(0).is_empty());
 }
 
 #[test]
@@ -181,7 +181,7 @@ fn unauthenticated_peer_is_limited_to_32_kib() {
             .filter(|(from, _)| *from == 1)
             .map(|(_, frame)| frame.encode().unwrap().len() + HANDSHAKE_TAIL_LEN_MAX)
             .sum();
-        (len, world.refusals(0, true))
+        (len, world.refusals_by(0))
     };
     let (least, _) = send_padded(1_000);
     let pad = 1_000 + UNAUTHENTICATED_LEN_MAX - least;

@@ -527,7 +527,7 @@ mod tests {
         /// Starts a round over one contact point for each list of ports. Port 1 is the node itself.
         fn start(points: &[&[u16]]) -> Self {
             let mut round = Self {
-                contacts: ClusterBootstrap::new(addr(1), false),
+                contacts: new_bootstrap(),
                 rng: Pcg64::seed_from_u64(3),
             };
             let names: Vec<_> = (0..points.len())
@@ -572,6 +572,11 @@ mod tests {
 
     fn addr(port: u16) -> SocketAddr {
         SocketAddr::from(([10, 0, 0, 1], port))
+    }
+
+    fn new_bootstrap() -> ClusterBootstrap {
+        let ready_on_tls_mismatch = false;
+        ClusterBootstrap::new(addr(1), ready_on_tls_mismatch)
     }
 
     #[test]
@@ -735,7 +740,7 @@ mod tests {
         ];
         for (addrs, failures) in rows {
             let mut rng = Pcg64::seed_from_u64(3);
-            let mut contacts = ClusterBootstrap::new(addr(1), false);
+            let mut contacts = new_bootstrap();
             contacts.set(NOW, &["host:1".parse().unwrap()]);
             for point in contacts.start_round(NOW) {
                 contacts.handle_resolved(&point, &addrs);
@@ -787,7 +792,7 @@ mod tests {
 
     #[test]
     fn bootstrap_backoff_doubles_up_to_limit() {
-        let mut bootstrap = ClusterBootstrap::new(addr(1), false);
+        let mut bootstrap = new_bootstrap();
         let mut rng = Pcg64::seed_from_u64(3);
         bootstrap.set(
             NOW,

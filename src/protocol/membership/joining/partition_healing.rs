@@ -398,12 +398,21 @@ mod tests {
         SocketAddr::from(([10, 0, 0, 1], n))
     }
 
-    /// Lets the members 1 to `count` die, one each second. If `dials_early` is true, this node
-    /// makes early attempts for all of them, otherwise for none.
-    fn after_deaths(count: u16, dials_early: bool) -> (PartitionHealer, Timestamp) {
+    /// Which dead members get early attempts.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    enum EarlyDials {
+        All,
+        None,
+    }
+
+    /// Lets the members 1 to `count` die, one each second.
+    fn after_deaths(count: u16, early_dials: EarlyDials) -> (PartitionHealer, Timestamp) {
         let mut rng = Pcg64::seed_from_u64(7);
         let mut healer = PartitionHealer::new(NOW);
-        let live = if dials_early { 1 } else { usize::MAX };
+        let live = match early_dials {
+            EarlyDials::All => 1,
+            EarlyDials::None => usize::MAX,
+        };
         for n in 1..=count {
             let now = NOW + Duration::from_secs(n.into());
             healer
@@ -424,7 +433,7 @@ mod tests {
 
     #[test]
     fn dead_address_list_keeps_newest_and_samples_older() {
-        let (healer, _) = after_deaths(1_000, false);
+        let (healer, _) = after_deaths(1_000, EarlyDials::None);
         let ports = ports(&healer);
         assert_eq!(ports.len(), ADDRESS_BOOK_LEN_MAX);
         assert!(ports.is_sorted(), "{ports:?}");
@@ -436,7 +445,7 @@ mod tests {
 
     #[test]
     fn dead_address_is_removable_by_id_or_address() {
-        let (mut healer, now) = after_deaths(3, false);
+        let (mut healer, now) = after_deaths(3, EarlyDials::None);
         healer.address_book.remove(&id(1), addr(9));
         healer.address_book.remove(&id(9), addr(2));
         assert_eq!(ports(&healer), [3]);
@@ -449,7 +458,7 @@ mod tests {
 
     #[test]
     fn recently_dead_members_are_redialed_more_often() {
-        let (mut healer, old) = after_deaths(50, false);
+        let (mut healer, old) = after_deaths(50, EarlyDials::None);
         let mut now = old + Duration::from_secs(1_000);
         let mut rng = Pcg64::seed_from_u64(7);
         healer
@@ -469,7 +478,7 @@ mod tests {
 
     #[test]
     fn dead_member_gets_five_early_redials() {
-        let (mut healer, died) = after_deaths(1, true);
+        let (mut healer, died) = after_deaths(1, EarlyDials::All);
         healer.next_at = died + Duration::from_secs(60);
         let mut tries = Vec::new();
         while healer.next_timeout() < healer.next_at {

@@ -55,6 +55,15 @@ const HEDGE_DELAY: Duration = Duration::from_millis(1_200);
 /// The id of a ping that only tests the connection. Requests count from 1.
 pub(super) const LIVENESS_PING: u64 = 0;
 
+/// What a connection has delivered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::membership) enum Received {
+    /// An ack, which answers a ping.
+    Ack,
+    /// Any other frame, or part of one.
+    Other,
+}
+
 /// Returns when another dial starts beside the one of `dialed_at`, for work that has waited since
 /// `waits_since`. The pauses grow while the same work waits, and stay short while new work comes.
 #[must_use]
@@ -157,8 +166,9 @@ impl PeerTable {
         &mut self,
         context: &mut MembershipContext<'_>,
         link: LinkId,
-        is_ack: bool,
+        received: Received,
     ) {
+        let is_ack = received == Received::Ack;
         let Some(open) = self.open.get_mut(&link) else {
             return;
         };

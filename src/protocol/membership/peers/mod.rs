@@ -29,6 +29,7 @@ mod refusals;
 mod requests;
 mod table;
 
+pub(super) use liveness::Received;
 pub use liveness::{RoundTrips, STALL_TIMEOUT, hedge_at};
 pub use messages::{ConnectError, MESSAGE_LINKS_MAX};
 pub use refusals::{FailedHandshake, RefusalStats};
@@ -174,15 +175,17 @@ pub(super) struct ReplyTo {
 }
 
 impl ReplyTo {
-    /// Sends one part of the reply.
-    pub(super) fn send_part(self, context: &mut MembershipContext<'_>, reply: Reply, last: bool) {
-        let id = self.id;
-        context.send(self.link, Frame::Reply { id, last, reply });
-    }
-
-    /// Sends the last or the only part of the reply.
+    /// Sends a reply that fits in one frame.
     pub(super) fn send(self, context: &mut MembershipContext<'_>, reply: Reply) {
-        self.send_part(context, reply, true);
+        let id = self.id;
+        context.send(
+            self.link,
+            Frame::Reply {
+                id,
+                last: true,
+                reply,
+            },
+        );
     }
 
     /// Sends a list in as many parts as it needs.
@@ -212,19 +215,23 @@ pub(super) fn paginate<T>(
     len_of: impl Fn(&T) -> usize,
     frame: impl Fn(Vec<T>, bool) -> Frame,
 ) -> Vec<Frame> {
-    let mut frames = Vec::new();
+    let mut pages = Vec::new();
     let mut page = Vec::new();
     let mut len = 0;
     for entry in entries {
         len += len_of(&entry);
         if len > PAGE_LEN_MAX {
-            frames.push(frame(std::mem::take(&mut page), false));
+            pages.push(std::mem::take(&mut page));
             len = len_of(&entry);
         }
         page.push(entry);
     }
-    frames.push(frame(page, true));
-    frames
+    let last = pages.len();
+    pages.push(page);
+    let pages = pages.into_iter().enumerate();
+    pages
+        .map(|(index, page)| frame(page, index == last))
+        .collect()
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use super::requests::PARTS_MAX;
 use super::table::{LINKS_MAX, QUEUED_BODIES_MAX};
 use super::*;
 use crate::admission::AdmissionAction;
+use crate::membership::tests::Part;
 use crate::membership::tests::{NOW, add_member, node, record};
 use crate::membership::{Membership, MembershipOutput};
 use phalanx_gossip::member::Generation;
@@ -114,11 +115,15 @@ impl Fixture {
         link: LinkId,
         id: u64,
         reply: &Reply,
-        last: bool,
+        part: Part,
     ) -> Result<(), ProtocolViolation> {
+        let last = part == Part::Last;
         let request = self.input(|peers, context| {
-            let is_ack = matches!(reply, Reply::Ack { .. });
-            peers.table.record_received(context, link, is_ack);
+            let received = match reply {
+                Reply::Ack { .. } => Received::Ack,
+                _ => Received::Other,
+            };
+            peers.table.record_received(context, link, received);
             peers.requests.receive(context, link, id, reply, last)
         })?;
         let notice = if last { Notice::Done } else { Notice::Part };
@@ -127,13 +132,13 @@ impl Fixture {
         Ok(())
     }
 
-    fn reply(&mut self, link: LinkId, id: u64, last: bool) {
-        self.receive(link, id, &Reply::Metadata(Vec::new()), last)
+    fn reply(&mut self, link: LinkId, id: u64, part: Part) {
+        self.receive(link, id, &Reply::Metadata(Vec::new()), part)
             .unwrap();
     }
 
     fn ack(&mut self, link: LinkId) {
-        self.receive(link, LIVENESS_PING, &Reply::Ack { view: 0 }, true)
+        self.receive(link, LIVENESS_PING, &Reply::Ack { view: 0 }, Part::Last)
             .unwrap();
     }
 
@@ -196,8 +201,8 @@ fn successful_dial_releases_work_queued_for_peer() {
     assert_eq!(fixture.take_sent(), request.repeat(2));
     fixture.ack(link);
     fixture.ack(link);
-    fixture.reply(link, 2, true);
-    fixture.reply(link, 1, true);
+    fixture.reply(link, 2, Part::Last);
+    fixture.reply(link, 1, Part::Last);
     assert_eq!(fixture.take_notices(), [Notice::Done; 2]);
     assert_eq!(fixture.peers.next_timeout(), None);
 
@@ -350,7 +355,7 @@ fn request_right_after_reply_detects_stall() {
     let mut fixture = Fixture::new(&[link]);
     fixture.request("a");
     fixture.ack(link);
-    fixture.reply(link, 1, true);
+    fixture.reply(link, 1, Part::Last);
     fixture.request("a");
     fixture.advance(1_500);
     assert_eq!(fixture.take_notices(), [Notice::Done, Notice::Delayed]);
@@ -366,7 +371,7 @@ fn unanswered_request_fails_at_its_deadline() {
     fixture.advance(14_999);
     assert_eq!(fixture.take_notices(), []);
     fixture.advance(1);
-    fixture.reply(link, 1, true);
+    fixture.reply(link, 1, Part::Last);
     assert_eq!(
         fixture.take_notices(),
         [Notice::Failed(RefusalCode::HandshakeTimeout)]
@@ -398,10 +403,10 @@ fn repeated_request() -> (Fixture, [LinkId; 2]) {
 fn repeated_request_takes_reply_from_one_connection() {
     for first in 0..2 {
         let (mut fixture, links) = repeated_request();
-        fixture.reply(links[first], 1, false);
-        fixture.reply(links[1 - first], 1, true);
+        fixture.reply(links[first], 1, Part::NotLast);
+        fixture.reply(links[1 - first], 1, Part::Last);
         assert_eq!(fixture.take_notices(), [Notice::Part]);
-        fixture.reply(links[first], 1, true);
+        fixture.reply(links[first], 1, Part::Last);
         assert_eq!(fixture.take_notices(), [Notice::Done]);
     }
 }
@@ -425,7 +430,7 @@ fn arriving_bytes_prevent_a_stall() {
     fixture.request("a");
     for _ in 0..10 {
         fixture.advance(1_400);
-        fixture.input(|peers, context| peers.table.record_received(context, link, false));
+        fixture.input(|peers, context| peers.table.record_received(context, link, Received::Other));
     }
     assert_eq!((fixture.take_notices(), fixture.dials.len()), (vec![], 0));
 }
@@ -463,7 +468,7 @@ fn request_is_not_repeated_after_part_or_refusal() {
         fixture.request("a");
         let (link, _) = fixture.take_sent()[0];
         if has_part {
-            fixture.reply(link, 1, false);
+            fixture.reply(link, 1, Part::NotLast);
             fixture.lose(link);
         } else {
             let code = Some(RefusalCode::ProtocolViolation);
@@ -486,14 +491,14 @@ fn trickling_reply_is_delayed_and_limited() {
     fixture.ack(link);
     for _ in 0..PARTS_MAX {
         fixture.advance(14_000);
-        fixture.reply(link, 1, false);
+        fixture.reply(link, 1, Part::NotLast);
     }
     let mut expected = vec![Notice::Part; PARTS_MAX.into()];
     expected.insert(1, Notice::Delayed);
     assert_eq!(fixture.take_notices(), expected);
     let more = Reply::Metadata(Vec::new());
     assert_eq!(
-        fixture.receive(link, 1, &more, false),
+        fixture.receive(link, 1, &more, Part::NotLast),
         Err(ProtocolViolation)
     );
 }
@@ -510,11 +515,11 @@ fn reply_must_match_its_request() {
         (LIVENESS_PING, &metadata),
     ] {
         assert_eq!(
-            fixture.receive(link, id, reply, true),
+            fixture.receive(link, id, reply, Part::Last),
             Err(ProtocolViolation)
         );
     }
-    fixture.reply(LINKS[1], 1, true);
+    fixture.reply(LINKS[1], 1, Part::Last);
     assert_eq!(fixture.take_notices(), [], "nobody else can answer");
 }
 
@@ -560,7 +565,14 @@ fn each_request_has_exactly_one_outcome() {
             let dial = dial.filter(|dial| !finished_dials.contains(dial));
             match (rng.random_range(0..12), link, dial) {
                 (0 | 1, ..) => requests.push(fixture.request("a")),
-                (2 | 3, Some(link), _) if request > 0 => fixture.reply(link, request, rng.random()),
+                (2 | 3, Some(link), _) if request > 0 => {
+                    let part = if rng.random() {
+                        Part::Last
+                    } else {
+                        Part::NotLast
+                    };
+                    fixture.reply(link, request, part)
+                }
                 (4, Some(link), _) => fixture.ack(link),
                 (5 | 6, Some(link), _) => fixture.lose(link),
                 (7, _, Some(dial)) => {

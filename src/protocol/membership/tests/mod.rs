@@ -27,6 +27,13 @@ type DatagramCounterFn = fn(&DatagramStats) -> u64;
 
 pub(super) const NOW: Timestamp = Timestamp::from_secs(1_700_000_000);
 
+/// A frame's position in a multi-part reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Part {
+    NotLast,
+    Last,
+}
+
 fn addr(host: u8) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, host], 26_502))
 }

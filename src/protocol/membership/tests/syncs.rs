@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use super::{NOW, add_member, node, outputs, record};
 use crate::membership::sync::SYNCS_MAX;
+use crate::membership::tests::Part;
 use crate::membership::*;
 use phalanx_gossip::member::ClusterOrigin;
-use phalanx_gossip::swim::SwimAction;
+use phalanx_gossip::swim::{SwimAction, SyncReason};
 use phalanx_gossip::wire::frame::{DigestEntry, Reply, Request};
 
 /// The connection with member `m0`.
@@ -43,13 +44,14 @@ fn requests(node: &mut Membership) -> Vec<(u64, Request)> {
 
 /// Lets failure detection ask for a sync with a member. Returns the id of its request, if it
 /// starts.
-fn start(node: &mut Membership, member: usize, is_scheduled: bool) -> Option<u64> {
+fn start(node: &mut Membership, member: usize, reason: SyncReason) -> Option<u64> {
     let with = MemberId::new(&format!("m{member}")).unwrap();
-    node.dispatch_swim(SwimAction::StartSync { with, is_scheduled });
+    node.dispatch_swim(SwimAction::StartSync { with, reason });
     requests(node).pop().map(|(id, _)| id)
 }
 
-fn reply(node: &mut Membership, id: u64, reply: Reply, last: bool) -> Result<(), FrameError> {
+fn reply(node: &mut Membership, id: u64, reply: Reply, part: Part) -> Result<(), FrameError> {
+    let last = part == Part::Last;
     let result = node.dispatch_frame(LINK, Frame::Reply { id, last, reply });
     node.run_to_quiescence();
     result
@@ -79,56 +81,58 @@ fn digest(id: u64) -> Reply {
 #[test]
 fn only_one_sync_per_peer_runs_at_once() {
     let mut node = connected();
-    let id = start(&mut node, 0, true).unwrap();
-    assert_eq!(start(&mut node, 0, true), None);
-    reply(&mut node, id, digest(1), false).unwrap();
+    let id = start(&mut node, 0, SyncReason::Scheduled).unwrap();
+    assert_eq!(start(&mut node, 0, SyncReason::Scheduled), None);
+    reply(&mut node, id, digest(1), Part::NotLast).unwrap();
     assert_eq!(requests(&mut node), []);
-    reply(&mut node, id, digest(2), true).unwrap();
+    reply(&mut node, id, digest(2), Part::Last).unwrap();
     let [(id, Request::WantMembers(wanted))] = &requests(&mut node)[..] else {
         panic!("the whole digest is answered once");
     };
     assert_eq!(*wanted, [1, 2]);
 
-    reply(&mut node, *id, Reply::Members(Vec::new()), false).unwrap();
-    assert_eq!(start(&mut node, 0, true), None);
-    reply(&mut node, *id, Reply::Members(Vec::new()), true).unwrap();
+    reply(&mut node, *id, Reply::Members(Vec::new()), Part::NotLast).unwrap();
+    assert_eq!(start(&mut node, 0, SyncReason::Scheduled), None);
+    reply(&mut node, *id, Reply::Members(Vec::new()), Part::Last).unwrap();
     assert_eq!(completed_and_failed(&node), (1, 0));
-    let id = start(&mut node, 0, true).unwrap();
-    reply(&mut node, id, Reply::Same, true).unwrap();
+    let id = start(&mut node, 0, SyncReason::Scheduled).unwrap();
+    reply(&mut node, id, Reply::Same, Part::Last).unwrap();
     assert_eq!(completed_and_failed(&node), (2, 0));
 }
 
 #[test]
 fn periodic_sync_waits_for_unfinished_sync_to_expire() {
     let mut node = connected();
-    start(&mut node, 0, true).unwrap();
-    reply(&mut node, 0, Reply::Ack { view: 0 }, true).unwrap();
+    start(&mut node, 0, SyncReason::Scheduled).unwrap();
+    reply(&mut node, 0, Reply::Ack { view: 0 }, Part::Last).unwrap();
     advance(&mut node, Duration::from_secs(14));
-    assert_eq!(start(&mut node, 0, true), None);
+    assert_eq!(start(&mut node, 0, SyncReason::Scheduled), None);
     advance(&mut node, Duration::from_secs(1));
     assert_eq!(completed_and_failed(&node), (0, 1));
-    assert!(start(&mut node, 0, true).is_some());
+    assert!(start(&mut node, 0, SyncReason::Scheduled).is_some());
 }
 
 #[test]
 fn concurrent_syncs_are_limited_and_expire() {
     let mut node = connected();
-    assert!((0..SYNCS_MAX).all(|member| start(&mut node, member, false).is_some()));
-    assert_eq!(start(&mut node, 8, false), None);
     assert!(
-        start(&mut node, 9, true).is_some(),
+        (0..SYNCS_MAX).all(|member| start(&mut node, member, SyncReason::ViewsDiffer).is_some())
+    );
+    assert_eq!(start(&mut node, 8, SyncReason::ViewsDiffer), None);
+    assert!(
+        start(&mut node, 9, SyncReason::Scheduled).is_some(),
         "the schedule has no limit"
     );
     advance(&mut node, Duration::from_secs(15));
-    assert!(start(&mut node, 8, false).is_some());
+    assert!(start(&mut node, 8, SyncReason::ViewsDiffer).is_some());
 }
 
 #[test]
 fn invalid_reply_fails_sync_once() {
-    for last in [false, true] {
+    for part in [Part::NotLast, Part::Last] {
         let mut node = connected();
-        let id = start(&mut node, 0, true).unwrap();
-        assert!(reply(&mut node, id, Reply::Members(Vec::new()), last).is_err());
+        let id = start(&mut node, 0, SyncReason::Scheduled).unwrap();
+        assert!(reply(&mut node, id, Reply::Members(Vec::new()), part).is_err());
         assert_eq!(node.connections().peer(LINK), None);
         advance(&mut node, Duration::from_secs(15));
         assert_eq!(completed_and_failed(&node), (0, 1));

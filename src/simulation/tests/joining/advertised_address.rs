@@ -26,6 +26,13 @@ const NAMES: [&str; 2] = ["n1", "n2"];
 /// An address in a network that no host has.
 const INGRESS: &str = "203.0.113.7";
 
+/// Whether each node is given a host name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Naming {
+    Named,
+    Unnamed,
+}
+
 fn ip(text: &str) -> IpAddr {
     text.parse().unwrap()
 }
@@ -66,8 +73,8 @@ impl Site {
         Ok(Node::start(config).await?)
     }
 
-    async fn start_pair(&self, has_names: bool, contacts: &[&str]) -> TestResult<[Node; 2]> {
-        let start = |id| self.start(id, has_names.then_some(id), contacts);
+    async fn start_pair(&self, naming: Naming, contacts: &[&str]) -> TestResult<[Node; 2]> {
+        let start = |id| self.start(id, (naming == Naming::Named).then_some(id), contacts);
         Ok([start("n1").await?, start("n2").await?])
     }
 
@@ -118,15 +125,15 @@ async fn assert_stays_whole(nodes: &[Node; 2], ips: [&str; 2], time: Duration) {
 #[test]
 fn wildcard_dns_takes_no_working_address() {
     // The record can also lead to one of the hosts, or to loopback.
-    for (has_names, answer) in [
-        (true, INGRESS),
-        (true, PUBLIC[0]),
-        (true, "127.0.0.1"),
-        (false, INGRESS),
+    for (naming, answer) in [
+        (Naming::Named, INGRESS),
+        (Naming::Named, PUBLIC[0]),
+        (Naming::Named, "127.0.0.1"),
+        (Naming::Unnamed, INGRESS),
     ] {
         for_each_site(async |site| {
             site.add_public_network();
-            let nodes = site.start_pair(has_names, &NAMES).await?;
+            let nodes = site.start_pair(naming, &NAMES).await?;
             wait_until_whole(&nodes, PRIVATE).await?;
             site.set_dns("*", answer);
             assert_stays_whole(&nodes, PRIVATE, LONG_FAULT).await;
@@ -139,7 +146,7 @@ fn wildcard_dns_takes_no_working_address() {
 fn cluster_forms_after_wildcard_dns_ends() {
     for_each_site(async |site| {
         site.set_dns("*", INGRESS);
-        let nodes = site.start_pair(true, &NAMES).await?;
+        let nodes = site.start_pair(Naming::Named, &NAMES).await?;
         sleep(secs(30)).await;
         assert!(!nodes.iter().any(Node::is_ready));
         sleep(LONG_FAULT).await;
@@ -155,7 +162,7 @@ fn cluster_survives_stale_and_missing_dns_answers() {
             for name in NAMES {
                 site.network.set_dns(name, Some(answer));
             }
-            let nodes = site.start_pair(true, &PRIVATE[..1]).await?;
+            let nodes = site.start_pair(Naming::Named, &PRIVATE[..1]).await?;
             wait_until_whole(&nodes, PRIVATE).await?;
             assert_stays_whole(&nodes, PRIVATE, LONG_FAULT).await;
             Ok(())
@@ -169,7 +176,7 @@ fn cluster_forms_if_only_ready_nodes_have_names() {
         for name in NAMES {
             site.network.set_dns(name, Some(&[]));
         }
-        let nodes = site.start_pair(true, &NAMES).await?;
+        let nodes = site.start_pair(Naming::Named, &NAMES).await?;
         sleep(secs(1)).await;
         for (node, name) in nodes.iter().zip(NAMES) {
             assert!(node.is_ready(), "{name} is waiting for its name");
@@ -181,12 +188,12 @@ fn cluster_forms_if_only_ready_nodes_have_names() {
 
 #[test]
 fn cluster_forms_despite_slow_name_server() {
-    for has_names in [true, false] {
+    for naming in [Naming::Named, Naming::Unnamed] {
         for_each_site(async |site| {
             for name in NAMES {
                 site.network.delay_dns(name, secs(10));
             }
-            let nodes = site.start_pair(has_names, &NAMES).await?;
+            let nodes = site.start_pair(naming, &NAMES).await?;
             wait_until_whole(&nodes, PRIVATE).await
         });
     }
@@ -209,7 +216,7 @@ fn slow_lookup_does_not_delay_other_contact_points() {
 fn slow_lookup_does_not_delay_leave() {
     for_each_site(async |site| {
         site.network.delay_dns("slow", LONG_FAULT);
-        let nodes = site.start_pair(false, &["slow", "n1"]).await?;
+        let nodes = site.start_pair(Naming::Unnamed, &["slow", "n1"]).await?;
         wait_until_whole(&nodes, PRIVATE).await?;
         let started = site.network.elapsed();
         nodes[1].leave(secs(5)).await;
@@ -238,7 +245,7 @@ fn node_returns_to_regained_private_address() {
     for (member, gap) in [(0, 7), (1, 7), (1, 40)] {
         for_each_site(async |site| {
             site.add_public_network();
-            let nodes = site.start_pair(false, &PRIVATE).await?;
+            let nodes = site.start_pair(Naming::Unnamed, &PRIVATE).await?;
             wait_until_whole(&nodes, PRIVATE).await?;
             let (id, private) = (NAMES[member], ip(PRIVATE[member]));
             site.network.remove_address(id, private);
@@ -256,7 +263,7 @@ fn briefly_lost_route_keeps_address() {
         for_each_site(async |site| {
             let site = Site { has_udp, ..site };
             site.add_public_network();
-            let nodes = site.start_pair(false, &PRIVATE[..1]).await?;
+            let nodes = site.start_pair(Naming::Unnamed, &PRIVATE[..1]).await?;
             wait_until_whole(&nodes, PRIVATE).await?;
             let generations = || {
                 nodes
@@ -283,7 +290,7 @@ fn node_takes_late_private_address() {
         for_each_site(async |site| {
             site.add_public_network();
             site.network.remove_address(id, ip(private));
-            let nodes = site.start_pair(false, &PRIVATE[..1]).await?;
+            let nodes = site.start_pair(Naming::Unnamed, &PRIVATE[..1]).await?;
             sleep(secs(3)).await;
             site.network.add_address(id, ip(private));
             wait_until_whole(&nodes, PRIVATE).await
@@ -383,7 +390,7 @@ fn virtual_ip_is_never_advertised() {
     let shared = "10.0.0.100";
     for_each_site(async |site| {
         site.network.add_address("n1", ip(shared));
-        let nodes = site.start_pair(false, &[shared]).await?;
+        let nodes = site.start_pair(Naming::Unnamed, &[shared]).await?;
         assert_eq!(nodes[0].addr().ip(), ip(PRIVATE[0]));
         wait_until_whole(&nodes, PRIVATE).await?;
         site.network.remove_address("n1", ip(shared));
@@ -398,7 +405,7 @@ fn virtual_ip_of_other_network_gives_way() {
     let shared = "10.200.0.100";
     for_each_site(async |site| {
         site.network.add_address("n1", ip(shared));
-        let nodes = site.start_pair(false, &[shared]).await?;
+        let nodes = site.start_pair(Naming::Unnamed, &[shared]).await?;
         wait_until_whole(&nodes, PRIVATE).await?;
         site.network.remove_address("n1", ip(shared));
         site.network.add_address("n2", ip(shared));

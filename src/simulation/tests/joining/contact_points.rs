@@ -79,26 +79,33 @@ fn contact_point_of_other_cluster_changes_nothing() {
     assert_eq!(nodes.map(|it| network.live_members_seen_by(it)), [2, 2, 1]);
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Readiness {
+    Ready,
+    NotReady,
+}
+
 fn is_ready(network: &Network, node: NodeId) -> bool {
     network.membership(node).unwrap().joining().is_ready()
 }
 
 #[test]
 fn refused_node_is_not_ready() {
+    use Readiness::{NotReady, Ready};
     let (mut network, nodes) = unjoined(Some("other"));
     network.take_events(nodes[0]);
     let mut expect = |change: &dyn Fn(&mut Network), expected, step| {
         change(&mut network);
         network.run_for(secs(15)).unwrap();
-        assert_eq!(is_ready(&network, nodes[0]), expected, "{step}");
+        assert_eq!(is_ready(&network, nodes[0]), expected == Ready, "{step}");
     };
-    expect(&|it| it.crash(nodes[1]), true, "no contact point");
+    expect(&|it| it.crash(nodes[1]), Ready, "no contact point");
     let set = |it: &mut Network| set_contact_points(it, nodes[0], &[1, 2]);
-    expect(&set, false, "one is down, and one refuses");
-    expect(&|it| it.crash(nodes[2]), true, "none responds");
-    expect(&|it| it.start(nodes[2]), false, "one refuses again");
-    expect(&|it| it.start(nodes[1]), true, "one accepts");
-    expect(&|it| it.crash(nodes[1]), false, "the member has died");
+    expect(&set, NotReady, "one is down, and one refuses");
+    expect(&|it| it.crash(nodes[2]), Ready, "none responds");
+    expect(&|it| it.start(nodes[2]), NotReady, "one refuses again");
+    expect(&|it| it.start(nodes[1]), Ready, "one accepts");
+    expect(&|it| it.crash(nodes[1]), NotReady, "the member has died");
     let events = network.take_events(nodes[0]);
     let is_reported_again = events.iter().any(|(_, event)| *event == Event::Ready);
     assert!(!events.is_empty() && !is_reported_again, "{events:?}");

@@ -6,8 +6,8 @@ use crate::{FaultRule, NodeTraffic, PacketKind};
 use phalanx_gossip::member::{METADATA_LEN_MAX, MemberId, Metadata, MetadataError};
 use phalanx_protocol::membership::{Event, LiveView, MemberMetadata, MembershipOptions};
 
-fn cluster(count: u32, udp: bool) -> (Network, Vec<NodeId>) {
-    cluster_with(count, |options| options.local.udp = udp)
+fn cluster(count: u32) -> (Network, Vec<NodeId>) {
+    cluster_with(count, |options| options.local.udp = true)
 }
 
 fn cluster_with(count: u32, change: impl Fn(&mut MembershipOptions)) -> (Network, Vec<NodeId>) {
@@ -50,7 +50,7 @@ fn value(network: &Network, observer: NodeId, subject: NodeId, key: &str) -> Opt
 #[test]
 fn metadata_propagates_with_and_without_udp() {
     for udp in [true, false] {
-        let (network, nodes) = cluster(20, udp);
+        let (network, nodes) = cluster_with(20, |options| options.local.udp = udp);
         for observer in &nodes {
             for subject in &nodes {
                 let number = Some(subject.index().to_string());
@@ -62,7 +62,7 @@ fn metadata_propagates_with_and_without_udp() {
 
 #[test]
 fn metadata_changes_are_reported_with_versions() {
-    let (mut network, nodes) = cluster(5, true);
+    let (mut network, nodes) = cluster(5);
     let subject = nodes[2];
     for (value_now, version) in [(Some("a"), 2), (Some("b"), 3), (Some("a"), 4), (None, 5)] {
         assert_eq!(
@@ -104,20 +104,27 @@ fn metadata_changes_are_reported_with_versions() {
 /// itself.
 #[test]
 fn metadata_is_mostly_fetched_from_non_owners() {
-    assert_owner_rarely_responds(30, false, 15);
-    assert_owner_rarely_responds(20, true, 8);
+    assert_owner_rarely_responds(30, Spread::Gossip, 15);
+    assert_owner_rarely_responds(20, Spread::Broadcast, 8);
 }
 
 #[test]
 #[ignore = "large cluster"]
 fn metadata_of_large_cluster_is_mostly_fetched_from_non_owners() {
-    assert_owner_rarely_responds(100, false, 25);
-    assert_owner_rarely_responds(60, true, 8);
+    assert_owner_rarely_responds(100, Spread::Gossip, 25);
+    assert_owner_rarely_responds(60, Spread::Broadcast, 8);
 }
 
-fn assert_owner_rarely_responds(count: u32, is_broadcast: bool, responses_max: u64) {
+/// How the owner's record reaches the other members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Spread {
+    Gossip,
+    Broadcast,
+}
+
+fn assert_owner_rarely_responds(count: u32, spread: Spread, responses_max: u64) {
     let (mut network, nodes) = cluster_with(count, |options| {
-        options.params.broadcast_updates = is_broadcast;
+        options.params.broadcast_updates = spread == Spread::Broadcast;
     });
     let sent =
         |network: &Network, node: NodeId| network.traffic(node).sent(PacketKind::Metadata).packets;
@@ -140,7 +147,7 @@ fn assert_owner_rarely_responds(count: u32, is_broadcast: bool, responses_max: u
 
 #[test]
 fn oversized_metadata_is_rejected() {
-    let (mut network, nodes) = cluster(2, true);
+    let (mut network, nodes) = cluster(2);
     let too_long = vec![0; METADATA_LEN_MAX + 1];
     let result = network.command(nodes[0], |core, now| {
         core.set_metadata(now, "long", Some(too_long))
@@ -154,7 +161,7 @@ fn oversized_metadata_is_rejected() {
 
 #[test]
 fn set_metadata_fails_after_leave() {
-    let (mut network, nodes) = cluster(2, true);
+    let (mut network, nodes) = cluster(2);
     let result = network.command(nodes[0], |core, now| {
         core.leave(now, now + secs(5));
         core.set_metadata(now, "late", Some(Vec::new()))
@@ -165,7 +172,7 @@ fn set_metadata_fails_after_leave() {
 /// If the new process no longer has a role, the old role would mislead other members.
 #[test]
 fn new_generation_never_shows_stale_metadata() {
-    let (mut network, nodes) = cluster(4, true);
+    let (mut network, nodes) = cluster(4);
     set_metadata(&mut network, nodes[3], "role", Some("leader"));
     network.run_for(secs(3)).unwrap();
     let id = MemberId::new("3").unwrap();
@@ -196,7 +203,7 @@ fn new_generation_never_shows_stale_metadata() {
 
 #[test]
 fn refutation_preserves_draining_state() {
-    let (mut network, nodes) = cluster(5, true);
+    let (mut network, nodes) = cluster(5);
     let id = MemberId::new("2").unwrap();
     network.command(nodes[2], |core, now| core.drain(now));
     let cut = network.add_rule(FaultRule::partition(&[
@@ -303,7 +310,7 @@ fn assert_metadata_stays_fresh(count: u32) {
     let millis = Duration::from_millis;
     let all = count as usize;
     for (owners, step, round_trip) in [(1, 1, 250), (1, 1, 60), (1, 100, 2), (all, 20, 250)] {
-        let (mut network, nodes) = cluster(count, true);
+        let (mut network, nodes) = cluster(count);
         set_round_trip(&mut network, millis(round_trip));
         let oldest = oldest_copy(
             &mut network,
@@ -318,7 +325,7 @@ fn assert_metadata_stays_fresh(count: u32) {
 
 #[test]
 fn joiner_gets_rapidly_changing_metadata() {
-    let (mut network, nodes) = cluster(5, true);
+    let (mut network, nodes) = cluster(5);
     // Each version is outdated before a request for it arrives.
     set_round_trip(&mut network, Duration::from_millis(600));
     network.restart(nodes[4]);
@@ -329,7 +336,7 @@ fn joiner_gets_rapidly_changing_metadata() {
 
 #[test]
 fn silent_peer_does_not_stall_metadata() {
-    let (mut network, nodes) = cluster(8, true);
+    let (mut network, nodes) = cluster(8);
     // These members still gossip, but their connections deliver nothing.
     for peer in &nodes[6..] {
         let rule = FaultRule::partition(&[&[*peer], &nodes[..6]]);
@@ -342,7 +349,7 @@ fn silent_peer_does_not_stall_metadata() {
 
 #[test]
 fn single_change_spreads_without_delay() {
-    let (mut network, nodes) = cluster(50, true);
+    let (mut network, nodes) = cluster(50);
     for owner in nodes.iter().step_by(5) {
         let elapsed = time_to_spread(&mut network, *owner, "new");
         println!("{elapsed:?}");
@@ -495,7 +502,7 @@ fn assert_fetches_need_few_dials(count: u32) {
 
 #[test]
 fn atomic_update_is_reported_with_its_keys() {
-    let (mut network, nodes) = cluster(3, true);
+    let (mut network, nodes) = cluster(3);
     network.take_events(nodes[0]);
     let changes = [("b", Some(vec![1])), ("number", None), ("a", Some(vec![2]))];
     let version = network.command(nodes[1], |core, now| core.update_metadata(now, changes));
@@ -514,7 +521,7 @@ fn atomic_update_is_reported_with_its_keys() {
 /// An application that waits for a key could not read it when the member came back.
 #[test]
 fn restart_reports_unchanged_keys_too() {
-    let (mut network, nodes) = cluster(3, true);
+    let (mut network, nodes) = cluster(3);
     set_metadata(&mut network, nodes[1], "role", Some("leader"));
     network.run_for(secs(2)).unwrap();
     network.take_events(nodes[0]);

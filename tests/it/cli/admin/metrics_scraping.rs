@@ -16,6 +16,13 @@ use crate::support::{ChildProcess, free_ports, wait_until};
 
 const TOKEN: &str = "8d6bff1b2c0e4a7f93";
 
+/// Whether the scraper presents its client certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Client {
+    WithCertificate,
+    Anonymous,
+}
+
 /// A broker whose management port has a certificate, a token, and a CA for scrapers.
 struct TlsAdminBroker {
     broker: BrokerProcess,
@@ -47,23 +54,23 @@ impl TlsAdminBroker {
             scraper: (client, client_key),
         };
         wait_until("metrics are answered", TIMEOUT, || {
-            let status = server.status("/metrics", true);
+            let status = server.status("/metrics", Client::WithCertificate);
             (status == "200").then_some(()).ok_or(status)
         });
         server
     }
 
     /// Returns the HTTP status of the response, or `000` if there is no connection.
-    fn status(&self, path: &str, with_certificate: bool) -> String {
-        self.status_at(self.fixture.admin_port(0), path, with_certificate)
+    fn status(&self, path: &str, client: Client) -> String {
+        self.status_at(self.fixture.admin_port(0), path, client)
     }
 
-    fn status_at(&self, port: u16, path: &str, with_certificate: bool) -> String {
+    fn status_at(&self, port: u16, path: &str, client: Client) -> String {
         let mut command = Command::new("curl");
         command
             .args(["-s", "-o", "/dev/null", "-w", "%{http_code}", "--cacert"])
             .arg(&self.ca);
-        if with_certificate {
+        if client == Client::WithCertificate {
             let (chain, key) = &self.scraper;
             command.arg("--cert").arg(chain).arg("--key").arg(key);
         }
@@ -85,12 +92,16 @@ fn scraper_certificate_grants_only_metrics() {
         ("/config", "401", "401"),
         ("/ready", "204", "204"),
     ] {
-        assert_eq!(wanting.status(path, true), with, "{path}");
-        assert_eq!(wanting.status(path, false), without, "{path}");
+        assert_eq!(
+            wanting.status(path, Client::WithCertificate),
+            with,
+            "{path}"
+        );
+        assert_eq!(wanting.status(path, Client::Anonymous), without, "{path}");
     }
     let needing = TlsAdminBroker::start("need");
     for path in ["/metrics", "/ready"] {
-        assert_eq!(needing.status(path, false), "000", "{path}");
+        assert_eq!(needing.status(path, Client::Anonymous), "000", "{path}");
     }
     // The CA of the cluster's nodes cannot sign certificates for scrapers, and neither can the CA
     // of this server.
@@ -101,7 +112,7 @@ fn scraper_certificate_grants_only_metrics() {
         ),
         ..needing
     };
-    assert_eq!(own.status("/metrics", true), "000");
+    assert_eq!(own.status("/metrics", Client::WithCertificate), "000");
 }
 
 #[test]
@@ -130,12 +141,16 @@ fn metrics_without_token_require_client_certificate() {
     };
     for port in [metrics_port, server.fixture.admin_port(0)] {
         wait_until("metrics are answered", TIMEOUT, || {
-            let status = server.status_at(port, "/metrics", true);
+            let status = server.status_at(port, "/metrics", Client::WithCertificate);
             (status == "200").then_some(()).ok_or(status)
         });
-        assert_eq!(server.status_at(port, "/metrics", false), "401", "{port}");
+        assert_eq!(
+            server.status_at(port, "/metrics", Client::Anonymous),
+            "401",
+            "{port}"
+        );
     }
-    assert_eq!(server.status("/members", false), "200");
+    assert_eq!(server.status("/members", Client::Anonymous), "200");
 }
 
 /// The rest of the management port stays on loopback, or is off.
@@ -189,7 +204,7 @@ fn rejected_scraper_is_logged_with_remedy() {
     }
     let server = TlsAdminBroker::start("need");
     for _ in 0..3 {
-        assert_eq!(server.status("/metrics", false), "000");
+        assert_eq!(server.status("/metrics", Client::Anonymous), "000");
     }
     let chain = server.fixture.directory().join("management.pem");
     let key = server.fixture.directory().join("management.key");
@@ -197,7 +212,7 @@ fn rejected_scraper_is_logged_with_remedy() {
         scraper: (chain, key),
         ..server
     };
-    assert_eq!(foreign.status("/metrics", true), "000");
+    assert_eq!(foreign.status("/metrics", Client::WithCertificate), "000");
     assert!(request(foreign.fixture.admin_port(0), "GET", "/metrics").is_err());
     wait_until("the log has each cause", TIMEOUT, || {
         let log = foreign.broker.process.stderr();

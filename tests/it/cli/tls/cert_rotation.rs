@@ -20,6 +20,13 @@ use crate::tls::openssl_recipes::NodeCertFiles;
 
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
 
+/// What the certificate file contains.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ChainFile {
+    LeafOnly,
+    WithCa,
+}
+
 fn params(name: &str) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, name);
@@ -45,9 +52,8 @@ impl MountedSecret<'_> {
         }
     }
 
-    /// Replaces the files of these brokers by one new certificate. If `with_ca` is true, the file
-    /// also has the CA.
-    fn replace(&self, ids: &[usize], issuer: &TestCa, with_ca: bool) {
+    /// Replaces the files of these brokers by one new certificate.
+    fn replace(&self, ids: &[usize], issuer: &TestCa, contents: ChainFile) {
         let mut params = params("zeebe");
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![
@@ -56,7 +62,10 @@ impl MountedSecret<'_> {
         ];
         params.subject_alt_names = vec![SanType::IpAddress(IpAddr::V4(Ipv4Addr::LOCALHOST))];
         let issued = issuer.issue_with(&params);
-        let chain = if with_ca { issued.chain } else { issued.leaf };
+        let chain = match contents {
+            ChainFile::LeafOnly => issued.leaf,
+            ChainFile::WithCa => issued.chain,
+        };
         for id in ids {
             let files = self.files(*id);
             fs::write(&files.chain, &chain).unwrap();
@@ -114,12 +123,12 @@ fn assert_no_member_lost(brokers: &[BrokerProcess]) {
 fn simultaneous_certificate_rotation_loses_no_member() {
     let old = TestCa::new("old");
     let new = TestCa::new("new");
-    for (next, with_ca) in [(&old, false), (&new, true)] {
+    for (next, contents) in [(&old, ChainFile::LeafOnly), (&new, ChainFile::WithCa)] {
         let fixture = BrokerFixture::new(3);
         let secret = MountedSecret { fixture: &fixture };
-        secret.replace(&[0, 1, 2], &old, with_ca);
+        secret.replace(&[0, 1, 2], &old, contents);
         let mut brokers = secret.start_cluster();
-        secret.replace(&[0, 1, 2], next, with_ca);
+        secret.replace(&[0, 1, 2], next, contents);
         wait_for_rotation(&brokers);
         assert_no_member_lost(&brokers);
         brokers[0].signal("TERM");
@@ -136,11 +145,11 @@ fn rotation_to_new_intermediate_ca_succeeds() {
     let [one, two] = ["R12", "R13"].map(|name| root.intermediate(name));
     let fixture = BrokerFixture::new(3);
     let secret = MountedSecret { fixture: &fixture };
-    secret.replace(&[0, 1, 2], &one, true);
+    secret.replace(&[0, 1, 2], &one, ChainFile::WithCa);
     let brokers = secret.start_cluster();
     // The files change one after the other. The first brokers wait for the last one.
     for (id, broker) in brokers.iter().enumerate() {
-        secret.replace(&[id], &two, true);
+        secret.replace(&[id], &two, ChainFile::WithCa);
         wait_until("the files are read", TIMEOUT, || {
             let log = broker.process.stderr();
             if log.contains("the node trusts new certificates") {
@@ -162,9 +171,9 @@ fn daemon_restarted_during_ca_rotation_rejoins() {
     let new = TestCa::new("new");
     let fixture = BrokerFixture::new(3);
     let secret = MountedSecret { fixture: &fixture };
-    secret.replace(&[0, 1, 2], &old, true);
+    secret.replace(&[0, 1, 2], &old, ChainFile::WithCa);
     let mut brokers = secret.start_cluster();
-    secret.replace(&[0, 1], &new, true);
+    secret.replace(&[0, 1], &new, ChainFile::WithCa);
     wait_until("they wait for the last one", TIMEOUT, || {
         brokers[..2].iter().try_for_each(|broker| {
             let seen = broker.get("/certificates")?;
@@ -186,7 +195,7 @@ fn daemon_restarted_during_ca_rotation_rejoins() {
             Err(log)
         }
     });
-    secret.replace(&[2], &new, true);
+    secret.replace(&[2], &new, ChainFile::WithCa);
     wait_for_view(&brokers.iter().collect::<Vec<_>>(), &alive(0..3));
 }
 
@@ -198,9 +207,9 @@ fn reload_with_no_overlap_flag_distrusts_old_ca() {
     let new = TestCa::new("new");
     let fixture = BrokerFixture::new(3);
     let secret = MountedSecret { fixture: &fixture };
-    secret.replace(&[0, 1, 2], &leaked, true);
+    secret.replace(&[0, 1, 2], &leaked, ChainFile::WithCa);
     let brokers = secret.start_cluster();
-    secret.replace(&[0, 1], &new, true);
+    secret.replace(&[0, 1], &new, ChainFile::WithCa);
     let with_intruder = alive([0, 1, 2]);
     for broker in &brokers[..2] {
         wait_until("it waits for the intruder", TIMEOUT, || {

@@ -29,12 +29,12 @@ use rand::seq::IteratorRandom;
 use serde::Serialize;
 
 use crate::membership::context::MembershipContext;
-use crate::membership::identities::{IdentityVerifier, RecordSource};
+use crate::membership::identities::{IdentityVerifier, RecordCarrier, RecordSource};
 use crate::membership::local_member::LocalNode;
 use crate::membership::output::Event;
 use crate::membership::peers::{PeerTable, Peers, PendingRequest, ProtocolViolation, ReplyTo};
 use content::VerifiedMetadata;
-use fetches::{MetadataFetch, MetadataFetches, wanted};
+use fetches::{MetadataFetch, MetadataFetches, RecordSpread, wanted};
 use phalanx_gossip::member::{
     Generation, Incarnation, METADATA_LEN_MAX, MemberId, MemberRecord, Metadata, MetadataVersion,
 };
@@ -43,6 +43,8 @@ use phalanx_gossip::wire::frame::{PAGE_LEN_MAX, Reply};
 use phalanx_gossip::wire::metadata::{MetadataDelta, MetadataDeltaRequest};
 use phalanx_gossip::wire::update::{RecordRef, decode_record};
 use phalanx_time::Timestamp;
+
+pub(in crate::membership) use fetches::MissCause;
 
 /// How long after publication a version is assumed to have reached every member. Replication takes
 /// a fraction of this, and a member that stays silent for this long is about to be declared dead.
@@ -202,9 +204,12 @@ impl MetadataStore {
     ) {
         if let Some(fetch) = self.reconcile(context, id) {
             let sender = MemberId::new(&source.sender).unwrap_or_else(|_| id.clone());
-            let is_broadcast = is_broadcast && source.is_gossip;
-            self.fetches
-                .start(context, table, fetch, sender, is_broadcast);
+            let spread = if is_broadcast && source.carrier == RecordCarrier::Gossip {
+                RecordSpread::Broadcast
+            } else {
+                RecordSpread::Gradual
+            };
+            self.fetches.start(context, table, fetch, sender, spread);
         }
     }
 
@@ -301,7 +306,8 @@ impl MetadataStore {
             let peers = table.members().map(|(_, peer)| peer);
             let sender = sender.or_else(|| peers.choose(context.rng).cloned());
             let sender = sender.unwrap_or_else(|| id.clone());
-            self.fetches.start(context, table, fetch, sender, false);
+            self.fetches
+                .start(context, table, fetch, sender, RecordSpread::Gradual);
         }
     }
 }
@@ -339,17 +345,15 @@ impl MetadataStore {
         Ok(())
     }
 
-    /// Asks other members for what a request has not brought. `has_replied` is false if the member
-    /// is unreachable or slow.
+    /// Asks other members for what a request has not brought.
     pub(in crate::membership) fn handle_miss(
         &mut self,
         context: &mut MembershipContext<'_>,
         table: &PeerTable,
         request: &PendingRequest,
-        has_replied: bool,
+        cause: MissCause,
     ) {
-        self.fetches
-            .handle_miss(context, table, request, has_replied);
+        self.fetches.handle_miss(context, table, request, cause);
     }
 
     /// Returns the owner and the content of a delta, if it is newer than the replica and matches

@@ -33,6 +33,12 @@ const ENTRY_LEN_MAX: usize = RECORD_LEN_MAX + 5;
 /// Returns the frames to send instead of a frame of the attacker, or `None` to let it pass.
 pub(super) type FrameReplacer = Box<dyn FnMut(&Frame) -> Option<Vec<Frame>>>;
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Security {
+    Plaintext,
+    Tls,
+}
+
 pub(super) struct AttackCluster {
     pub(super) now: Timestamp,
     pub(super) nodes: Vec<Membership>,
@@ -68,11 +74,11 @@ enum QueuedInput {
 }
 
 impl AttackCluster {
-    pub(super) fn new(tls: bool) -> Self {
+    pub(super) fn new(security: Security) -> Self {
         let mut cluster = Self {
             now: NOW,
             nodes: Vec::new(),
-            trust: tls.then(trust),
+            trust: (security == Security::Tls).then(trust),
             replace: None,
             accepted: BTreeSet::new(),
             peak_memory: 0,

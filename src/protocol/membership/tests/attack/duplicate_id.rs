@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::cluster::AttackCluster;
+use super::cluster::{AttackCluster, Security};
 use phalanx_gossip::member::MemberId;
 
 const OLD: usize = 1;
@@ -24,11 +24,11 @@ fn earlier_generation_stops_after_heal() {
         &[(NEW, 0), (2, 0)],
         &[(OLD, 2), (NEW, 0), (0, 2)],
     ];
-    for (tls, joins) in [false, true]
+    for (security, joins) in [Security::Plaintext, Security::Tls]
         .into_iter()
-        .flat_map(|tls| heals.map(|it| (tls, it)))
+        .flat_map(|security| heals.map(|it| (security, it)))
     {
-        let mut cluster = AttackCluster::new(tls);
+        let mut cluster = AttackCluster::new(security);
         for (node, id) in ["a", "twin", "b", "twin"].into_iter().enumerate() {
             cluster.start_as(node, id);
             cluster.advance(Duration::from_secs(1));
@@ -43,7 +43,7 @@ fn earlier_generation_stops_after_heal() {
         }
         cluster.advance(Duration::from_secs(15));
         let is_stopped = [OLD, NEW].map(|node| cluster.nodes[node].parts.local.is_stopped());
-        assert_eq!(is_stopped, [true, false], "TLS {tls}, {joins:?}");
+        assert_eq!(is_stopped, [true, false], "{security:?}, {joins:?}");
         let known = cluster.nodes[2].member(&MemberId::new("twin").unwrap());
         assert_eq!(known.unwrap().record().generation, generation);
     }

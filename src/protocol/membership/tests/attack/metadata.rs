@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::boundary_values::BoundaryValues;
-use super::cluster::{ATTACKER, AttackCluster, JOINER, VICTIM};
+use super::cluster::{ATTACKER, AttackCluster, JOINER, Security, VICTIM};
 use super::frames::{change_metadata, offer_metadata, reply, request};
 use phalanx_gossip::member::{
     METADATA_ENTRIES_MAX, METADATA_LEN_MAX, MemberRecord, Metadata, MetadataVersion,
@@ -17,7 +17,7 @@ use phalanx_gossip::wire::metadata::{
 /// the delta. `forge` gets the record before the change. The victim must never show anything but
 /// the owner's metadata, and must get the newest from another member.
 fn reply_as_relay(forge: impl FnOnce(&AttackCluster, Vec<u8>) -> Vec<MetadataDelta>) {
-    let mut cluster = AttackCluster::new(true);
+    let mut cluster = AttackCluster::new(Security::Tls);
     cluster.member_link();
     change_metadata(&mut cluster, JOINER);
     let owner = cluster.id(JOINER);
@@ -110,7 +110,7 @@ fn withheld_delta_comes_from_another_member() {
 
 #[test]
 fn unsolicited_delta_closes_connection() {
-    let mut cluster = AttackCluster::new(true);
+    let mut cluster = AttackCluster::new(Security::Tls);
     let link = cluster.member_link();
     let deltas = vec![forged_delta(
         cluster.nodes[ATTACKER].local().encoded().to_vec(),
@@ -121,7 +121,7 @@ fn unsolicited_delta_closes_connection() {
 
 #[test]
 fn repeated_delta_request_is_answered_once() {
-    let mut cluster = AttackCluster::new(true);
+    let mut cluster = AttackCluster::new(Security::Tls);
     let record = cluster.nodes[VICTIM].local().record();
     let wanted = MetadataDeltaRequest {
         id: record.id.to_string(),
@@ -136,7 +136,7 @@ fn repeated_delta_request_is_answered_once() {
 
 /// The attacker commits to these entries and sends them. Returns whether the victim shows them.
 fn is_accepted(entries: Vec<(String, Vec<u8>)>) -> bool {
-    let mut cluster = AttackCluster::new(true);
+    let mut cluster = AttackCluster::new(Security::Tls);
     cluster.member_link();
     let values = BoundaryValues::new(&cluster, 0, 0);
     offer_metadata(&mut cluster, entries, values);

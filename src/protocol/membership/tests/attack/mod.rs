@@ -24,7 +24,7 @@ use rand_pcg::Pcg64;
 use crate::membership::MembershipOutput;
 use crate::membership::sync::{DIGEST_ENTRIES_MAX, pages};
 use boundary_values::{BoundaryValues, ROUNDS};
-use cluster::{ATTACKER, AttackCluster, JOINER, VICTIM};
+use cluster::{ATTACKER, AttackCluster, JOINER, Security, VICTIM};
 use frames::{
     HASHES_MAX, attack_with_datagrams, attack_with_frame, digest_frames, examples, forge, request,
 };
@@ -73,9 +73,9 @@ fn check_memory(mut cluster: AttackCluster, peak_max: usize, kept_max: usize) {
     assert!(peak <= peak_max && kept <= kept_max);
 }
 
-fn attack(tls: bool, seed: u64) {
+fn attack(security: Security, seed: u64) {
     let mut rng = Pcg64::seed_from_u64(seed);
-    let mut cluster = AttackCluster::new(tls);
+    let mut cluster = AttackCluster::new(security);
     let mut examples = examples();
     let mut steps = Vec::new();
     for round in 0..ROUNDS {
@@ -103,7 +103,7 @@ fn attack(tls: bool, seed: u64) {
 
     // The attack proves nothing about a kind that was always refused.
     let tls_only = ["Identity", "Identities", "WantIdentity", "WantIdentities"];
-    examples.retain(|example| tls || !tls_only.contains(&example.name()));
+    examples.retain(|example| security == Security::Tls || !tls_only.contains(&example.name()));
     for example in &examples {
         for round in 0..10 * ROUNDS {
             if cluster.accepted.contains(example.name()) {
@@ -127,12 +127,12 @@ fn attack(tls: bool, seed: u64) {
 
 #[test]
 fn plaintext_node_survives_frames_with_extreme_values() {
-    in_own_process(|| seeds([SEED]).for_each(|seed| attack(false, seed)));
+    in_own_process(|| seeds([SEED]).for_each(|seed| attack(Security::Plaintext, seed)));
 }
 
 #[test]
 fn tls_node_survives_frames_with_extreme_values() {
-    in_own_process(|| seeds([SEED]).for_each(|seed| attack(true, seed)));
+    in_own_process(|| seeds([SEED]).for_each(|seed| attack(Security::Tls, seed)));
 }
 
 /// Fills the member table, or with TLS the table of records that wait for a signed identity.
@@ -140,8 +140,8 @@ fn tls_node_survives_frames_with_extreme_values() {
 #[ignore = "fills a table of 65,536 members"]
 fn member_flood_keeps_memory_bounded() {
     in_own_process(|| {
-        for tls in [false, true] {
-            let mut cluster = AttackCluster::new(tls);
+        for security in [Security::Plaintext, Security::Tls] {
+            let mut cluster = AttackCluster::new(security);
             cluster.member_link();
             cluster.is_victim_muted = true;
             let mut values = BoundaryValues::new(&cluster, 0, 0);
@@ -177,8 +177,11 @@ fn unknown_entries(count: usize) -> Vec<DigestEntry> {
 }
 
 /// Answers a sync of the victim with this digest. Returns whether the connection is still open.
-fn reply_to_sync(tls: bool, entries: impl FnOnce(&AttackCluster) -> Vec<DigestEntry>) -> bool {
-    let mut cluster = AttackCluster::new(tls);
+fn reply_to_sync(
+    security: Security,
+    entries: impl FnOnce(&AttackCluster) -> Vec<DigestEntry>,
+) -> bool {
+    let mut cluster = AttackCluster::new(security);
     let link = cluster.member_link();
     cluster.is_victim_muted = true;
     cluster.start_sync();
@@ -190,22 +193,24 @@ fn reply_to_sync(tls: bool, entries: impl FnOnce(&AttackCluster) -> Vec<DigestEn
 
 #[test]
 fn sync_digest_of_unknown_members_gets_bounded_reply() {
-    for tls in [false, true] {
-        assert!(reply_to_sync(tls, |_| unknown_entries(60_000)));
+    for security in [Security::Plaintext, Security::Tls] {
+        assert!(reply_to_sync(security, |_| unknown_entries(60_000)));
     }
 }
 
 #[test]
 fn digest_above_member_limit_closes_connection() {
-    assert!(reply_to_sync(false, |_| unknown_entries(
+    assert!(reply_to_sync(Security::Plaintext, |_| unknown_entries(
         DIGEST_ENTRIES_MAX
     )));
-    assert!(!reply_to_sync(false, |_| unknown_entries(2 * MEMBERS_MAX)));
+    assert!(!reply_to_sync(Security::Plaintext, |_| unknown_entries(
+        2 * MEMBERS_MAX
+    )));
 }
 
 #[test]
 fn duplicate_sync_digest_entries_get_one_reply() {
-    assert!(reply_to_sync(true, |cluster| {
+    assert!(reply_to_sync(Security::Tls, |cluster| {
         let outdated = DigestEntry {
             id: id_hash(cluster.id(VICTIM).as_str()),
             generation: 0,
@@ -218,7 +223,7 @@ fn duplicate_sync_digest_entries_get_one_reply() {
 #[test]
 fn unsigned_record_in_page_adds_no_member() {
     use WireAccusationKind::{Dead, Suspect};
-    let mut cluster = AttackCluster::new(true);
+    let mut cluster = AttackCluster::new(Security::Tls);
     let mut values = BoundaryValues::new(&cluster, 0, 0);
     let before = cluster.nodes[VICTIM].members().count();
     for accusation in [None, Some(Suspect), Some(Dead)] {
@@ -231,7 +236,7 @@ fn unsigned_record_in_page_adds_no_member() {
 
 #[test]
 fn unknown_request_gets_unsupported_reply() {
-    let mut cluster = AttackCluster::new(true);
+    let mut cluster = AttackCluster::new(Security::Tls);
     let link = cluster.member_link();
     let victim = &mut cluster.nodes[VICTIM];
     let unknown = Frame::Unknown { kind: 0xff, len: 9 };
@@ -246,7 +251,7 @@ fn unknown_request_gets_unsupported_reply() {
 
 #[test]
 fn unsupported_request_fails_and_keeps_its_connection() {
-    let mut cluster = AttackCluster::new(true);
+    let mut cluster = AttackCluster::new(Security::Tls);
     let link = cluster.member_link();
     cluster.is_victim_muted = true;
     cluster.start_sync();
@@ -260,7 +265,7 @@ fn unsupported_request_fails_and_keeps_its_connection() {
 
 #[test]
 fn duplicate_ids_in_record_request_get_one_reply() {
-    let mut cluster = AttackCluster::new(true);
+    let mut cluster = AttackCluster::new(Security::Tls);
     let id = id_hash(cluster.id(VICTIM).as_str());
     cluster.send(vec![request(Request::WantMembers(vec![id; HASHES_MAX]))]);
     assert!(cluster.accepted.contains("WantMembers"));
@@ -268,7 +273,7 @@ fn duplicate_ids_in_record_request_get_one_reply() {
 
 #[test]
 fn duplicate_stale_records_in_sync_get_one_reply() {
-    let mut cluster = AttackCluster::new(false);
+    let mut cluster = AttackCluster::new(Security::Plaintext);
     let values = BoundaryValues::new(&cluster, 0, 0);
     let mut outdated = values.members[0].0.clone();
     outdated.generation = Default::default();

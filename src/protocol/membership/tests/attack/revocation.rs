@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::cluster::{ATTACKER, AttackCluster, JOINER, VICTIM};
+use super::cluster::{ATTACKER, AttackCluster, JOINER, Security, VICTIM};
 use super::frames::request;
 use crate::crypto::JoinToken;
 use crate::membership::tests::outputs;
@@ -70,7 +70,7 @@ fn assert_locked_out(cluster: &mut AttackCluster) {
 }
 
 fn cluster_with_revoked_attacker() -> AttackCluster {
-    let mut cluster = AttackCluster::new(true);
+    let mut cluster = AttackCluster::new(Security::Tls);
     assert_eq!(ping(&mut cluster), Ok(()));
     revoke_attacker(&mut cluster);
     cluster
@@ -78,7 +78,7 @@ fn cluster_with_revoked_attacker() -> AttackCluster {
 
 #[test]
 fn peer_must_match_trusted_identity_and_generation() {
-    let mut cluster = AttackCluster::new(true);
+    let mut cluster = AttackCluster::new(Security::Tls);
     let hash = |n: usize| {
         cluster.nodes[n]
             .parts
@@ -175,7 +175,7 @@ fn member_revoked_while_dead_stays_out() {
 }
 
 fn cluster_with_dead_attacker() -> AttackCluster {
-    let mut cluster = AttackCluster::new(true);
+    let mut cluster = AttackCluster::new(Security::Tls);
     cluster.is_victim_muted = true;
     cluster.advance(30 * SECOND);
     assert!(!is_attacker_live(&cluster));
@@ -238,7 +238,7 @@ fn successor_ends_connections_of_its_predecessor() {
 
 #[test]
 fn member_revoked_during_its_join_stays_out() {
-    let mut cluster = AttackCluster::new(true);
+    let mut cluster = AttackCluster::new(Security::Tls);
     cluster.withheld = Some(Vec::new());
     let contact = cluster.addr(VICTIM);
     let (mut context, parts) = cluster.nodes[ATTACKER].split();
@@ -272,7 +272,7 @@ fn member_returns_when_revocation_is_lifted() {
 #[test]
 fn node_without_join_token_gets_no_datagram_accepted() {
     for had_been_member in [false, true] {
-        let mut cluster = AttackCluster::new(true);
+        let mut cluster = AttackCluster::new(Security::Tls);
         let token = JoinToken::new("a secret that the attacker lacks").unwrap();
         let change = EnvironmentChange::JoinToken(token);
         cluster.nodes[VICTIM].handle_environment_change(cluster.now, change.clone());
