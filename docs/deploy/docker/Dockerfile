@@ -1,4 +1,4 @@
-# Builds Phalanx from source. The context is the top folder of the repository. docs/howto/docker.md has the commands.
+# Builds Phalanx from source. The context is the top folder of the repository. docs/howto/systemd-and-docker.md has the commands.
 # The C library of BASE must be as new as that of BUILDER.
 ARG BUILDER=rust:1-bookworm
 ARG BASE=debian:bookworm-slim

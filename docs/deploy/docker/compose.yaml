@@ -1,4 +1,4 @@
-# Three brokers with TLS on one machine. docs/howto/docker.md has the commands that start them.
+# Three brokers with TLS on one machine. docs/howto/systemd-and-docker.md has the commands that start them.
 
 x-broker: &broker
   image: ${PHALANX_IMAGE:-phalanx}

@@ -1,5 +1,5 @@
 //! Mixed traffic among members that are killed and started again, for as long as you like.
-//! `docs/explanation/messaging-benchmarks.md` says how to run it.
+//! `docs/explanation/measured-results.md` says how to run it.
 //!
 //! All members run in this process. Therefore the test finds every file and every byte that any of
 //! them does not release.

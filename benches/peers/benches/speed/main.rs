@@ -5,7 +5,7 @@
 //! Our side is two nodes and their public API. The other side is the same sockets without Phalanx,
 //! or gRPC over them. Both sides run in one process and one runtime, over loopback, with the same
 //! certificates, cipher suite and lengths of reads and writes. They take turns in each round.
-//! `docs/explanation/messaging-benchmarks.md` describes each line of the output.
+//! `docs/explanation/measured-results.md` describes each line of the output.
 
 mod bulk;
 mod grpc;
