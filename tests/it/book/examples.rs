@@ -33,7 +33,8 @@ async fn messages_example_runs_as_documented() {
     let program =
         without_whitespace(&fs::read_to_string(repository().join("examples/messages.rs")).unwrap());
     let page = MarkdownPage::open("docs/howto/messages.md");
-    let shown: Vec<_> = page.text.split("```rust").skip(1).collect();
+    let (text, _) = page.text.split_once("\n## HTTP and gRPC\n").unwrap();
+    let shown: Vec<_> = text.split("```rust").skip(1).collect();
     assert_eq!(shown.len(), 6);
     for block in shown {
         let block = block.split("```").next().unwrap();
