@@ -1,8 +1,9 @@
 version: 1
 name: address-of-another-cluster
 about: >
-  A node crashes, and a node of another cluster with the same name gets its address. The first cluster still
-  looks for the dead member there. The clusters never merge, because they share no contact point.
+  A node crashes, and its address is reassigned to a node from a different cluster with the same
+  name. The first cluster keeps looking for its dead member at that address, but the two clusters
+  share no contact point and must never merge.
 cost: quick
 duration: 90s
 nodes:

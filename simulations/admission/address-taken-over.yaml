@@ -1,8 +1,8 @@
 version: 1
 name: address-taken-over
 about: >
-  A node crashes, and a new node starts at its address. All members see the new node as alive and the old one
-  as dead. No member confuses the two.
+  A node crashes and a new node starts at the same address. The other members must tell the two
+  apart, seeing the newcomer as alive and its predecessor as dead.
 cost: quick
 duration: 80s
 nodes:

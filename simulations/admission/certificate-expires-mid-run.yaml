@@ -1,8 +1,9 @@
 version: 1
 name: certificate-expires-mid-run
 about: >
-  The certificate of a member expires while it runs. The member stays in the cluster. After a restart with the
-  same file, it is refused, and the others declare it dead.
+  A member's certificate expires while it is running, which must not remove it from the cluster.
+  When it later restarts with the expired certificate, it is refused and the other members declare
+  it dead.
 cost: quick
 duration: 120s
 nodes:

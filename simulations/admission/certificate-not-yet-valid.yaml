@@ -1,9 +1,9 @@
 version: 1
 name: certificate-not-yet-valid
 about: >
-  A certificate is valid from tomorrow on, because the clock of its CA is a day ahead. Its node is refused
-  with the reason, and no member sees it. The node keeps trying, because the certificate becomes valid by
-  itself.
+  A node's certificate won't be valid until tomorrow because the CA's clock is a day fast. The node
+  must be refused with CertificateNotYetValid and never appear in any view, but it keeps retrying,
+  since the certificate will eventually become valid.
 cost: quick
 duration: 40s
 nodes:

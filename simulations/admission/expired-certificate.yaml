@@ -1,8 +1,8 @@
 version: 1
 name: expired-certificate
 about: >
-  A node has a certificate that expired a moment ago. It is refused with the reason, and no member ever sees
-  it.
+  A node tries to join with a certificate that has just expired. It must be refused with
+  CertificateExpired and stop without ever becoming a member.
 cost: quick
 duration: 40s
 nodes:

@@ -1,8 +1,9 @@
 version: 1
 name: moves-to-another-address
 about: >
-  A node is restarted at another address, as when a container is rescheduled. The contact point probes the previous address for up to
-  4 s, because the process there may only pause. Then everybody reaches the node at its new address.
+  A node restarts at a new address, like a rescheduled container. The contact point first probes the
+  old address for up to 4 s in case the process there is only paused, but every member must see the
+  restarted node within 5 s.
 cost: quick
 duration: 70s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: one-sided-trust
 about: >
-  A new node trusts the CA of the cluster, but the cluster does not trust the CA of the node. The node is
-  refused, because both sides must trust each other. No member ever sees it.
+  A joining node trusts the cluster's CA, but the cluster doesn't trust the node's. Trust has to be
+  mutual, so the node must be refused and never become a member.
 cost: quick
 duration: 40s
 nodes:

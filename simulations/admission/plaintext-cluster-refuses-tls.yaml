@@ -1,8 +1,8 @@
 version: 1
 name: plaintext-cluster-refuses-tls
 about: >
-  A node with TLS dials a cluster without TLS. It is refused with the reason, and stops. No member ever sees
-  it.
+  A node with TLS enabled tries to join a plaintext cluster. It must be refused with
+  SecurityMismatch and stop without ever becoming a member.
 cost: quick
 duration: 40s
 nodes:

@@ -1,8 +1,9 @@
 version: 1
 name: refused-by-tls-alert
 about: >
-  The cluster requires client certificates, and a joiner's certificate is not valid until tomorrow. TLS has
-  no alert for that, so the joiner is told that its certificate has expired. It knows better, and keeps trying.
+  The cluster requires client certificates, and a joining node's certificate won't be valid until
+  tomorrow. TLS has no alert for that case and reports the certificate as expired. Since the node
+  can see that it hasn't expired, it must keep retrying.
 cost: quick
 duration: 40s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: tls-cluster-refuses-plaintext
 about: >
-  A node without TLS dials a cluster with TLS. It is refused with the reason, and stops. No member ever sees
-  it.
+  A plaintext node tries to join a cluster that uses TLS. It must be refused with SecurityMismatch
+  and stop without ever becoming a member.
 cost: quick
 duration: 40s
 nodes:

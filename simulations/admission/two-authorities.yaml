@@ -1,8 +1,8 @@
 version: 1
 name: two-authorities
 about: >
-  Half of the nodes have certificates of one CA, and the others have certificates of another CA. All nodes
-  trust both CAs, so they form one cluster.
+  Six nodes get their certificates from two different CAs, three from each, and every node trusts
+  both. They must form a single cluster, and a node that restarts must be able to rejoin it.
 cost: quick
 duration: 40s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: two-clusters-side-by-side
 about: >
-  Two clusters with different names have each other's nodes as contact points. They dial each other again and
-  again, but never merge.
+  Two clusters with different names list each other's nodes as contact points. However often they
+  dial each other, they must be refused and never merge.
 cost: quick
 duration: 60s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: unknown-authority
 about: >
-  A node presents a certificate of a CA that the cluster does not trust. It is refused, and no member ever
-  sees it.
+  A node presents a certificate issued by a CA that the cluster doesn't trust. It must be refused
+  with UnknownIssuer and stop without ever becoming a member.
 cost: quick
 duration: 40s
 nodes:

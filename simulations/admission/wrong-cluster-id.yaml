@@ -1,8 +1,8 @@
 version: 1
 name: wrong-cluster-id
 about: >
-  A node has another cluster id, and keeps trying to join. It is refused each time, and no member ever sees
-  it. A node without a cluster id can join.
+  A node configured with the wrong cluster id keeps trying to join and must be refused every time. A
+  node with no cluster id at all is admitted.
 cost: quick
 duration: 40s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: wrong-cluster-name
 about: >
-  A node with the name of another cluster dials this cluster by mistake. It is refused with the reason, and no
-  member ever sees it.
+  A node configured with a different cluster name dials this cluster by mistake. It must be refused
+  with ClusterNameMismatch and stop without ever becoming a member.
 cost: quick
 duration: 30s
 nodes:

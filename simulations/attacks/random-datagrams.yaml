@@ -1,8 +1,8 @@
 version: 1
 name: random-datagrams
 about: >
-  An attacker sends each node two hundred datagrams of random bytes a second. No node answers, no view
-  changes, and no node sends more than before.
+  An attacker sends every node 200 datagrams of random bytes per second. The nodes must ignore them,
+  leaving their views unchanged and staying within their normal traffic limit.
 cost: quick
 duration: 60s
 nodes:

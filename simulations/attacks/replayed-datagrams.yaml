@@ -1,8 +1,8 @@
 version: 1
 name: replayed-datagrams
 about: >
-  An attacker reads every datagram of a cluster with TLS, and sends it to all nodes again. Meanwhile, a member
-  leaves. The replayed datagrams have no effect, so the member does not come back.
+  An attacker captures the datagrams of a TLS cluster and replays them to every node, and a member
+  leaves during the attack. The replays must not change any view or bring the departed member back.
 cost: quick
 duration: 60s
 nodes:

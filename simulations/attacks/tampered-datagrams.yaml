@@ -1,9 +1,10 @@
 version: 1
 name: tampered-datagrams
 about: >
-  An attacker reads every datagram of a cluster with TLS. It changes one byte or cuts the datagram short, and
-  sends it again in the name of its sender. Meanwhile, a slow member is suspected again and again. The nodes
-  drop all these datagrams, because their tags are wrong.
+  An attacker captures the datagrams of a TLS cluster, corrupts one byte or truncates them, and
+  resends them with the original sender's address. Meanwhile, one member keeps stalling and being
+  suspected. The forgeries fail authentication, so the stalling member must stay in the cluster and
+  no other member's state may change.
 cost: quick
 duration: 60s
 nodes:

@@ -1,7 +1,8 @@
 version: 1
 name: bootstrap-100
 about: >
-  A hundred nodes start at once with the same contact point. They all know each other within fifteen seconds.
+  A hundred nodes start simultaneously with the same contact point and must all discover each other
+  within 15 s.
 cost: large
 duration: 30s
 nodes:

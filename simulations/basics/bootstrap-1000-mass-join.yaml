@@ -1,8 +1,8 @@
 version: 1
 name: bootstrap-1000-mass-join
 about: >
-  A thousand nodes start within one second with the same contact point. They all know each other within
-  fifteen seconds, and no member is declared dead.
+  A thousand nodes start within one second, all using the same contact point. They must discover
+  each other within 15 s without any member being declared dead.
 cost: large
 duration: 30s
 nodes:

@@ -1,7 +1,8 @@
 version: 1
 name: bootstrap-3
 about: >
-  Three nodes start at once. One of them is the contact point. They know each other within two seconds.
+  Three nodes start simultaneously, with one of them acting as the contact point. They must discover
+  each other within 2 s.
 cost: quick
 duration: 20s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: contact-point-starts-last
 about: >
-  The only contact point starts half a minute after the other nodes. They keep redialing it with a backoff, and
-  form one cluster within fifteen seconds of its start.
+  The only contact point starts 30 s after the other nodes, which keep redialing it with backoff.
+  The cluster must form within 15 s of the contact point coming up.
 cost: quick
 duration: 80s
 nodes:

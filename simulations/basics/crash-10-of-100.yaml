@@ -1,7 +1,8 @@
 version: 1
 name: crash-10-of-100
 about: >
-  Ten of a hundred nodes crash at once. All members declare these ten dead, and no others.
+  Ten nodes in a cluster of 100 crash simultaneously. The survivors must detect all ten within 25 s
+  without declaring anyone else dead.
 cost: large
 duration: 70s
 nodes:

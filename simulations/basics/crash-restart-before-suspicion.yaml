@@ -1,8 +1,8 @@
 version: 1
 name: crash-restart-before-suspicion
 about: >
-  A node crashes and restarts immediately, before any member can suspect it. Its new generation replaces the old
-  one in all views, and no member is ever suspected.
+  A node crashes and restarts before anyone notices. Its new generation must replace the old one in
+  every view within 2 s, without any member being suspected.
 cost: quick
 duration: 60s
 nodes:

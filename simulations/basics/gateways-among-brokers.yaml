@@ -1,7 +1,8 @@
 version: 1
 name: gateways-among-brokers
 about: >
-  Gateways are members like brokers. One gateway leaves, and another one crashes. All members notice both.
+  Three gateways join a cluster of brokers as ordinary members. One gateway then leaves just as
+  another crashes, and every member must see the first as having left and the second as dead.
 cost: quick
 duration: 60s
 nodes:

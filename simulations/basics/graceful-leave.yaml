@@ -1,8 +1,8 @@
 version: 1
 name: graceful-leave
 about: >
-  Two of eight nodes leave. All members know that within one second. No member suspects them or declares them
-  dead.
+  Two of eight nodes leave gracefully. The remaining members must find out within a second and never
+  suspect them or declare them dead.
 cost: quick
 duration: 60s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: host-vanishes
 about: >
-  A host loses power, so it resets no connection and answers nothing. Its member is declared dead within
-  twenty seconds. When the host is back, the member joins in a new generation.
+  A host loses power and goes silent without resetting its connections. Its node must be declared
+  dead within 20 s, then rejoin as a new generation once the host is back.
 cost: quick
 duration: 90s
 nodes:

@@ -1,7 +1,8 @@
 version: 1
 name: joins-one-by-one
 about: >
-  Twelve nodes join through two contact points, one every two seconds. All members see all others.
+  Twelve nodes join through two contact points at intervals of about 2 s. Every view must be
+  complete soon after the last node starts.
 cost: quick
 duration: 60s
 nodes:

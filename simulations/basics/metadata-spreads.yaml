@@ -1,9 +1,10 @@
 version: 1
 name: metadata-spreads
 about: >
-  All members learn the metadata of the others within seconds, although no datagram contains it. A value
-  changes while a third of the cluster is cut off, and is removed later. Nodes that join late get the metadata
-  too. A new generation does not have the metadata of the old one.
+  Every node sets a metadata value, which must reach all members within seconds even though
+  datagrams never carry metadata. One node then changes its value while a third of the cluster is
+  cut off, and another removes its own, and both updates must reach everyone. Finally, a restarted
+  node must receive the other members' metadata but lose what its previous generation had set.
 cost: quick
 duration: 100s
 nodes:

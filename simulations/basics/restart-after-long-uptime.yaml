@@ -1,8 +1,9 @@
 version: 1
 name: restart-after-long-uptime
 about: >
-  A node pauses three times, which gets it suspected and makes it raise its incarnation. Then it crashes and
-  restarts. Its new generation replaces the old one despite having a lower incarnation.
+  A node pauses three times, raising its incarnation to refute the resulting suspicions, and later
+  crashes and restarts. The new generation must replace the old one even though its incarnation is
+  lower.
 cost: quick
 duration: 150s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: restart-with-other-settings
 about: >
-  A node restarts with the name of another cluster in its settings. It is refused and stops, and the others
-  declare it dead. It joins again when the name is corrected.
+  A node restarts with the wrong cluster name, so it is refused, stops and is declared dead. It must
+  be able to rejoin once the name has been corrected.
 cost: quick
 duration: 90s
 nodes:

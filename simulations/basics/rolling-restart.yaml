@@ -1,8 +1,8 @@
 version: 1
 name: rolling-restart
 about: >
-  Five nodes restart one after the other, and each is down for three seconds. Each new generation replaces the
-  old one. All views are complete ten seconds after the last restart.
+  Five nodes restart in turn, each staying down for 3 s. Within 5 s of each restart, every view must
+  be complete and show the node's new generation.
 cost: quick
 duration: 90s
 nodes:

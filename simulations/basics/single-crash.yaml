@@ -1,7 +1,8 @@
 version: 1
 name: single-crash
 about: >
-  One of ten nodes crashes. The nine others declare it dead, and no other member.
+  One node in a cluster of ten crashes. The other nine must detect the crash within 15 s without
+  declaring anyone else dead.
 cost: quick
 duration: 60s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: steady-state
 about: >
-  Thirty nodes run for ten minutes without a fault. After they have joined, no view changes. The nodes send
-  only their regular probes, gossip and syncs.
+  Thirty nodes run for ten minutes without any faults. Once the cluster has formed, no view may
+  change, and traffic must stay at the level of routine probes, gossip and syncs.
 cost: large
 duration: 600s
 nodes:

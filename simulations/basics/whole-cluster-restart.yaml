@@ -1,8 +1,8 @@
 version: 1
 name: whole-cluster-restart
 about: >
-  All ten nodes crash at the same time. They start again within five seconds, in any order. Their new
-  generations form one cluster.
+  All ten nodes crash simultaneously, then come back in random order over 5 s. They must form a
+  single cluster again within 10 s.
 cost: quick
 duration: 80s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: chaos-50
 about: >
-  Fifty nodes suffer random process and network faults for two minutes, up to four at a time. Afterwards, they
-  are one cluster again.
+  Fifty nodes suffer random process and network faults for about two minutes, up to four at a time.
+  They must converge on a single cluster within 40 s of the last fault.
 cost: large
 duration: 190s
 nodes:

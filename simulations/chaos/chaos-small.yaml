@@ -1,8 +1,8 @@
 version: 1
 name: chaos-small
 about: >
-  Five nodes suffer random process and network faults for two minutes, up to two at a time. Afterwards, they are
-  one cluster again.
+  Five nodes suffer random process and network faults for two minutes, up to two at a time. They
+  must converge on a single cluster within 30 s of the last fault.
 cost: quick
 duration: 190s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: churn-30pct-per-minute
 about: >
-  Every ten seconds, two of forty nodes crash, and start again five seconds later. This is almost a third of
-  the cluster each minute. The views follow these changes, and lose no running member.
+  Every 10 s, two of forty nodes crash and restart 5 s later, which turns over 30% of the cluster
+  per minute. The views must keep up without any healthy member being declared dead.
 cost: large
 duration: 180s
 nodes:

@@ -1,9 +1,9 @@
 version: 1
 name: cold-boot-without-battery
 about: >
-  Three machines without clock batteries start after a power cut. The clock of the contact point is three days
-  behind, until the time server answers a minute later. The nodes form one cluster at once, because no clock
-  decides which node may join.
+  Three machines without clock batteries boot after a power cut, and the contact point's clock is
+  three days behind until a time server corrects it a minute later. Joining doesn't depend on the
+  clocks agreeing, so the cluster must form within 2 s and be unaffected by the correction.
 cost: quick
 duration: 120s
 nodes:

@@ -1,8 +1,9 @@
 version: 1
 name: contact-two-minutes-behind
 about: >
-  The contact point's clock is two minutes behind, so a new certificate is not valid there yet. The joiner is
-  refused with the reason and keeps retrying. It joins within fifteen seconds of the clock being corrected.
+  The contact point's clock is two minutes behind, so it refuses a freshly issued certificate as not
+  yet valid. The joining node must keep retrying and get in within 15 s of the clock being
+  corrected.
 cost: quick
 duration: 120s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: joiner-three-days-behind
 about: >
-  The clock of a machine that joins is three days behind. It sees all members within seconds, and all see it. It also sees
-  members that join later.
+  A node joins with its clock three days behind. It must see, and be seen by, every member within
+  5 s, and the same goes for a member that joins after it.
 cost: quick
 duration: 90s
 nodes:

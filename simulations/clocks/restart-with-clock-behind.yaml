@@ -1,8 +1,8 @@
 version: 1
 name: restart-with-clock-behind
 about: >
-  A node crashes, and starts again with a wall clock that is ten minutes behind. So its new generation looks
-  older than the old one. The node raises its generation, and joins.
+  A node restarts with its wall clock ten minutes behind, which makes its new generation look older
+  than the previous one. It must raise its generation and rejoin within 15 s.
 cost: quick
 duration: 90s
 nodes:

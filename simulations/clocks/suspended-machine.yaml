@@ -1,8 +1,9 @@
 version: 1
 name: suspended-machine
 about: >
-  A machine is suspended for a minute. Its process pauses, and both its clocks have advanced when it wakes.
-  The node reads the waiting messages before it suspects other members.
+  A machine is suspended for a minute and wakes to find that both its wall clock and its monotonic
+  clock have jumped ahead. The node must catch up on its queued messages and rejoin without
+  suspecting any other member.
 cost: quick
 duration: 130s
 nodes:

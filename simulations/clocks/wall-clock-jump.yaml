@@ -1,9 +1,9 @@
 version: 1
 name: wall-clock-jump
 about: >
-  A time server sets all wall clocks ten minutes back, and the clock of one node an hour ahead. One clock runs
-  too fast by 500 parts in a million, and another one too slowly. No view changes, and a crash is detected as
-  soon as usual.
+  A time server sets every wall clock back by ten minutes, and one of them then jumps an hour ahead.
+  Two other nodes have clocks that drift by 500 ppm in opposite directions. None of this may change
+  any view, and a later crash must still be detected within a second.
 cost: quick
 duration: 120s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: bandwidth-starved
 about: >
-  Every link carries sixteen kilobits a second, and has a short queue. Thirty nodes still form a cluster, and
-  detect a crash.
+  Every link is limited to 16 kbit/s and has only a small queue. Thirty nodes must still be able to
+  form a cluster and detect a crash.
 cost: quick
 duration: 100s
 nodes:

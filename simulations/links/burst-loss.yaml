@@ -1,7 +1,8 @@
 version: 1
 name: burst-loss
 about: >
-  Every link loses most of its packets in bursts of about a second. No member is declared dead.
+  For 90 s, every link suffers bursts of 90% packet loss, each lasting about 20 packets on average.
+  No member may be declared dead.
 cost: quick
 duration: 150s
 nodes:

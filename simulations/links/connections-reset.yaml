@@ -1,8 +1,8 @@
 version: 1
 name: connections-reset
 about: >
-  Every five seconds, a firewall resets all connections of one node, and a proxy closes those of another one.
-  No member suspects them, because both processes still answer.
+  Every 5 s, a firewall resets all of one node's connections and a restarting proxy closes all of
+  another's. Both nodes keep responding, so neither may be suspected.
 cost: quick
 duration: 60s
 nodes:

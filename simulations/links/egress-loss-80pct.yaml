@@ -1,8 +1,9 @@
 version: 1
 name: egress-loss-80pct
 about: >
-  One node loses four of five packets that it sends (Rapid, figure 10). So few of its accusations and acks
-  reach the others. When its link works again, all views are complete.
+  One node loses 80% of its outgoing packets (Rapid, figure 10), so few of its acks or accusations
+  get through. The healthy members must never declare each other dead, and every view must be
+  complete again once the link recovers.
 cost: quick
 duration: 150s
 nodes:

@@ -1,8 +1,9 @@
 version: 1
 name: firewall-rejects
 about: >
-  A firewall rejects the traffic from three of ten nodes to another one. For these three, the process of that
-  node seems to have ended. No member declares it dead, because it answers the others.
+  In a cluster of ten, a firewall rejects all traffic between one node and three of its peers, so to
+  those three it looks as if its process has exited. It still responds to everyone else and must not
+  be declared dead.
 cost: quick
 duration: 120s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: firewall-rewritten
 about: >
-  The firewall of a host gets new rules every 20 s. Each time, it rejects all traffic of the host for 3 s. For
-  each side, the processes of the other side seem to have ended. No member is declared dead.
+  A host's firewall rules are reloaded every 20 s, and each reload rejects all of the host's traffic
+  for 3 s. Although each side appears to the other to have exited, no member may be declared dead.
 cost: quick
 duration: 90s
 nodes:

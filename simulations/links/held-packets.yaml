@@ -1,8 +1,9 @@
 version: 1
 name: held-packets
 about: >
-  A middlebox holds back all packets from one half to the other for four seconds, and then delivers them. The
-  late packets do not count as new, and no member is declared dead.
+  A middlebox holds back every packet from one half of the cluster to the other for 4 s, then
+  delivers them all. The late packets must not be mistaken for fresh ones, and no member may be
+  declared dead.
 cost: quick
 duration: 70s
 nodes:

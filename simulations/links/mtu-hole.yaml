@@ -1,8 +1,9 @@
 version: 1
 name: mtu-hole
 about: >
-  A link between two zones drops long packets and reports no error. Long datagrams are lost with all their
-  updates, but connections use shorter segments. No member is suspected.
+  The link between two zones silently drops large packets. Large datagrams are lost along with the
+  updates they carry, but TCP gets through by using smaller segments. The cluster must form without
+  any member being suspected.
 cost: quick
 duration: 100s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: no-datagrams-at-all
 about: >
-  Two of six nodes run with udpEnabled: false. They are full members, and use only connections. The others
-  detect the crash of one of them.
+  Two of six nodes have UDP disabled and communicate over TCP alone. They must become full members,
+  and when one of them crashes, the cluster must detect it within 20 s.
 cost: quick
 duration: 70s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: one-bad-link
 about: >
-  One of eight nodes loses 80 % of the packets that it sends, and later receives none. It accuses healthy
-  members, but these never declare each other dead.
+  One of eight nodes first loses 80% of its outgoing packets and later stops receiving anything.
+  Whatever accusations it makes, the healthy members must never declare each other dead.
 cost: quick
 duration: 220s
 nodes:

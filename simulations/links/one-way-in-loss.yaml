@@ -1,8 +1,9 @@
 version: 1
 name: one-way-in-loss
 about: >
-  From time to time, one of thirty nodes receives no packets (Rapid, figure 9). The others may declare it
-  dead, but its accusations remove no other member. In the end, it is a member again.
+  One of thirty nodes repeatedly stops receiving packets for 20 s at a time (Rapid, figure 9). It
+  may be declared dead, but its accusations must not get any healthy member removed, and it must
+  rejoin in the end.
 cost: quick
 duration: 200s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: one-way-pair-with-relays
 about: >
-  No packet from n2 reaches n3, but all other links work. No member is suspected, because other members relay
-  the probes.
+  Packets from n2 to n3 are dropped while every other link works normally. Other members can relay
+  the probes, so nobody may be suspected.
 cost: quick
 duration: 80s
 nodes:

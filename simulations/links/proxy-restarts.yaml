@@ -1,9 +1,9 @@
 version: 1
 name: proxy-restarts
 about: >
-  A node's sidecar proxy restarts and refuses connections for 5 s. Since datagrams still pass, the resulting
-  suspicions are refuted and no member is declared dead. When the process is killed later, all members know
-  within a second.
+  A node's sidecar proxy restarts and refuses connections for 5 s. Datagrams still get through, so
+  any suspicions must be refuted before a member is declared dead. When the process really is killed
+  later on, every member must know within a second.
 cost: quick
 duration: 90s
 nodes:

@@ -1,8 +1,9 @@
 version: 1
 name: reorder-duplicate-storm
 about: >
-  Every second packet overtakes another, and every third datagram arrives twice. Meanwhile, one node restarts.
-  Old updates never replace newer ones in a view, and no running member is declared dead.
+  A node restarts while the network is reordering half of all packets and duplicating a third of the
+  datagrams. Stale updates must never overwrite newer ones, and no running member may be declared
+  dead.
 cost: quick
 duration: 90s
 nodes:

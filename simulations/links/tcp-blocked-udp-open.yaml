@@ -1,8 +1,8 @@
 version: 1
 name: tcp-blocked-udp-open
 about: >
-  All connections stall for a minute, but datagrams pass. All members stay alive. A node that starts meanwhile
-  joins when connections work again.
+  All TCP traffic is blocked for a minute while UDP keeps working. No member may be suspected, and a
+  node that starts during the outage must join once TCP is back.
 cost: quick
 duration: 130s
 nodes:

@@ -1,8 +1,9 @@
 version: 1
 name: udp-blocked-everywhere
 about: >
-  The cluster port is open for TCP only. Once the members have moved their gossip to TCP, they detect a
-  silent host and a deaf one about as quickly as with udpEnabled: false, and nobody else is declared dead.
+  The cluster port is open for TCP only, so the members move their gossip to TCP. One host then goes
+  silent and another stops receiving packets. Both must be detected about as quickly as with UDP
+  disabled, and the healthy members must never declare each other dead.
 cost: quick
 duration: 70s
 nodes:

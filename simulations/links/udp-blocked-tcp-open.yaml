@@ -1,8 +1,8 @@
 version: 1
 name: udp-blocked-tcp-open
 about: >
-  A firewall drops all datagrams of one node, but connections pass. The others probe it over TCP, and no
-  member is declared dead.
+  A firewall drops all UDP traffic to and from one node but lets TCP through. Probes fall back to
+  TCP, so no member may be declared dead.
 cost: quick
 duration: 90s
 nodes:

@@ -1,7 +1,8 @@
 version: 1
 name: uniform-loss-10pct
 about: >
-  All links lose one of ten packets all the time (SWIM, figure 4). No member is declared dead.
+  Every link drops 10% of its packets throughout the run (SWIM, figure 4). No member may be declared
+  dead.
 cost: quick
 duration: 360s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: wan-two-zones
 about: >
-  Two zones are forty milliseconds apart, and the link between them loses a few packets. One node in each zone
-  crashes. Both zones detect both crashes, and no other member is declared dead.
+  Two zones are connected by a slightly lossy link with 40 ms of latency, and one node in each zone
+  crashes. Both zones must detect both crashes within 20 s without declaring anyone else dead.
 cost: quick
 duration: 80s
 nodes:

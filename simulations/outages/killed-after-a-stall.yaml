@@ -1,9 +1,10 @@
 version: 1
 name: killed-after-a-stall
 about: >
-  A process runs out of memory. It stalls for a second and is then killed, so its kernel resets the
-  connections with unread data. All members still know within a second. This fails in one of 2,000
-  seeds, such as 94, where the process has started a sync less than a millisecond before it stalls.
+  A process runs out of memory, stalls for a second and is killed, so the kernel resets any
+  connections with unread data. The other members must still know within a second. About one seed in
+  2,000 fails (94, for example) because the process starts a sync less than a millisecond before it
+  stalls.
 cost: quick
 duration: 30s
 nodes:

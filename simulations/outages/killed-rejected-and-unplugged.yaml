@@ -1,8 +1,9 @@
 version: 1
 name: killed-rejected-and-unplugged
 about: >
-  One of ten processes is killed, a firewall rejects the connections between two healthy ones, and a host vanishes. The others
-  know of the killed process within a second, because its host refuses connections. Nobody declares a healthy member dead.
+  In a cluster of ten, a process is killed, then a firewall rejects traffic between two healthy
+  nodes, and finally a host is unplugged. The kill must be detected within a second, since the host
+  refuses connections, and the unplugged host within 9 s. No healthy member may be declared dead.
 cost: quick
 duration: 58s
 nodes:

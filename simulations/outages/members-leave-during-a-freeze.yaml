@@ -1,9 +1,9 @@
 version: 1
 name: members-leave-during-a-freeze
 about: >
-  One machine is frozen for two minutes. Meanwhile, five members leave and the others restart, so that no
-  tombstone is left. The frozen node does not bring the five back when it resumes, although it has
-  their latest records in its gossip queue and in its socket.
+  While one machine is frozen for two minutes, five members leave and the rest restart, which wipes
+  out every tombstone. The frozen node resumes with the departed members' records still in its
+  gossip queue and socket buffer, but it must not bring them back.
 cost: quick
 duration: 200s
 nodes:

@@ -1,6 +1,8 @@
 version: 1
 name: most-killed-at-once
-about: 27 of 30 processes are killed at once. The other three know of all deaths within seconds.
+about: >
+  In a cluster of 30, all but three processes are killed simultaneously. The survivors must detect
+  every death within 5 s.
 cost: quick
 duration: 24s
 nodes:

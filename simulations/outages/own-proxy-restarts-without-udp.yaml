@@ -1,8 +1,9 @@
 version: 1
 name: own-proxy-restarts-without-udp
 about: >
-  The proxy beside a node restarts in a cluster without UDP. All connections of the node close, and new ones
-  are refused for half a second. The node does not take that for the death of all others.
+  In a cluster with UDP disabled, a node's sidecar proxy restarts, closing all of its connections
+  and refusing new ones for half a second. The node must not conclude that every other member has
+  died.
 cost: quick
 duration: 40s
 nodes:

@@ -1,8 +1,9 @@
 version: 1
 name: partitioned-stopped-and-vanished
 about: >
-  A partition divides five nodes with TLS into three and two. One process pauses for as long as a suspicion
-  lasts. A host loses power and comes back.
+  A five-node TLS cluster goes through three faults in turn: a partition into groups of three and
+  two, a pause long enough for a suspicion to expire, and a power cut on one host. The partition and
+  the power cut must be detected, and the cluster must recover from each fault within seconds.
 cost: quick
 duration: 47s
 nodes:

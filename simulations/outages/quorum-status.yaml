@@ -1,8 +1,9 @@
 version: 1
 name: quorum-status
 about: >
-  One of three brokers is cut off. It knows within seconds that it is not with the majority. The other two
-  stay with the majority. Later, a process pauses. It is with the majority again soon after it continues.
+  One of three brokers is cut off and must realise within 5 s that it is in the minority, while the
+  other two keep their majority. Later, a broker pauses and must report a majority again within 3 s
+  of resuming.
 cost: quick
 duration: 38s
 nodes:

@@ -1,8 +1,9 @@
 version: 1
 name: site-with-shared-certificate-lost
 about: >
-  Each of two sites shares one certificate among its members, and the smaller site loses power. The other site
-  detects the loss as quickly as it would with any other certificates.
+  A cluster spans two sites, each of which shares one certificate among its nodes, and the smaller
+  site loses power. Sharing certificates must not slow down failure detection, so the surviving site
+  has 11 s to notice.
 cost: quick
 duration: 40s
 nodes:

@@ -1,7 +1,8 @@
 version: 1
 name: two-members-one-killed
 about: >
-  One of two processes is killed. The other one knows that within a second, although no member can confirm it.
+  One node in a two-node cluster is killed. The survivor must know within a second, even though
+  there is nobody left to confirm it.
 cost: quick
 duration: 14s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: bridge-node
 about: >
-  Two halves reach each other only through one node. Direct probes between the halves fail. No member is
-  declared dead, because that node can relay the probes.
+  The two halves of a cluster can only reach each other through a single node. Direct probes between
+  them fail, but the bridge node can relay them, so no member may be declared dead.
 cost: quick
 duration: 100s
 nodes:

@@ -1,8 +1,9 @@
 version: 1
 name: contact-points-cut-off
 about: >
-  The contact points are cut off from all other nodes. These nodes already know each other. They need no
-  contact point to stay one cluster, or to become one again.
+  Both contact points are cut off from the rest of the cluster. The remaining nodes already know
+  each other, so they must stay together without a contact point and merge with the other two once
+  the partition heals.
 cost: quick
 duration: 150s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: crash-during-partition
 about: >
-  A node crashes during a partition, and stays down. The other half does not know of the crash. After the
-  partition heals, that half does not bring the member back.
+  A node crashes during a partition and stays down. The half that never saw the crash must not bring
+  it back when the partition heals.
 cost: quick
 duration: 110s
 nodes:

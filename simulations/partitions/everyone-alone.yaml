@@ -1,8 +1,8 @@
 version: 1
 name: everyone-alone
 about: >
-  A switch fails, so that no node reaches another one. Six nodes are alone for eighty seconds, and then find
-  each other again.
+  A switch fails, leaving each of six nodes completely isolated for 80 s. They must find each other
+  again within 20 s of the network coming back.
 cost: quick
 duration: 150s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: flapping-partition
 about: >
-  The link between two halves fails for five seconds and works for five seconds, ten times. Afterwards, all
-  nodes are one cluster.
+  The link between two halves of a cluster flaps ten times, going down for 5 s and coming back for
+  5 s. The cluster must be whole again within 20 s of the last outage.
 cost: quick
 duration: 170s
 nodes:

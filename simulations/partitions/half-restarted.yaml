@@ -1,8 +1,9 @@
 version: 1
 name: half-restarted
 about: >
-  The only contact point is gone. During a partition, all nodes of one half restart, one after the other. The
-  other half knows none of the new processes. The halves still merge, because they have the same cluster origin.
+  After the only contact point crashes, the cluster is partitioned and every node on one side
+  restarts in turn. The other side has never seen any of the new processes, but the two must still
+  merge because they share the same cluster origin.
 cost: quick
 duration: 150s
 nodes:

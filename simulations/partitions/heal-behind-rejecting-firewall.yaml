@@ -1,9 +1,9 @@
 version: 1
 name: heal-behind-rejecting-firewall
 about: >
-  A partition of a large cluster heals, so the tombstones of the smaller side reach the larger one.
-  There, a firewall rejects the connections between two groups, and one host rejects all of them
-  for a moment. No member of the larger side declares another one of that side dead.
+  A partition in a large cluster heals, and the smaller side's tombstones spread to the larger side.
+  There, a firewall is rejecting connections between two groups of nodes, and one host briefly
+  rejects all traffic. Even so, members of the larger side must never declare each other dead.
 cost: large
 duration: 75s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: isolate-one-long
 about: >
-  One node is cut off for five minutes, and declares all others dead. It returns without a restart, because
-  the others keep looking for it.
+  One node is isolated for five minutes and declares everyone else dead. The other members keep
+  looking for it, so it must rejoin within 15 s of the network recovering, without a restart.
 cost: quick
 duration: 400s
 nodes:

@@ -1,7 +1,8 @@
 version: 1
 name: join-during-partition
 about: >
-  A new node joins one side of a partition. After the partition heals, the other side learns of this member.
+  A new node joins one side of a partition. The other side must learn about it once the partition
+  heals.
 cost: quick
 duration: 110s
 nodes:

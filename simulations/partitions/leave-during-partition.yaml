@@ -1,8 +1,8 @@
 version: 1
 name: leave-during-partition
 about: >
-  A node leaves while half of the cluster is cut off. That half declares it dead. After the partition heals,
-  neither half brings the member back.
+  A node leaves during a partition, so its own side sees it as having left while the other side
+  declares it dead. Neither side may bring it back when the partition heals.
 cost: quick
 duration: 110s
 nodes:

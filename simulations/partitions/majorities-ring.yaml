@@ -1,8 +1,9 @@
 version: 1
 name: majorities-ring
 about: >
-  Seven nodes form a ring. Each reaches only its two nearest neighbours on both sides, so each reaches a
-  different majority. No member is declared dead, because other members relay the probes.
+  Seven nodes form a ring in which each can reach only its two nearest neighbours on either side,
+  giving every node a different majority. Probes can still be relayed, so no member may be declared
+  dead.
 cost: quick
 duration: 120s
 nodes:

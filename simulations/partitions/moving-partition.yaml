@@ -1,8 +1,8 @@
 version: 1
 name: moving-partition
 about: >
-  A partition moves through the cluster. Each time, another pair of nodes is cut off before the last pair is
-  back. In the end, all views are complete.
+  Eight nodes are isolated two at a time, with each pair losing the network before the previous pair
+  is back. Every view must be complete within 25 s of the last pair returning.
 cost: quick
 duration: 150s
 nodes:

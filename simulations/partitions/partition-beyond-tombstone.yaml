@@ -1,8 +1,8 @@
 version: 1
 name: partition-beyond-tombstone
 about: >
-  Two pairs of nodes cannot reach each other for seventy minutes. This is longer than a view keeps a
-  tombstone. After the partition heals, they are one cluster again without a restart.
+  Two pairs of nodes are partitioned for 70 minutes, long enough for their tombstones to expire.
+  They must merge again when the partition heals, without any restarts.
 cost: large
 duration: 4320s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: partition-halves
 about: >
-  Two halves of twelve nodes cannot reach each other for a minute. Each half sees exactly its own members as
-  alive. They are one cluster again within fifteen seconds after the partition heals.
+  A cluster of twelve is split in half for a minute. Each half must end up seeing only its own
+  members as alive, and the two must merge within 15 s of the partition healing.
 cost: quick
 duration: 120s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: partition-minority
 about: >
-  Four of eleven nodes, including the contact point, are cut off for a minute. Neither side declares one of its
-  own members dead, and all views are complete again once the partition heals.
+  Four of eleven nodes, including the contact point, are cut off for a minute. Neither side may
+  declare any of its own members dead, and the two must merge within 15 s of the partition healing.
 cost: quick
 duration: 130s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: partition-thirds
 about: >
-  Three thirds of a cluster cannot reach each other, and become three clusters. They merge when the partition
-  heals.
+  A nine-node cluster is split three ways, and each group carries on as a cluster of its own. The
+  groups must merge within 20 s of the partition healing.
 cost: quick
 duration: 150s
 nodes:

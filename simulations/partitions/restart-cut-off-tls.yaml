@@ -1,8 +1,8 @@
 version: 1
 name: restart-cut-off-tls
 about: >
-  A node restarts while its only contact point does not answer it. With TLS, the others recognise it by its id
-  and its key, and bring it back into the cluster.
+  A node in a TLS cluster restarts while its only contact point is unreachable. The other members
+  must recognise it by its id and key and bring it back into the cluster within 10 s.
 cost: quick
 duration: 90s
 nodes:

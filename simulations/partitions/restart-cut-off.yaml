@@ -1,8 +1,9 @@
 version: 1
 name: restart-cut-off
 about: >
-  A node restarts while its only contact point does not answer it. Without TLS, it cannot prove that it is the
-  missing member. So it stays alone until its contact point responds again.
+  A node in a plaintext cluster restarts while its only contact point is unreachable. Without TLS it
+  can't prove that it is the missing member, so it must stay out of the cluster until it can reach
+  the contact point again.
 cost: quick
 duration: 100s
 nodes:

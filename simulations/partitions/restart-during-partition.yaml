@@ -1,8 +1,8 @@
 version: 1
 name: restart-during-partition
 about: >
-  A node restarts during a partition. After the partition heals, both halves know its new generation. The
-  death of the old generation does not affect the new one.
+  A node restarts during a partition. Once the partition heals, both halves must see its new
+  generation as alive, even though the old one was declared dead.
 cost: quick
 duration: 110s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: start-partitioned
 about: >
-  Two halves are cut off from each other before the first node starts. Each half has its own contact point,
-  and forms a cluster. The two clusters merge when the partition heals.
+  The network is already partitioned when the nodes start, so each half forms a separate cluster
+  around its own contact point. The two clusters must merge when the partition heals.
 cost: quick
 duration: 90s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: switch-restarts-twice
 about: >
-  A switch fails twice within five minutes, for a minute each time. Both times, members count as alive
-  as soon as they reach each other again.
+  A switch fails twice within five minutes, isolating every node for a minute each time. After both
+  outages, the members must see each other as alive again within 5 s.
 cost: quick
 duration: 320s
 nodes: {count: 5}

@@ -1,8 +1,9 @@
 version: 1
 name: connections-blackholed-without-udp
 about: >
-  A firewall forgets all connections of a cluster without UDP. The nodes replace them before the acks of the
-  voters expire.
+  In a cluster with UDP disabled, a firewall loses track of every open connection and silently drops
+  its packets. The nodes must reconnect before the voters' last acks expire, so that nobody loses
+  the majority.
 cost: quick
 duration: 50s
 nodes:

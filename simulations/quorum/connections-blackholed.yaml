@@ -1,8 +1,8 @@
 version: 1
 name: connections-blackholed
 about: >
-  A firewall fails over and silently drops the packets of all existing connections. No node loses the
-  majority, and a change of metadata reaches all members within 5 s.
+  A firewall fails over and silently drops all packets on existing connections. Every node must keep
+  its majority, and a metadata change must still reach all members within 5 s.
 cost: quick
 duration: 50s
 nodes:

@@ -1,8 +1,9 @@
 version: 1
 name: long-partition
 about: >
-  Two of five voters are cut off until both sides see each other as dead. They are in the minority after 4.5
-  s, and have the majority 3 s after the partition ends.
+  Two of five voters are cut off for long enough that each side declares the other dead. The two
+  must report being in the minority within 4.5 s, and regain the majority within 3 s of the
+  partition healing.
 cost: quick
 duration: 80s
 nodes:

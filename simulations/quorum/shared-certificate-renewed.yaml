@@ -1,8 +1,8 @@
 version: 1
 name: shared-certificate-renewed
 about: >
-  Five voters share one certificate. They get its successor, which has another key, one after the other. No
-  node loses the majority.
+  Five voters share one certificate and switch, one at a time, to a replacement with a new key. No
+  node may lose the majority during the rollout.
 cost: quick
 duration: 75s
 nodes:

@@ -1,8 +1,8 @@
 version: 1
 name: short-cut
 about: >
-  A switch drops all packets between three voters for 3.5 s. All have the majority 1.5 s later, although TCP
-  is still backing off.
+  A switch drops all traffic between three voters for 3.5 s. Every node must have a majority again
+  within 1.5 s of the outage ending, even though TCP is still backing off.
 cost: quick
 duration: 40s
 nodes:

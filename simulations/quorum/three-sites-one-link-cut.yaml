@@ -1,8 +1,9 @@
 version: 1
 name: three-sites-one-link-cut
 about: >
-  Seven voters are in three sites, and the link between two sites fails. Relays in the third site keep all
-  members alive, and each node reaches at least four voters.
+  Seven voters are spread over three sites, and the link between two of the sites fails. Probes can
+  be relayed through the third site, so no member may be declared dead, and every node must still
+  reach at least four voters.
 cost: quick
 duration: 120s
 nodes:

@@ -1,7 +1,8 @@
 version: 1
 name: udp-blocked-one-way
 about: >
-  No datagram reaches one of three voters. It probes the others over connections, and keeps the majority.
+  One of three voters stops receiving datagrams. It must keep its majority by probing the other two
+  over TCP.
 cost: quick
 duration: 40s
 nodes:

@@ -1,9 +1,10 @@
 version: 1
 name: authority-in-place
 about: >
-  The CA is replaced in the right order, without a restart. First all nodes trust the new CA, then they get
-  its certificates, and then they stop trusting the old CA. No member is suspected. In the end, a node with a
-  certificate of the new CA can join, and one of the old CA cannot.
+  The CA is replaced in the right order, without restarts: the nodes first trust the new CA, then
+  switch to certificates issued by it, and finally drop the old CA. No member may be suspected along
+  the way. Afterwards, a node with a certificate from the new CA must be admitted, and one with a
+  certificate from the old CA refused.
 cost: quick
 duration: 140s
 nodes:

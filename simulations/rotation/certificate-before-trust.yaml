@@ -1,9 +1,9 @@
 version: 1
 name: certificate-before-trust
 about: >
-  The CA is replaced in the wrong order, without a restart. One node gets a certificate of the new CA before
-  the others trust that CA. The node uses its old certificate until all would trust the new one. So new nodes
-  can join through it all the time.
+  The CA is replaced in the wrong order, without restarts: one node loads a certificate from the new
+  CA before its peers trust that CA. It must keep presenting its old certificate until they all do,
+  so that new nodes can join through it at any point.
 cost: quick
 duration: 120s
 nodes:

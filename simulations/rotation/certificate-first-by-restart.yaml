@@ -1,8 +1,9 @@
 version: 1
 name: certificate-first-by-restart
 about: >
-  The CA is replaced in the wrong order. One node gets a certificate of the new CA before the others trust
-  that CA. The node is refused after its restart, and the others continue without it.
+  The CA is replaced in the wrong order: one node restarts with a certificate from the new CA before
+  its peers trust that CA. It must be refused and stop, while the rest of the cluster carries on
+  without it.
 cost: quick
 duration: 90s
 nodes:

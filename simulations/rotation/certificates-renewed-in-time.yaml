@@ -1,8 +1,9 @@
 version: 1
 name: certificates-renewed-in-time
 about: >
-  All certificates expire after a minute. They are renewed a little earlier, on one node after the other and
-  without a restart. No running member is suspected, and a node that restarts after that minute can join.
+  Every certificate is due to expire a minute into the run, and the nodes load renewed ones in turn
+  shortly beforehand, without restarting. No running member may be suspected, and a node that
+  restarts after the original expiry time must be able to rejoin.
 cost: quick
 duration: 110s
 nodes:

@@ -1,9 +1,9 @@
 version: 1
 name: old-authority-dropped-too-early
 about: >
-  The old CA is removed from the files while one node still presents a certificate of that CA. The others keep
-  this member until it gets a new certificate too. After that, a new node with a certificate of the old CA is
-  refused.
+  The old CA is removed from the certificate files while one member is still using a certificate
+  issued by it. The cluster must keep that member until it gets a new certificate too. From then on,
+  a node with a certificate from the old CA must be refused.
 cost: quick
 duration: 140s
 nodes:

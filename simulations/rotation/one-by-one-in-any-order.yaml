@@ -1,10 +1,10 @@
 version: 1
 name: one-by-one-in-any-order
 about: >
-  The nodes get the files of another CA in any order, minutes apart. They use their old certificates until the
-  last node has the new files, and no running member is declared dead. One node restarts meanwhile. If it already has
-  new files, the others cannot trust it before they have theirs. So it keeps trying, as it would under a
-  supervisor.
+  The nodes receive certificate files from a new CA in random order over several minutes. They keep
+  presenting their old certificates until the last node has been updated, and no running member may
+  be declared dead. One node restarts partway through. If it already has the new files, its peers
+  can't trust it until they have theirs, so it keeps retrying as it would under a supervisor.
 cost: quick
 duration: 800s
 nodes:

@@ -1,9 +1,10 @@
 version: 1
 name: one-secret-for-all
 about: >
-  All nodes read their files from one place. These files are replaced by those of another CA. The nodes read
-  them within a minute, in any order. The old certificates expire soon after that. No running member is
-  suspected, and a node that restarts afterwards can join.
+  All nodes read their certificate files from one shared secret, which is replaced with files from a
+  new CA. The nodes pick up the change in random order within a minute, shortly before the old
+  certificates expire. No running member may be suspected, and a node that restarts afterwards must
+  be able to rejoin.
 cost: quick
 duration: 300s
 nodes:

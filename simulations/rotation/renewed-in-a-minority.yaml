@@ -1,9 +1,9 @@
 version: 1
 name: renewed-in-a-minority
 about: >
-  Two of five nodes are cut off, and get the files of another CA meanwhile. They present their new
-  certificates, because all members that they reach trust these. The other three accept them again as soon as
-  they have the new files too.
+  Two of five nodes receive certificate files from a new CA while they are cut off. They switch to
+  the new certificates because every member they can reach trusts them. The other three must keep
+  them out even after the partition heals, then readmit them on receiving the new files themselves.
 cost: quick
 duration: 260s
 nodes:

@@ -1,9 +1,10 @@
 version: 1
 name: restart-during-rotation
 about: >
-  All nodes but one have the files of another CA. They still use their old certificates because of that one. A
-  node that restarts trusts only the new CA. It waits, because the others announce their new certificates. It
-  joins soon after the last node has the new files.
+  All but one node have loaded certificate files from a new CA, and they keep presenting their old
+  certificates for the straggler's sake. One of them restarts and now trusts only the new CA. Its
+  peers have announced their new certificates, so it must keep retrying and rejoin within 15 s of
+  the last node being updated.
 cost: quick
 duration: 160s
 nodes:

@@ -1,9 +1,9 @@
 version: 1
 name: restart-with-new-key-unnoticed
 about: >
-  A member restarts with a new key while another member is cut off, so that member still binds the id to the old
-  key. Its relays reach the new process, which must not keep the old one alive. Once it has declared the old
-  process dead, it admits the new one.
+  A member restarts with a new key while one of its peers is cut off, so that peer still associates
+  the member id with the old key. Its relayed probes reach the new process, whose acks must not keep
+  the old one alive. The peer must declare the old process dead and then admit the new one.
 cost: quick
 duration: 40s
 nodes: {count: 5, tls: true}

@@ -1,8 +1,9 @@
 version: 1
 name: restart-with-new-key
 about: >
-  Like pods that get a fresh certificate at every start, one member leaves and another crashes, and each returns
-  with a new key. No identity rule ties the keys to the member ids, yet both are readmitted immediately.
+  One member leaves and another crashes, and both come back with new keys, like pods that get a
+  fresh certificate on every start. No identity rule ties the keys to the member ids, yet both must
+  be readmitted within a second.
 cost: quick
 duration: 40s
 nodes: {count: 5, tls: true}

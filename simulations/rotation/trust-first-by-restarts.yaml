@@ -1,9 +1,9 @@
 version: 1
 name: trust-first-by-restarts
 about: >
-  The CA is replaced in the right order. In a first rolling restart, all nodes begin to trust the new CA. In a
-  second one, they get its certificates. No node is refused, and only the node that is down is missing from
-  the views.
+  The CA is replaced in the right order with two rolling restarts. The first makes every node trust
+  the new CA, and the second switches them to certificates issued by it. Each node must be
+  readmitted, and every view be complete, before the next node goes down.
 cost: quick
 duration: 380s
 nodes:

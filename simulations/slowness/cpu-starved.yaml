@@ -1,8 +1,9 @@
 version: 1
 name: cpu-starved
 about: >
-  Ten of thirty nodes become so slow that each message takes them a tenth of a second. Until they recover, they
-  may be declared dead and may declare others dead, but the healthy members never declare each other dead.
+  Ten of thirty nodes are starved of CPU and take 100 ms to handle each message. Until they recover,
+  they may be declared dead and may declare others dead, but the healthy members must never declare
+  each other dead.
 cost: quick
 duration: 100s
 nodes:

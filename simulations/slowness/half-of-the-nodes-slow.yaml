@@ -1,8 +1,8 @@
 version: 1
 name: half-of-the-nodes-slow
 about: >
-  Half of two hundred nodes have used up their processor credits. For a minute, each message takes them 50 ms.
-  No healthy member is declared dead.
+  Half of a 200-node cluster runs out of CPU credits and takes 50 ms to handle each message for a
+  minute. No healthy member may be declared dead.
 cost: large
 duration: 100s
 nodes:

@@ -1,9 +1,9 @@
 version: 1
 name: lifeguard-interval
 about: >
-  Four of thirty nodes pause for two seconds and run for a quarter of a second, again and again, as in
-  Lifeguard's interval experiment. Their timers fire late, while acks wait unread. No healthy member is
-  declared dead.
+  As in the Lifeguard paper's interval experiment, four of thirty nodes alternate between pausing
+  for 2 s and running for 250 ms, so their timers fire late while acks sit unread. No healthy member
+  may be declared dead.
 cost: large
 duration: 180s
 nodes:

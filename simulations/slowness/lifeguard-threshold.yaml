@@ -1,8 +1,8 @@
 version: 1
 name: lifeguard-threshold
 about: >
-  Four of thirty nodes pause for four seconds, as in Lifeguard's threshold experiment. No member is declared
-  dead, because a suspicion lasts longer.
+  As in the Lifeguard paper's threshold experiment, four of thirty nodes pause for 4 s. That isn't
+  long enough for a suspicion to expire, so no member may be declared dead.
 cost: quick
 duration: 80s
 nodes:

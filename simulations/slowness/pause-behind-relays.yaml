@@ -1,8 +1,9 @@
 version: 1
 name: pause-behind-relays
 about: >
-  Two groups of clients can reach the three servers, but never each other. One client repeatedly pauses for
-  2.5 s, far less than the suspicion floor. Even members that have never reached it directly keep it alive.
+  Two groups of clients can reach three servers but never each other. One client repeatedly pauses
+  for 2.5 s, far less than the suspicion floor. It must not be declared dead, even by members that
+  have never reached it directly.
 cost: quick
 duration: 120s
 nodes:

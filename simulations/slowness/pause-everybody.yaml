@@ -1,8 +1,8 @@
 version: 1
 name: pause-everybody
 about: >
-  The whole cluster pauses for a minute, as when a host suspends all its virtual machines. Afterwards, no node
-  accuses the others because of their silence.
+  The whole cluster pauses for a minute, as it would if a host suspended all of its virtual
+  machines. On resuming, no node may suspect its peers for having been silent.
 cost: quick
 duration: 120s
 nodes:

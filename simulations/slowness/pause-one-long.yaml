@@ -1,8 +1,8 @@
 version: 1
 name: pause-one-long
 about: >
-  A process pauses for half a minute, and is declared dead. When it continues, it suspects no other member. It
-  refutes its death, and is a member again.
+  A process pauses for 30 s and is declared dead. When it resumes, it must refute its death and
+  rejoin without suspecting any other member.
 cost: quick
 duration: 90s
 nodes:

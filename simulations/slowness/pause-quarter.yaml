@@ -1,7 +1,8 @@
 version: 1
 name: pause-quarter
 about: >
-  Five of twenty nodes pause for four seconds, as in a garbage collection. No member is declared dead.
+  Five of twenty nodes pause for 4 s, as they might for garbage collection. No member may be
+  declared dead.
 cost: quick
 duration: 60s
 nodes:

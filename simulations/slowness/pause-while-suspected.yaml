@@ -1,8 +1,9 @@
 version: 1
 name: pause-while-suspected
 about: >
-  A node is cut off and starts suspecting its peers, then pauses for longer than a suspicion lasts. On resuming,
-  it pings its suspects again instead of declaring them dead, since it could not have received their acks.
+  A node is cut off and starts suspecting its peers, then pauses for longer than the suspicion
+  timeout. It couldn't have received their acks while paused, so on resuming it must ping them again
+  instead of declaring them dead.
 cost: quick
 duration: 130s
 nodes:

@@ -1,9 +1,9 @@
 version: 1
 name: tuning-default
 about: >
-  Ten nodes on a LAN use the default settings. An idle node sends at most 170 bytes a second, and a 4 s pause
-  gets no member declared dead. All members know of a killed process within 0.5 s and of a silent host within 13
-  s.
+  Ten nodes run on a LAN with the default settings. An idle node may send at most 170 bytes per
+  second, and the cluster must ride out a 4 s pause without declaring anyone dead. Every member must
+  detect a killed process within 0.5 s and a silent host within 13 s.
 cost: quick
 duration: 130s
 nodes:

@@ -1,9 +1,10 @@
 version: 1
 name: tuning-fast-lan
 about: >
-  Ten nodes on a quiet LAN probe more often and wait less than by default. An idle node sends at most 520 bytes
-  a second, and a 1.5 s pause gets no member declared dead. All members know of a killed process within 0.5 s
-  and of a silent host within 5 s.
+  Ten nodes run on a quiet LAN with more frequent probes and shorter timeouts than the defaults. An
+  idle node may send at most 520 bytes per second, and the cluster must ride out a 1.5 s pause
+  without declaring anyone dead. Every member must detect a killed process within 0.5 s and a silent
+  host within 5 s.
 cost: quick
 duration: 110s
 nodes:

@@ -1,9 +1,10 @@
 version: 1
 name: tuning-wan
 about: >
-  Ten nodes with round trips of about 100 ms probe less often and wait longer than by default. An idle node
-  sends at most 65 bytes a second, and a 14 s pause gets no member declared dead. All members know of a killed
-  process within 4 s and of a silent host within 35 s.
+  Ten nodes with round-trip times of about 100 ms run with less frequent probes and longer timeouts
+  than the defaults. An idle node may send at most 65 bytes per second, and the cluster must ride
+  out a 14 s pause without declaring anyone dead. Every member must detect a killed process within
+  4 s and a silent host within 35 s.
 cost: quick
 duration: 240s
 nodes:
