@@ -1,17 +1,17 @@
 #!/usr/bin/env bash
-# Measures requests beside a stream on a network that loses 1 % of all packets. The benchmark runs in
-# a network namespace of its own, so the script needs root, iproute2 and nftables.
+# Benchmarks requests competing with a byte stream on a network with 1% packet loss. The benchmark
+# runs in its own network namespace, which requires root, iproute2 and nftables.
 #
-#   benches/peers/lossy.sh               over TCP and over QUIC, which takes five minutes
-#   benches/peers/lossy.sh mixed-quic    only the lines with this name
+#   benches/peers/lossy.sh               run over both TCP and QUIC (takes five minutes)
+#   benches/peers/lossy.sh mixed-quic    run only the named benchmark
 set -euo pipefail
 cd "$(dirname "$0")"
 [ $# -gt 0 ] || set -- mixed-tls mixed-quic
 
-# The namespace has no route to a registry, so the benchmark is built before.
+# Build first, since Cargo can't reach the registry from inside the namespace.
 cargo bench --bench speed --no-run
 unshare --net bash -euc '
-    # Without segmentation offload, each packet of 1,500 bytes can be lost alone.
+    # Disable segmentation offload so that 1,500-byte packets are dropped individually.
     ip link set lo up mtu 1500 gso_max_segs 1
     nft add table inet loss
     nft add chain inet loss input "{ type filter hook input priority 0; }"

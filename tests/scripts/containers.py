@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
-"""Runs three brokers with TLS in containers. It kills one, cuts one off, and stops one.
+"""Runs a three-broker TLS cluster in containers, then kills one broker, isolates another and stops the third.
 
     tests/scripts/containers.py target/dist/phalanx
 
-The test needs root, and docker with its compose plugin or podman. Without them, it says so and
-passes. For podman, it installs podman-compose from PyPI, because Debian's version knows no aliases.
-If no registry has the base image, debootstrap makes one. If chromium and chromedriver are
-installed, the test also reads the dashboard of a surviving broker.
+Requires root and either podman or docker with the compose plugin, and is reported as skipped without
+them. With podman, podman-compose is installed from PyPI because Debian's version doesn't support
+aliases. If the base image can't be pulled, it is built with debootstrap. When chromium and
+chromedriver are installed, the test also checks the dashboard on a surviving broker.
 """
 
 import contextlib
@@ -66,38 +66,38 @@ def main():
 
 
 def run_scenario(engine):
-    """Starts the brokers, disturbs them, and stops one."""
+    """Starts the brokers, injects the faults, and then stops one broker gracefully."""
     engine.compose("up", "-d")
     brokers = [engine.container(f"broker-{number}") for number in range(3)]
     for broker in brokers:
         broker.wait_for_states({"0": "alive", "1": "alive", "2": "alive"})
         broker.check_health()
-    print("three brokers see each other, and are healthy")
+    print("all three brokers are healthy and see each other")
     with brokers[0].page() as page:
         inject_faults(brokers, page)
 
     events = brokers[0].events()
     for member in ["1", "2"]:
         for kind in ["MemberJoined", "MemberSuspected", "MemberDied"]:
-            assert (kind, member) in events, f"no {kind} of {member} among {events}"
+            assert (kind, member) in events, f"missing {kind} event for member {member} in {events}"
     brokers[0].wait_for_metrics({'phalanx_members{state="alive"}': 3})
-    print("the events of broker 0 have both deaths, and its metrics have three members")
+    print("broker 0 recorded both deaths, and its metrics report three members alive")
 
     began = time.monotonic()
     brokers[0].stop(15)
     took = time.monotonic() - began
     assert brokers[0].exit_code() == 0, f"exit code {brokers[0].exit_code()}"
-    assert took < 15, f"it took {took:.1f} s to stop"
+    assert took < 15, f"the broker took {took:.1f} s to stop"
     for broker in brokers[1:]:
         broker.wait_for_states({"0": "left"})
-    print(f"the stopped broker left and ended with code 0 within {took:.1f} s")
+    print(f"the stopped broker left the cluster and exited with code 0 after {took:.1f} s")
 
 
 ONE_IS_DEAD = {'phalanx_members{state="alive"}': 2, 'phalanx_members{state="dead"}': 1}
 
 
 def inject_faults(brokers, page):
-    """Kills one broker and cuts another one off. Both return, and the dashboard shows that."""
+    """Kills one broker and isolates another, checking that both come back and the dashboard keeps up."""
     page.until("#verdict", "All 3 members are alive")
 
     brokers[2].kill()
@@ -108,13 +108,13 @@ def inject_faults(brokers, page):
     for broker in brokers[:2]:
         broker.wait_for_metrics(ONE_IS_DEAD)
     suspicions = sum(broker.metrics()["phalanx_suspicions_total"] for broker in brokers[:2])
-    assert suspicions > 0, "nobody has suspected the one that was killed"
-    print("the others see the killed broker as dead, also in their metrics")
+    assert suspicions > 0, "the killed broker was never suspected"
+    print("the survivors report the killed broker as dead in their views and metrics")
     brokers[2].start()
     for broker in brokers:
         broker.wait_for_states({"0": "alive", "1": "alive", "2": "alive"})
     page.until("#verdict", "All 3 members are alive")
-    print("the killed broker is back after a restart")
+    print("the killed broker rejoined after restarting")
 
     with brokers[1].cut_off():
         brokers[0].wait_for_states({"1": "dead", "2": "alive"})
@@ -124,14 +124,14 @@ def inject_faults(brokers, page):
         brokers[0].wait_for_metrics(ONE_IS_DEAD)
         brokers[1].wait_for_metrics({'phalanx_members{state="dead"}': 2})
         assert brokers[1].metrics()["phalanx_suspicions_total"] > 0
-        print("both sides of the cut see each other as dead")
+        print("each side of the partition sees the other as dead")
     for broker in brokers:
         broker.wait_for_states({"0": "alive", "1": "alive", "2": "alive"})
     page.until("#members tr[data-member='1']", "alive")
     page.until("#verdict", "All 3 members are alive")
     for words in ["1 is dead, says", "2 is dead, says", "1 joined", "2 joined"]:
         page.until("#timeline", words)
-    print("all brokers see each other again after the cut")
+    print("the partition healed and all brokers see each other again")
 
 
 def find_engine():
@@ -155,10 +155,10 @@ class Engine:
         self.compose_command = compose
 
     def build(self, binary, work):
-        """Builds the Dockerfile. It compiles the source only if PHALANX_BUILDER names an image with Rust."""
+        """Builds the image, compiling from source only if PHALANX_BUILDER names a Rust image."""
         base = self.base(work)
         builder = os.environ.get("PHALANX_BUILDER") or self.prebuilt_builder(binary, base, work)
-        # The image format of podman has no health checks.
+        # podman's default image format doesn't support health checks.
         form = ["--format", "docker"] if self.command == "podman" else []
         run(
             [self.command, "build", "-q", *form, "-f", DOCKER / "Dockerfile", "-t", IMAGE]
@@ -166,7 +166,7 @@ class Engine:
         )
 
     def prebuilt_builder(self, binary, base, work):
-        """Returns an image whose `cargo` copies the given binary, because a second build takes long."""
+        """Returns a builder image whose fake `cargo` copies in `binary`, avoiding a slow second build."""
         context = work / "context"
         context.mkdir()
         run(["strip", "-o", context / "phalanx", binary])
@@ -179,13 +179,13 @@ class Engine:
         return BUILDER
 
     def base(self, work):
-        """Returns the base image of the Dockerfile, or makes one if no registry has it."""
+        """Returns the Dockerfile's base image, building a substitute if it can't be pulled."""
         if succeeds([self.command, "image", "inspect", BASE]):
             return BASE
         official = "docker.io/library/debian:bookworm-slim"
         if succeeds([self.command, "pull", "-q", official]):
             return official
-        print("no registry has the base image, so debootstrap makes one", flush=True)
+        print("failed to pull the base image; building one with debootstrap", flush=True)
         system = work / "base"
         run(["debootstrap", "--variant=minbase", "bookworm", system], stdout=subprocess.DEVNULL)
         archive = work / "base.tar"
@@ -238,11 +238,11 @@ class Container:
         return int(state.stdout)
 
     def check_health(self):
-        """Runs the image's own health check, as the engine does."""
+        """Runs the image's health check the same way the container engine would."""
         result = self.run("inspect", "--format", "{{json .Config.Healthcheck.Test}}", self.name)
         form, *command = json.loads(result.stdout)
         assert form == "CMD", form
-        # The others can see a broker before it is ready.
+        # A broker may be visible to its peers before it is ready.
         deadline = time.monotonic() + TIMEOUT
         while self.run("exec", self.name, *command, check=False).returncode != 0:
             if time.monotonic() > deadline:
@@ -250,22 +250,22 @@ class Container:
             time.sleep(0.2)
 
     def cut_off(self):
-        """Takes down the bridge's end of its link, as a pulled cable would."""
+        """Simulates a pulled cable by taking down the bridge end of the container's link."""
         index = self.run("exec", self.name, "cat", "/sys/class/net/eth0/iflink").stdout.strip()
         for interface in Path("/sys/class/net").iterdir():
             if (interface / "ifindex").read_text().strip() == index:
                 return Cut(interface.name)
-        sys.exit(f"no link of the host has index {index}")
+        sys.exit(f"no host interface with index {index}")
 
     def wait_for_states(self, expected):
-        """Waits until the broker sees these members in these states."""
+        """Waits until the broker sees each member in its expected state."""
         deadline = time.monotonic() + TIMEOUT
         while True:
             seen = self.members()
             if all(seen.get(member) == state for member, state in expected.items()):
                 return
             if time.monotonic() > deadline:
-                raise SystemExit(f"{self.name} sees {seen}, not {expected}, after {TIMEOUT} s")
+                raise SystemExit(f"{self.name}: expected {expected} within {TIMEOUT} s, got {seen}")
             time.sleep(0.2)
 
     def members(self):
@@ -278,12 +278,12 @@ class Container:
         return {member["id"]: member["state"] for member in json.loads(result.stdout)}
 
     def events(self):
-        """Returns the kind and the member of each of this broker's events."""
+        """Returns the broker's events as a set of (kind, member) pairs."""
         response = self.run("exec", self.name, "phalanx", "events", "--format", "json")
         return {(event["kind"], event["member"]) for event in json.loads(response.stdout)}
 
     def wait_for_metrics(self, expected):
-        """Waits until a scraper reads these values."""
+        """Waits until the broker's metrics have the expected values."""
         deadline = time.monotonic() + TIMEOUT
         while True:
             metrics = self.metrics()
@@ -291,23 +291,23 @@ class Container:
             if seen == expected:
                 return
             if time.monotonic() > deadline:
-                raise SystemExit(f"{self.name} measures {seen}, not {expected}, after {TIMEOUT} s")
+                raise SystemExit(f"{self.name}: expected {expected} within {TIMEOUT} s, got {seen}")
             time.sleep(0.2)
 
     def metrics(self):
-        """Scrapes the broker from its own network. Returns the values by name and labels."""
+        """Scrapes the broker from inside its network namespace, returning values keyed by name and labels."""
         scraped = run(self.inside(sys.executable, "-c", SCRAPE, TOKEN), stdout=subprocess.PIPE)
         samples = [line.rsplit(" ", 1) for line in scraped.stdout.splitlines() if line[:1] not in "#"]
         return {name: float(value) for name, value in samples}
 
     def inside(self, *command):
-        """Returns a command that runs a program of the host in the network of this container."""
+        """Wraps a host command so that it runs in this container's network namespace."""
         process = self.run("inspect", "--format", "{{.State.Pid}}", self.name).stdout.strip()
         return ["nsenter", "-t", process, "-n", *command]
 
     @contextlib.contextmanager
     def page(self):
-        """Opens the dashboard in a browser. Without a browser, the page checks nothing."""
+        """Opens the dashboard in a browser, or yields a stub that checks nothing if none is installed."""
         if not (shutil.which("chromium") and shutil.which("chromedriver")):
             print("skipped: containers needs the program chromium, with chromedriver")
             yield NoPage()
@@ -319,7 +319,7 @@ class Container:
         try:
             page = Page()
             yield page
-            print("the dashboard of a surviving broker has shown both deaths and both returns")
+            print("the dashboard showed both brokers dying and rejoining")
         finally:
             if page is not None:
                 page.close()
@@ -333,13 +333,13 @@ class NoPage:
 
 
 class Page:
-    """The dashboard in a browser on this machine, which is driven by WebDriver (W3C)."""
+    """The dashboard, opened in a local browser and controlled through W3C WebDriver."""
 
     def __init__(self):
         deadline = time.monotonic() + TIMEOUT
         while self.request("GET", "/status", None) is None:
             if time.monotonic() > deadline:
-                raise SystemExit("chromedriver does not start")
+                raise SystemExit("chromedriver failed to start")
             time.sleep(0.2)
         options = ["--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage"]
         wanted = {
@@ -347,7 +347,7 @@ class Page:
         }
         opened = self.request("POST", "/session", {"capabilities": wanted})
         if opened is None:
-            raise SystemExit("chromium does not start")
+            raise SystemExit("chromium failed to start")
         self.session = f"/session/{opened['sessionId']}"
         self.request("POST", f"{self.session}/url", {"url": f"https://127.0.0.1:{DASHBOARD_PORT}/"})
         self.until("#verdict", "This node requires its token")
@@ -355,7 +355,7 @@ class Page:
         self.request("POST", f"{self.session}/execute/sync", {"script": unlock, "args": [TOKEN]})
 
     def until(self, selector, words):
-        """Waits until the element contains these words."""
+        """Waits until the element matching `selector` contains `words`."""
         script = "return document.querySelector(arguments[0])?.innerText ?? ''"
         body = {"script": script, "args": [selector]}
         deadline = time.monotonic() + TIMEOUT
@@ -371,7 +371,7 @@ class Page:
         self.request("DELETE", self.session, None)
 
     def request(self, method, path, body):
-        """Returns the driver's response, or None if there is none."""
+        """Returns the driver's response, or None if the request failed."""
         data = None if body is None else json.dumps(body).encode()
         url = f"http://127.0.0.1:{DRIVER_PORT}{path}"
         headers = {"Content-Type": "application/json"}
@@ -384,7 +384,7 @@ class Page:
 
 
 def free_ports():
-    """Yields free ports. They are below the range from which the system chooses, so they stay free."""
+    """Yields free ports below the ephemeral range, where the kernel won't hand them to anyone else."""
     for port in range(12_000 + os.getpid() % 1_000 * 2, 20_000):
         try:
             socket.create_server(("127.0.0.1", port)).close()
@@ -394,8 +394,8 @@ def free_ports():
 
 
 DASHBOARD_PORT, DRIVER_PORT = itertools.islice(free_ports(), 2)
-# This command runs in the network of a container. It need not verify the certificate, because no
-# other server is there.
+# This runs inside a container's network namespace, where the broker is the only server, so it's safe
+# to skip certificate verification.
 SCRAPE = """
 import ssl, sys, urllib.request
 request = urllib.request.Request("https://127.0.0.1:9600/metrics", headers={"Authorization": "Bearer " + sys.argv[1]})

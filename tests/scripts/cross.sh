@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Type-checks all packages, with their tests, examples and benchmarks, for other systems.
-# Nothing is linked or run, so a target needs its standard library, but no C compiler.
+# Type-checks the whole workspace for other platforms, including tests, examples and benchmarks.
+# Nothing is linked or run, so each target only needs its standard library, not a C cross-compiler.
 #
 #   tests/scripts/cross.sh [TARGET...]
 set -euo pipefail
@@ -9,14 +9,14 @@ cd "$(dirname "$0")/../.."
 targets=("$@")
 [ $# -gt 0 ] || targets=(aarch64-apple-darwin x86_64-pc-windows-msvc aarch64-unknown-linux-gnu)
 
-# The C libraries in this folder are empty, so no other build may use it.
+# Use a separate target directory, since the empty C libraries we leave in it would break a real build.
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}/cross
 mkdir -p "$CARGO_TARGET_DIR"
 export TARGET_CC=$CARGO_TARGET_DIR/touch-outputs
 export TARGET_AR=$TARGET_CC
 cat >"$TARGET_CC" <<'END'
 #!/bin/sh
-# Replaces the C compiler and the archiver in build scripts. It only creates their output files.
+# Stands in for the C compiler and archiver in build scripts by creating empty output files.
 while [ $# -gt 0 ]; do
     case $1 in
     -o) touch "$2" ;;

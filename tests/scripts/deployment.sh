@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Tests the files in docs/deploy with the programs that read them. It starts containers, lets
-# systemd check and run the unit, and checks the manifest with the schemas of Kubernetes. If a
-# program is missing on this machine, the script says so and skips that part.
+# Tests the files in docs/deploy with the real tools: starts the containers, verifies and runs the
+# systemd unit, and validates the manifest against the Kubernetes schemas. Any check whose tool isn't
+# installed is reported as skipped.
 #
 #   tests/scripts/deployment.sh target/dist/phalanx
 set -euo pipefail
@@ -13,16 +13,14 @@ tests/scripts/systemd.py "$binary"
 
 unit=docs/deploy/systemd/phalanx-broker.service
 if command -v systemd-analyze >/dev/null; then
-    # systemd looks for the binary at the path in the unit, so a copy of the unit gets the present
-    # path.
+    # systemd checks that the binary exists, so verify a copy of the unit that points at our build.
     copy=target/phalanx-broker.service
     sed "s|/usr/local/bin/phalanx|$binary|" "$unit" >"$copy"
     output=$(systemd-analyze verify "$copy" 2>&1) || { echo "$output"; exit 1; }
-    # systemd before version 254 does not know growing intervals. It ignores both keys, and prints a
-    # warning.
+    # Restart backoff was added in systemd 254. Older versions ignore these two keys with a warning.
     output=$(grep -vE "Unknown key (name )?'Restart(Steps|MaxDelaySec)'" <<<"$output" || true)
     [ -z "$output" ] || { echo "$output"; exit 1; }
-    echo "systemd finds nothing wrong with $unit"
+    echo "$unit passed systemd-analyze verify"
 else
     echo "skipped: $unit needs the program systemd-analyze"
 fi
@@ -33,10 +31,10 @@ if [ ! -x "$venv/bin/kubernetes-validate" ]; then
     { python3 -m venv "$venv" && "$venv/bin/pip" install --quiet kubernetes-validate; } >/dev/null 2>&1 || true
 fi
 if [ -x "$venv/bin/kubernetes-validate" ]; then
-    # Kubernetes has no schemas for cert-manager's kinds.
+    # The Kubernetes schemas don't cover cert-manager's custom resources.
     "$venv/bin/kubernetes-validate" "$manifest" 2>&1 | grep -v "Couldn't find schema for kind .* cert-manager.io" |
         { ! grep -v " passed for resource "; } || exit 1
-    echo "Kubernetes' schemas find nothing wrong with $manifest"
+    echo "$manifest matches the Kubernetes schemas"
 else
     echo "skipped: $manifest needs the program kubernetes-validate"
 fi

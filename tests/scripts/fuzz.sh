@@ -1,22 +1,21 @@
 #!/usr/bin/env bash
-# Runs random bytes through all code that reads untrusted input. `fuzz/src/lib.rs` lists the
-# targets.
+# Fuzzes all code that parses untrusted input. The targets are listed in `fuzz/src/lib.rs`.
 #
-#   tests/scripts/fuzz.sh SECONDS            all targets, each for this time
-#   tests/scripts/fuzz.sh SECONDS TARGET     one target
+#   tests/scripts/fuzz.sh SECONDS            run every target for SECONDS each
+#   tests/scripts/fuzz.sh SECONDS TARGET     run a single target (libFuzzer only)
 #
-# For less than a minute, the stable compiler runs them with their kept inputs and with changed
-# copies of these. From a minute on, libFuzzer looks for inputs that reach new code. It needs a
-# nightly compiler. Without one, this script says so. If libFuzzer breaks a target, the input is
-# kept in fuzz/artifacts. Add it to fuzz/corpus, so that later runs try it too.
+# Runs shorter than a minute work on stable Rust, and feed each target its corpus along with random
+# mutations of it. Longer runs use libFuzzer for coverage-guided fuzzing, which is skipped unless a
+# nightly toolchain is installed. libFuzzer saves failing inputs in fuzz/artifacts. Copy them to
+# fuzz/corpus so that future runs cover them.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-seconds=${1:?"how many seconds?"}
-# An input is as long as the first bytes of a peer can be. Therefore the time limit finds code whose
-# work grows faster than its input.
+seconds=${1:?"expected a duration in seconds"}
+# Allow inputs as large as the first data a peer can send, so that the timeout catches code with
+# superlinear running time.
 limits=(-max_len=65536 -timeout=20 -rss_limit_mb=1024)
 
-# With an example, the features are those of `cargo test`, so that only the targets must be built.
+# Including an example selects the same features as `cargo test`, so only the fuzz targets need compiling.
 cargo build --quiet --profile test --workspace --exclude replicated_kv --bin phalanx-fuzz --example embed
 if [ "$seconds" -lt 60 ]; then
     exec target/debug/phalanx-fuzz "$seconds"
@@ -35,11 +34,11 @@ if ! command -v cargo-fuzz >/dev/null; then
     }
 fi
 for target in ${2:-$(cargo +nightly fuzz list)}; do
-    echo "$target, for $seconds s"
-    # New inputs go into a separate folder, because only a few of them are kept.
+    echo "fuzzing $target for $seconds s"
+    # Few of the generated inputs are worth keeping, so write them to a temporary directory.
     found=$(mktemp -d)
     code=0
-    # A sanitizer is useless, because there is no unsafe code.
+    # We have no unsafe code, so there's no point in running a sanitizer.
     cargo +nightly fuzz run --features libfuzzer --target-dir target/fuzz --sanitizer none "$target" "$found" "fuzz/corpus/$target" -- \
         "${limits[@]}" -max_total_time="$seconds" -print_final_stats=1 2>"$found.log" || code=$?
     [ $code = 0 ] || { tail -n 50 "$found.log"; exit 1; }

@@ -1,21 +1,21 @@
 #!/usr/bin/env bash
-# Runs a command as in a slim container: as the user nobody, with only Debian's essential programs,
-# Rust and the linker, without IPv6, and with 1,024 open files. It fails if the command leaves a
-# process behind.
+# Runs a command in an environment resembling a slim container, and fails if it leaves any processes
+# behind. The command runs as `nobody`, with IPv6 disabled, a limit of 1,024 open files, and nothing
+# installed but Debian's essential programs, Rust and a linker.
 #
 #   tests/scripts/minimal.sh cargo test
 #
-# Build the tests first, because there is no network, and Cargo's registry cannot be written. If
-# this machine cannot make such an environment, the script says so and runs the command as it is.
+# Build the tests first, since there is no network access and Cargo's registry isn't writable. If the
+# environment can't be set up on this machine, the script reports a skip and runs the command directly.
 set -euo pipefail
 script=$(realpath "$0")
 cd "$(dirname "$script")/../.."
 
 if [ $$ != 1 ]; then
     if ! command -v dpkg-query >/dev/null; then
-        echo "skipped: the minimal environment needs Debian or a descendant"
+        echo "skipped: the minimal environment needs a Debian-based system"
     elif [ "$(id -u)" != 0 ] || ! unshare --mount --net true; then
-        echo "skipped: the minimal environment needs the permission to make namespaces"
+        echo "skipped: the minimal environment needs permission to create namespaces"
     else
         root=$(mktemp -d)
         owner=$(stat -c %u:%g target/debug)
@@ -27,7 +27,7 @@ if [ $$ != 1 ]; then
     exec "$@"
 fi
 
-# This is process 1 of new namespaces, so all mounts and processes end with it.
+# From here on we are PID 1 in new namespaces, so all mounts and processes disappear when we exit.
 root=$1
 shift
 ip link set lo up
@@ -35,8 +35,8 @@ if [ -d /proc/sys/net/ipv6 ]; then
     echo 1 >/proc/sys/net/ipv6/conf/all/disable_ipv6
 fi
 
-# Cargo rebuilds everything whose path changes, so the new root has the same paths. It also lets
-# nobody reach them below a private home folder.
+# Keep the same paths inside the new root, or Cargo would rebuild everything. Mounting them there also
+# makes them accessible to the `nobody` user when they live under a private home directory.
 sysroot=$(rustc --print sysroot)
 cargo_home=${CARGO_HOME:-$HOME/.cargo}
 mount -t tmpfs -o mode=755 tmpfs "$root"
@@ -47,7 +47,7 @@ for directory in /dev /etc /lib /lib64 /sys /usr "$sysroot" "$cargo_home" "$PWD"
 done
 mount --mkdir -t proc proc "$root/proc"
 
-# Some tests clear the environment, so a short PATH would not hide the other programs from them.
+# Restricting PATH isn't enough to hide other programs, because some tests clear the environment.
 programs=$root/bin
 mkdir "$programs"
 mapfile -t essential < <(dpkg-query -Wf '${Essential} ${binary:Package}\n' | sed -n 's/^yes //p')
@@ -64,13 +64,13 @@ mapfile -t settings < <(env | grep -E '^(CARGO|PHALANX|RUST_|RUSTFLAGS)')
 chroot --userspec=65534:65534 --groups= "$root" env -i --chdir="$PWD" "${settings[@]}" \
     PATH="$sysroot/bin:/usr/bin" HOME=/tmp CARGO_HOME="$cargo_home" CARGO_NET_OFFLINE=true "$@"
 
-# A process that a test has just killed needs a moment to end.
+# Give any processes that were just killed a moment to exit.
 for _ in $(seq 50); do
     processes=("$root"/proc/[0-9]*)
     [ ${#processes[@]} -gt 1 ] || exit 0
     sleep 0.1
 done
-echo "error: these processes are left behind:" >&2
+echo "error: the command left these processes running:" >&2
 for process in "${processes[@]:1}"; do
     tr '\0' ' ' <"$process/cmdline" >&2
     echo >&2

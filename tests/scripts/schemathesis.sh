@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Sends a node of a cluster random requests that its OpenAPI document allows, and others. No response
-# may have a status of 5xx, and none may differ from the document. Member 1 is alive and member 2 is
-# dead, so that there are members to list and to forget. schemathesis is installed from PyPI into
-# target/schemathesis. If that fails, this script says so and skips the test.
+# Fuzzes a running node's admin API with both valid and invalid requests generated from its OpenAPI
+# document, and fails on any response that is a 5xx or doesn't match the document. Member 1 is alive
+# and member 2 is dead, so the API has members to list and forget.
+#
+# schemathesis is installed from PyPI into target/schemathesis. The test is skipped if that fails.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/../.." && pwd)
 
@@ -28,7 +29,7 @@ export ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH=$(ls "$dir"/certs/*.pe
 export ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH=$(ls "$dir"/certs/*.key | head -n 1)
 export MANAGEMENT_SERVER_PORT=0 MANAGEMENT_SERVER_TOKEN=$token PHALANX_ADMIN_TOKEN=$token
 
-# Prints a field of a node's JSON log, from the line with a message.
+# log_field NODE MESSAGE FIELD: prints FIELD from the first JSON log line containing MESSAGE.
 log_field() { sed -n "/\"$2\"/s/.*\"$3\":\"\([^\"]*\)\".*/\1/p" "$dir/log$1" | head -n 1; }
 management_addr() { log_field "$1" "the management port is open" addr; }
 start() {
@@ -40,7 +41,7 @@ start() {
         sleep 0.1
     done
     cat "$dir/log$1"
-    echo "node $1 did not start"
+    echo "node $1 failed to start"
     exit 1
 }
 start 0
@@ -59,25 +60,24 @@ expect() {
     shift
     local got
     got=$(status "$@")
-    [ "$got" = "$wanted" ] || { echo "$* returns $got, not $wanted"; exit 1; }
+    [ "$got" = "$wanted" ] || { echo "$*: expected status $wanted, got $got"; exit 1; }
 }
 auth=(-H "Authorization: Bearer $token")
 
-# Sends random requests that name this member, or any member.
+# Fuzzes the API using the given member id, or random ids if it is empty.
 fuzz_api() {
     local id=$1
     shift
     { [ -z "$id" ] || printf '[parameters]\nid = "%s"\n' "$id"; } >schemathesis.toml
     "$venv/bin/schemathesis" run "$url/openapi.json" --header "Authorization: Bearer $token" --max-examples 25 --seed 1 --no-color "$@"
 }
-# These paths are excluded. A stream of events has no end, and a node that has left serves no more
-# requests.
+# Skip /events, which streams forever, and /leave, which would stop the node from serving requests.
 fuzz_api 1 --exclude-path /events --exclude-path /leave
 fuzz_api 2 --include-path-regex '^/members/'
 fuzz_api '' --include-path-regex '^/members/'
 expect 409 "${auth[@]}" -X POST "$url/members/1/forget"
 expect 404 "${auth[@]}" -X POST "$url/members/2/forget"
-echo "a live member is not forgotten, and a dead one was"
+echo "the dead member was forgotten, and forgetting the live member was refused"
 
 expect 200 "${auth[@]}" "$url/members"
 expect 401 "$url/members"
@@ -85,4 +85,4 @@ expect 401 -H 'Authorization: Bearer wrong' "$url/members"
 expect 403 -H 'Origin: https://example.org' "$url/members"
 expect 200 "${auth[@]}" -H 'Host: ingress.example' "$url/members"
 expect 421 -H 'Host: rebound.example' "$url/members"
-echo "a wrong token, a foreign origin and a rebound host name are refused"
+echo "requests with a wrong token, a foreign origin or a rebound host name were refused"

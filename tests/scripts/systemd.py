@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Runs the unit under systemd in a container. systemd starts, restarts and stops the broker.
+"""Tests the systemd unit in a container by having systemd start, restart and stop a broker.
 
     tests/scripts/systemd.py target/dist/phalanx
 
-The test needs root and podman. Without them, it says so and passes.
+Requires root and podman, and is reported as skipped without them.
 """
 
 import os
@@ -18,10 +18,9 @@ from containers import ROOT, Engine, run, succeeds
 NAME = "phalanxsystemd"
 IMAGE = "localhost/phalanx-systemd:test"
 UNIT = "phalanx-broker.service"
-# The number of the group phalanx in the container. This group may read the key.
+# The GID of the container's phalanx group, which is allowed to read the private key.
 GROUP = 871
-# The watchdog needs half a minute to notice a stopped process, and systemd restarts the broker
-# after two seconds.
+# Must cover the 30 s watchdog timeout plus the 2 s that systemd waits before restarting the broker.
 TIMEOUT = 90
 WITH_SYSTEMD = """
 ARG BASE
@@ -58,7 +57,7 @@ def main():
 
 
 def install(binary, work):
-    """Prepares the files that the page on systemd installs in /etc/phalanx and /usr/local/bin."""
+    """Prepares the files that the systemd guide installs in /etc/phalanx and /usr/local/bin."""
     run(["install", "-s", "-m", "755", binary, work / "phalanx"])
     run([binary, "certs", "ca", work / "authority"], stdout=subprocess.DEVNULL)
     authority = work / "authority/ca.pem"
@@ -93,46 +92,46 @@ def boot(work):
     }
     volumes = [f"--volume={here}:{there}:ro" for here, there in files.items()]
     limits = ["--ulimit=nofile=4096:4096", "--ulimit=nproc=4096:4096"]
-    # Services have their own mounts, which must follow the mounts of the container. Outside a
-    # container, systemd sets that itself.
+    # The container's mounts must propagate into each service's mount namespace. systemd only sets
+    # this up itself when it isn't running in a container.
     start = ["sh", "-c", "mount --make-rshared / && exec /sbin/init"]
     run(
         ["podman", "run", "-d", "--name", NAME, "--network=none", "--privileged"]
         + ["--systemd=always", *limits, *volumes, IMAGE, *start],
         stdout=subprocess.DEVNULL,
     )
-    until("systemd runs", lambda: systemctl("is-system-running") == "running")
+    until("systemd to boot", lambda: systemctl("is-system-running") == "running")
 
 
 def run_scenario():
-    """Starts the broker, lets it hang, and stops it."""
-    # The command returns after the broker has reported that it is ready.
+    """Starts the broker, freezes it to trigger the watchdog, and finally stops it."""
+    # This blocks until the broker reports that it is ready.
     inside("systemctl", "enable", "--quiet", "--now", UNIT)
     assert systemctl("is-active", UNIT) == "active"
     inside("phalanx", "ready")
-    print("systemd has started the broker, and waited until it was ready")
+    print("systemd started the broker and waited for it to become ready")
 
     inside("systemctl", "kill", "--signal=STOP", UNIT)
-    until("the watchdog has restarted it", lambda: unit_property("NRestarts") == "1")
-    until("it is active again", lambda: systemctl("is-active", UNIT) == "active")
+    until("the watchdog to restart the broker", lambda: unit_property("NRestarts") == "1")
+    until("the unit to become active again", lambda: systemctl("is-active", UNIT) == "active")
     inside("phalanx", "ready")
-    print("systemd has killed and restarted a broker that hung")
+    print("systemd killed and restarted the hung broker")
 
     inside("systemctl", "stop", UNIT)
     ended = [unit_property(name) for name in ["ActiveState", "Result", "ExecMainCode", "ExecMainStatus"]]
-    # CLD_EXITED is 1.
+    # An ExecMainCode of 1 means CLD_EXITED.
     assert ended == ["inactive", "success", "1", "0"], ended
-    # journald may store the last lines after the process has ended.
+    # The last lines may not reach the journal until after the process has exited.
     journal = ["journalctl", "--no-pager", "-o", "cat", "-u", UNIT]
-    until("the journal says that it left", lambda: "left the cluster" in inside(*journal).stdout)
-    print("the stopped broker left and ended with code 0")
+    until("the broker to log that it left the cluster", lambda: "left the cluster" in inside(*journal).stdout)
+    print("the stopped broker left the cluster and exited with code 0")
 
 
 def until(what, condition):
     deadline = time.monotonic() + TIMEOUT
     while not condition():
         if time.monotonic() > deadline:
-            raise SystemExit(f"not within {TIMEOUT} s: {what}")
+            raise SystemExit(f"timed out after {TIMEOUT} s waiting for {what}")
         time.sleep(0.2)
 
 
@@ -141,7 +140,7 @@ def unit_property(name):
 
 
 def systemctl(*arguments):
-    # The command fails until systemd runs.
+    # systemctl fails until systemd has started, so ignore errors.
     result = inside("systemctl", *arguments, check=False, stderr=subprocess.DEVNULL)
     return result.stdout.strip()
 

@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
-# Rolls three brokers from one binary to another and back, with and without TLS. It follows
-# docs/howto/rolling-restart.md. It fails if a broker does not get the metadata of all others after a
-# restart, or if one reports a suspicion or a violation of the protocol.
+# Performs a rolling upgrade of three brokers and then rolls it back, with and without TLS, following
+# docs/howto/rolling-restart.md. Fails if metadata doesn't reach every broker after a restart, or if
+# any broker logs a suspicion or a protocol violation.
 #
 #   tests/scripts/upgrade.sh OLD_BINARY NEW_BINARY
 set -euo pipefail
-old=$(realpath "${1:?which old binary?}")
-new=$(realpath "${2:?which new binary?}")
+old=$(realpath "${1:?expected the path to the old binary}")
+new=$(realpath "${2:?expected the path to the new binary}")
 folder=$(mktemp -d)
-# Each broker has a port for the cluster and one for its management, below the ephemeral ports.
+# Each broker needs a cluster port and a management port, both below the ephemeral range.
 base=${PHALANX_BASE_PORT:-$((20000 + $$ % 1000 * 6))}
 pids=()
 
@@ -23,7 +23,7 @@ trap finish EXIT
 
 admin() { echo "http://127.0.0.1:$((base + 3 + $1))"; }
 
-# Starts the broker $1 with the binary $2.
+# Starts broker $1 using binary $2.
 start() {
     local config=()
     [ "$mode" = plaintext ] || config=(--config "nodes/node$1.yaml")
@@ -37,7 +37,7 @@ start() {
     binaries[$1]=$2
 }
 
-# Waits until all brokers see each other, and have received new metadata from each other.
+# Waits for the brokers to see each other, then checks that a metadata update from each reaches them all.
 check() {
     local n
     round=$((round + 1))
@@ -48,11 +48,11 @@ check() {
     for n in 0 1 2; do
         local deadline=$((SECONDS + 60))
         until [ "$("${binaries[n]}" members --admin "$(admin $n)" | grep -c "round=$round")" = 3 ]; do
-            [ $SECONDS -lt $deadline ] || { echo "error: broker $n lacks metadata" >&2; exit 1; }
+            [ $SECONDS -lt $deadline ] || { echo "error: timed out waiting for metadata on broker $n" >&2; exit 1; }
             sleep 0.2
         done
     done
-    # Each broker probes both others in this time.
+    # Give each broker time to probe both of its peers.
     sleep 3
 }
 
@@ -77,13 +77,13 @@ for mode in plaintext tls; do
             stop $n
             start $n "$binary"
             check
-            echo "$mode: broker $n runs $binary"
+            echo "$mode: broker $n is now running $binary"
         done
     done
     for n in 0 1 2; do stop $n; done
-    if grep -E 'suspected|ProtocolViolation|ProtocolMismatch|violates' ./*.log; then
-        echo "error: the brokers have disturbed each other" >&2
+    if grep -E 'suspected|ProtocolViolation|ProtocolMismatch|violat' ./*.log; then
+        echo "error: a broker logged a suspicion or a protocol error" >&2
         exit 1
     fi
 done
-echo "both directions work, with and without TLS"
+echo "upgrade and rollback succeeded, with and without TLS"

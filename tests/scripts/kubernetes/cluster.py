@@ -1,4 +1,4 @@
-"""The clusters on which the test can run: one that it starts itself, and one that the user names."""
+"""Kubernetes clusters for the test to run on, either started locally or supplied by the user."""
 
 import contextlib
 import json
@@ -16,11 +16,11 @@ CONDA_PACKAGES = ["kubernetes-server=1.34", "kubernetes-client=1.34", "etcd", "c
 
 
 class Unavailable(Exception):
-    """This machine cannot run the test. The text says what it lacks."""
+    """Raised when this machine can't run the test. The message names the missing prerequisite."""
 
 
 def run(*command, check=True, **options):
-    """Runs a program, and returns its output."""
+    """Runs a command and returns its stdout."""
     result = subprocess.run([str(part) for part in command], capture_output=True, text=True, **options)
     if check and result.returncode != 0:
         raise RuntimeError(f"{' '.join(map(str, command))}: {result.stdout}{result.stderr}")
@@ -28,19 +28,19 @@ def run(*command, check=True, **options):
 
 
 def wait_until(what, check, timeout=240):
-    """Calls `check` until it raises no error."""
+    """Retries `check` until it stops raising, and returns its result."""
     deadline = time.monotonic() + timeout
     while True:
         try:
             return check()
         except (AssertionError, RuntimeError, OSError) as error:
             if time.monotonic() > deadline:
-                raise SystemExit(f"waited {timeout} s until {what}: {error}") from None
+                raise SystemExit(f"timed out after {timeout} s waiting for {what}: {error}") from None
         time.sleep(1)
 
 
 class NamedCluster:
-    """The cluster of a kubectl context. It must already have the image."""
+    """An existing cluster, identified by its kubectl context. The image must already be available on it."""
 
     can_freeze = False
 
@@ -49,7 +49,7 @@ class NamedCluster:
 
 
 class LocalCluster:
-    """A cluster of one node in namespaces of its own, without a route to other machines."""
+    """A single-node cluster that runs in its own Linux namespaces, with no route to other machines."""
 
     can_freeze = True
 
@@ -63,38 +63,38 @@ class LocalCluster:
 
     def install(self):
         if os.geteuid() != 0 or not (CGROUPS / "memory").is_dir():
-            raise Unavailable("root and cgroups of version 1")
+            raise Unavailable("root and cgroup v1")
         if not (shutil.which("micromamba") and shutil.which("apt-get")):
-            raise Unavailable("a machine with the package managers micromamba and apt")
+            raise Unavailable("a machine with micromamba and apt")
         try:
             if not (self.programs / "conda/bin/kubelet").exists():
                 prefix = self.programs / "conda"
                 run("micromamba", "create", "-y", "-p", prefix, "-c", "conda-forge", *CONDA_PACKAGES)
             if not (self.programs / "debian/usr/sbin/runc").exists():
-                # An installation would start a service, so the packages are only unpacked.
+                # Unpack the packages instead of installing them, which would start a service.
                 run("apt-get", "update")
                 run("apt-get", "download", "containerd", "runc", cwd=self.programs)
                 for package in sorted(self.programs.glob("*.deb")):
                     run("dpkg-deb", "--extract", package, self.programs / "debian")
                     package.unlink()
         except (RuntimeError, OSError) as error:
-            raise Unavailable(f"the program kubelet and others, whose installation failed: {error}") from None
+            raise Unavailable(f"the program kubelet and related tools, which failed to install: {error}") from None
 
     @contextlib.contextmanager
     def running(self, image, archive):
-        """Runs the cluster, with the image in this archive."""
+        """Starts the cluster, imports the images in `archive`, and stops the cluster on exit."""
         try:
             self.configure(image)
             self.start()
             ready = ["wait", "--for=condition=Ready", "node/node", "--timeout=1s"]
-            wait_until("the node is ready", lambda: run(*self.kubectl, *ready))
+            wait_until("the node to become ready", lambda: run(*self.kubectl, *ready))
             run(*self.on_node, "ctr", "--namespace", "k8s.io", "images", "import", archive)
             yield self
         finally:
             self.stop()
 
     def start(self):
-        # These cgroups are below those of the caller, so its limits apply.
+        # Nest the new cgroups under the caller's so that its limits still apply.
         for line in Path("/proc/self/cgroup").read_text().splitlines():
             _, hierarchy, path = line.split(":", 2)
             parent = CGROUPS / (hierarchy.removeprefix("name=") or "unified") / path.lstrip("/")
@@ -122,7 +122,7 @@ class LocalCluster:
                 stderr=log,
                 preexec_fn=enter_cgroups,
             )
-        init = wait_until("the node runs", lambda: run("pgrep", "-P", self.unshare.pid).strip(), 10)
+        init = wait_until("the node to start", lambda: run("pgrep", "-P", self.unshare.pid).strip(), 10)
         self.on_node = ["nsenter", "--target", init, *namespaces]
         self.on_node += ["env", "-i", f"PATH={self.path}", f"HOME={self.state}"]
         self.kubectl = [*self.on_node, "kubectl", "--kubeconfig", str(self.state / "kubeconfig")]
@@ -133,7 +133,7 @@ class LocalCluster:
             self.unshare.wait()
         for cgroup in self.cgroups:
             remove = ["find", cgroup, "-depth", "-type", "d", "-delete"]
-            wait_until("all processes have ended", lambda: run(*remove), 60)
+            wait_until("all processes to exit", lambda: run(*remove), 60)
 
     def freeze_newest_broker(self):
         run(*self.on_node, "pkill", "-STOP", "--newest", "--full", "^phalanx broker")
@@ -187,7 +187,7 @@ KUBELET = {
     "containerRuntimeEndpoint": "unix:///run/containerd/containerd.sock",
     "resolvConf": "",
     "volumePluginDir": "/var/lib/volume-plugins",
-    # The kubelet must leave the machine alone.
+    # Keep the kubelet from interfering with the host.
     "cgroupsPerQOS": False,
     "enforceNodeAllocatable": [],
     "evictionHard": {"memory.available": "0%"},
@@ -210,7 +210,7 @@ bin_dir = "{programs}/conda/lib/cni"
 conf_dir = "{state}/cni"
 """
 
-# Answers stay in the cache for 30 s, as in the default configuration of kubeadm.
+# Cache DNS answers for 30 s, matching kubeadm's default configuration.
 COREFILE = """\
 cluster.local {{
     bind {address}

@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
-# Runs a Kubernetes of one node. cluster.py starts it as process 1 of new namespaces, in a directory
-# with the configuration files. All programs end with this process, and so do its mounts and
-# interfaces.
+# Runs a single-node Kubernetes cluster. cluster.py starts this script as PID 1 in new namespaces, from
+# the directory containing the configuration files. When it exits, all of its processes, mounts and
+# network interfaces go with it.
 set -euo pipefail
-[ $$ = 1 ] || { echo "only cluster.py may run this script" >&2; exit 2; }
+[ $$ = 1 ] || { echo "this script must be started by cluster.py" >&2; exit 2; }
 address=$1
 
 for directory in /run /var/lib /var/log; do
     mount -t tmpfs -o mode=755 tmpfs "$directory"
 done
 
-# A new sysfs shows only the interfaces and the cgroups of these namespaces.
+# Remount sysfs so that it only shows our own interfaces and cgroups.
 umount --recursive /sys
 mount -t sysfs -o ro sysfs /sys
 mount -t tmpfs -o mode=755 tmpfs /sys/fs/cgroup
@@ -25,8 +25,8 @@ if grep -q '^0::' /proc/self/cgroup; then
     mount -t cgroup2 cgroup2 /sys/fs/cgroup/unified
 fi
 
-# The kubelet requires kernel settings that would apply to the whole machine. It reads them from
-# ordinary files instead, and can write only those of the network namespace.
+# The kubelet insists on sysctl values that would affect the whole machine, so fake them with regular
+# files. Only the sysctls belonging to our network namespace stay writable.
 mount --bind /proc/sys /proc/sys
 mount --bind /proc/sys/net /proc/sys/net
 mount -o remount,bind,ro /proc/sys

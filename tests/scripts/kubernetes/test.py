@@ -1,15 +1,15 @@
 #!/usr/bin/env python3
-"""Tests docs/deploy/kubernetes/phalanx.yaml on a real Kubernetes.
+"""Tests docs/deploy/kubernetes/phalanx.yaml on a real Kubernetes cluster.
 
     tests/scripts/kubernetes/test.py target/dist/phalanx [SCENARIO...]
 
-By default, it starts a cluster of one node, and builds the image from the Dockerfile. That needs
-root, cgroups of version 1, micromamba, apt, and docker or podman. Without them, it says that it is
-skipped.
+By default, the test starts a single-node cluster and builds the image from the Dockerfile. This
+requires root, cgroup v1, micromamba, apt, and either docker or podman, and the test is reported as
+skipped without them.
 
-To use another cluster, set PHALANX_KUBE_CONTEXT to its kubectl context, and PHALANX_IMAGE to an
-image that its nodes have. The test never uses the current context. It creates a namespace, and
-deletes it at the end. The logs of all pods are in target/kubernetes/logs.
+To use an existing cluster instead, set PHALANX_KUBE_CONTEXT to its kubectl context and PHALANX_IMAGE
+to an image available on its nodes. The test never falls back to your current context, and it works in
+a temporary namespace that it deletes afterwards. Pod logs are saved in target/kubernetes/logs.
 """
 
 import contextlib
@@ -54,14 +54,14 @@ def scale_up(brokers):
 
 def renewed_secret(brokers):
     brokers.write_secret()
-    # A change of a pod makes the kubelet update its volumes at once.
+    # Modifying a pod makes the kubelet refresh its volumes immediately.
     brokers.kubectl("annotate", "pods", "--all", f"renewed={time.time()}", "--overwrite")
 
     def all_present_new_certificate():
         for name, pod in brokers.pods().items():
             assert any(line.get("is_renewed") for line in read_log(brokers.log_path(pod))), name
 
-    wait_until("all brokers use the new key", all_present_new_certificate)
+    wait_until("all brokers to switch to the new key", all_present_new_certificate)
     brokers.wait_until_formed()
 
 
@@ -72,7 +72,7 @@ def scale_down(brokers):
 
 
 def pod_dns_names(brokers):
-    """Camunda's charts advertise the name of the pod, and list all such names as contact points."""
+    """Advertises each pod's DNS name and lists them all as contact points, as Zeebe's Helm charts do."""
     brokers.patch(
         {
             "POD_NAME": {"fieldRef": {"fieldPath": "metadata.name"}},
@@ -97,10 +97,10 @@ def wrong_contact_point(brokers):
         assert "misspelled" in str(warnings), warnings
         return pods
 
-    pods = wait_until("the first updated pod names the contact point", has_warned)
-    assert not is_ready(pods[first]), "a pod with a wrong contact point is ready"
+    pods = wait_until("the first updated pod to warn about its contact point", has_warned)
+    assert not is_ready(pods[first]), "the pod became ready despite its wrong contact point"
     replaced = [name for name in pods if pods[name]["metadata"]["uid"] != before[name]["metadata"]["uid"]]
-    assert replaced == [first], f"the update has replaced {replaced}"
+    assert replaced == [first], f"expected the rollout to replace only {first}, got {replaced}"
     brokers.kubectl("rollout", "undo", "statefulset/phalanx")
     brokers.kubectl("delete", "pod", first, "--ignore-not-found")
     brokers.wait_until_formed()
@@ -112,11 +112,11 @@ def frozen_pod(brokers):
     def has_restarted():
         assert any(map(restarts, brokers.pods().values())), "no container has restarted"
 
-    wait_until("the liveness probe restarts the frozen broker", has_restarted)
+    wait_until("the liveness probe to restart the frozen broker", has_restarted)
     brokers.wait_until_formed()
 
 
-# In ordinary operation, no log has a warning. Deaths and the loss of the majority are warnings.
+# Ordinary operations must not log any warnings, which also rules out deaths and losing the majority.
 ORDINARY = [rolling_restart, deleted_pod, scale_up, renewed_secret, scale_down, pod_dns_names]
 FAULTS = [wrong_contact_point, frozen_pod]
 
@@ -137,7 +137,7 @@ def main():
 
             for scenario in [first_start, *scenarios]:
                 if scenario is frozen_pod and not cluster.can_freeze:
-                    print("skipped: frozen_pod needs access to the processes of the node")
+                    print("skipped: frozen_pod needs access to the node's processes")
                     continue
                 began = time.monotonic()
                 scenario(brokers)
@@ -156,12 +156,12 @@ def main():
 
 @contextlib.contextmanager
 def open_cluster(binary):
-    """Yields a cluster, and the name of the image in it."""
+    """Yields the cluster to test on and the name of the image to deploy."""
     for directory in ["logs", "keys", "image"]:
         shutil.rmtree(WORK / directory, ignore_errors=True)
         (WORK / directory).mkdir(parents=True)
     if context := os.environ.get("PHALANX_KUBE_CONTEXT"):
-        yield NamedCluster(context), os.environ.get("PHALANX_IMAGE") or sys.exit("set PHALANX_IMAGE")
+        yield NamedCluster(context), os.environ.get("PHALANX_IMAGE") or sys.exit("PHALANX_IMAGE must be set")
         return
     cluster = LocalCluster(WORK)
     cluster.install()
@@ -169,7 +169,7 @@ def open_cluster(binary):
     if engine is None:
         raise Unavailable("the program docker or podman")
     engine.build(binary, WORK / "image")
-    # Each pod needs a process that holds its namespaces.
+    # Every pod needs a sandbox process to keep its namespaces alive.
     sandbox = f'FROM {containers.IMAGE}\nENTRYPOINT ["sleep", "infinity"]\nCMD []\n'
     run(engine.command, "build", "-t", SANDBOX_IMAGE, "-f", "-", WORK / "keys", input=sandbox)
     archive = WORK / "image/images.tar"
@@ -181,7 +181,7 @@ def open_cluster(binary):
 
 
 class Brokers:
-    """The StatefulSet, in a namespace of its own."""
+    """The brokers' StatefulSet, deployed in a temporary namespace."""
 
     def __init__(self, cluster, binary):
         self.cluster = cluster
@@ -206,9 +206,9 @@ class Brokers:
         return run(*self.command, *arguments, **options)
 
     def deploy(self, image):
-        """Follows the how-to for a cluster without cert-manager."""
+        """Deploys the brokers by following the guide's steps for clusters without cert-manager."""
         self.kubectl("label", "namespace", self.namespace, "pod-security.kubernetes.io/enforce=restricted")
-        wait_until("the namespace can have pods", lambda: self.kubectl("get", "serviceaccount/default"))
+        wait_until("the default service account", lambda: self.kubectl("get", "serviceaccount/default"))
         run(self.binary, "certs", "ca", WORK / "keys/ca")
         self.write_secret()
         manifest = MANIFEST.read_text().split("# A CA for this cluster alone")[0]
@@ -216,7 +216,7 @@ class Brokers:
         self.wait_until_formed()
 
     def write_secret(self):
-        """Issues a certificate for a new key."""
+        """Issues a certificate with a fresh key and stores both in the Secret."""
         keys, ca = WORK / "keys" / secrets.token_hex(4), WORK / "keys/ca/ca.pem"
         run(self.binary, "certs", "node", keys, "--ca", ca, "--id", "0", "--cn", "phalanx", "--settings", "none")
         files = {"tls.crt": keys / "node0.pem", "tls.key": keys / "node0.key", "ca.crt": ca}
@@ -229,7 +229,7 @@ class Brokers:
         self.kubectl("apply", "-f", "-", input=json.dumps(secret))
 
     def patch(self, variables, **spec):
-        """Changes variables and fields of the StatefulSet in one step."""
+        """Updates the StatefulSet's environment variables and spec fields in a single patch."""
         env = [
             {"name": name, "value": value, "valueFrom": None}
             if isinstance(value, str)
@@ -240,7 +240,7 @@ class Brokers:
         self.kubectl("patch", "statefulset/phalanx", "--patch", json.dumps({"spec": spec}))
 
     def pods(self):
-        """Returns the pods by name. It follows the log of each new container, which ends with its pod."""
+        """Returns the pods by name, and starts saving each new container's log before it's lost with the pod."""
         pods = json.loads(self.kubectl("get", "pods", "-o", "json"))["items"]
         for pod in pods:
             path = self.log_path(pod)
@@ -254,7 +254,7 @@ class Brokers:
         return WORK / "logs" / f"{pod['metadata']['name']}-{pod['metadata']['uid'][:8]}-{restarts(pod)}.log"
 
     def wait_until_formed(self):
-        """Waits until all pods are up to date and ready, and each sees all at their addresses."""
+        """Waits until every pod is up to date, ready, and sees all members at their current addresses."""
 
         def is_formed():
             statefulset = json.loads(self.kubectl("get", "statefulset/phalanx", "-o", "json"))
@@ -264,16 +264,16 @@ class Brokers:
             assert len(pods) == self.size, list(pods)
             for name, pod in pods.items():
                 revision = pod["metadata"]["labels"]["controller-revision-hash"]
-                assert revision == status["updateRevision"] and is_ready(pod), f"{name} is old or not ready"
+                assert revision == status["updateRevision"] and is_ready(pod), f"{name} is outdated or not ready"
             expected = {name.split("-")[-1]: pod["status"]["podIP"] for name, pod in pods.items()}
             for name, pod in pods.items():
                 members = json.loads(self.kubectl("exec", name, "--", "phalanx", "members", "--format", "json"))
                 alive = [member for member in members if member["state"] == "alive"]
                 seen = {member["id"]: member["address"].rsplit(":", 1)[0].strip("[]") for member in alive}
                 assert seen == expected, f"{name} sees {seen} instead of {expected}"
-                assert read_log(self.log_path(pod)), f"the log of {name} is empty"
+                assert read_log(self.log_path(pod)), f"{name} hasn't logged anything"
 
-        wait_until(f"{self.size} brokers form a cluster", is_formed, 400)
+        wait_until(f"{self.size} brokers to form a cluster", is_formed, 400)
 
     def new_warnings(self):
         lines = [(path, line) for path in self.followers for line in read_log(path) if is_warning(line)]
