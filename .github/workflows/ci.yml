@@ -45,7 +45,7 @@ jobs:
       run:
         shell: bash
     env:
-      # aws-lc-sys then needs no assembler on Windows.
+      # Lets aws-lc-sys build on Windows without NASM installed.
       AWS_LC_SYS_PREBUILT_NASM: "1"
     steps:
       - uses: actions/checkout@v4
