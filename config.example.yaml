@@ -1,78 +1,78 @@
-# The settings that most clusters need. Copy this file, change it, and start a node with it:
+# A starting point covering the settings most clusters need. Edit a copy, then run:
 #
 #   phalanx config check --config phalanx.yaml
 #   phalanx broker --config phalanx.yaml
 #
-# The values are the defaults, and those in comments are examples. An environment variable
-# overrides the file: ZEEBE_BROKER_CLUSTER_NODEID sets zeebe.broker.cluster.nodeId.
-# `phalanx config show` and docs/reference/configuration.md list all settings.
+# Active values are the defaults, and commented-out values are examples. Environment variables
+# take precedence, so ZEEBE_BROKER_CLUSTER_NODEID overrides zeebe.broker.cluster.nodeId.
+# For the full list, run `phalanx config show` or see docs/reference/configuration.md.
 
 zeebe:
-  # A broker is a member with a fixed number. `phalanx broker` reads this section.
+  # Settings for `phalanx broker`. Brokers are members with a fixed number.
   broker:
     cluster:
-      # The number of this broker, counted from 0. Each broker needs its own.
+      # This broker's number, starting from 0. Must be unique.
       nodeId: 0
-      # The number of brokers. With it, each node knows whether it reaches a majority of the first seven.
+      # Number of brokers. Set this so nodes can tell whether they reach a majority of the first seven.
       # clusterSize: 3
-      # The nodes through which this one joins. All brokers can have the same list.
+      # Nodes to contact when joining. Every broker can use the same list.
       # initialContactPoints: [node0.example.org:26502, node1.example.org:26502]
-      # Nodes with another name are refused, so that two clusters cannot merge by mistake.
+      # Nodes with a different name are refused, which keeps clusters from merging by accident.
       clusterName: zeebe-cluster
-      # A file with a secret that a node must know to join. `openssl rand -hex 32` makes one.
+      # File containing a shared secret required to join. Generate one with `openssl rand -hex 32`.
       # tokenFile: /etc/phalanx/join-token
 
       membership:
-        # The time between two probes. A shorter one detects failures sooner.
+        # Interval between probes. Lower it to detect failures sooner.
         probeInterval: 1s
-        # The time to wait for an ack. Raise it if a round trip between nodes can take longer.
+        # How long to wait for an ack. Raise it if round trips between nodes can take longer.
         probeTimeout: 100ms
-        # The longest time for which a silent member is suspect before it is declared dead.
-        # If many fail together, it can be a quarter more.
+        # Maximum time a silent member stays suspect before being declared dead.
+        # This can stretch by up to 25% when many members fail together.
         failureTimeout: 10s
 
     network:
-      # The address on which the node listens. Write "[::]" for IPv6.
+      # Listen address. Use "[::]" for IPv6.
       host: 0.0.0.0
-      # The host at which the other nodes reach this one, if the node cannot find it by itself.
+      # Host advertised to other nodes. Only needed if it can't be detected automatically.
       # advertisedHost: node0.example.org
       internalApi:
-        # The port for the other nodes. Open it for both TCP and UDP.
+        # Port for cluster traffic. Open it for both TCP and UDP.
         port: 26502
 
-      # TLS 1.3 between the nodes. Both ends of each connection authenticate with certificates.
-      # `phalanx certs` makes them, and the node loads renewed files by itself.
+      # TLS 1.3 between nodes, with both ends authenticated by certificate.
+      # Generate certificates with `phalanx certs`. Renewed files are reloaded automatically.
       security:
-        # All nodes of a cluster need the same value. Without TLS, anybody who reaches the port
-        # can join, so the node warns until you have chosen true or false.
+        # Must match on all nodes. Without TLS, anyone who can reach the port can join,
+        # so the node logs a warning until you set this explicitly.
         # enabled: true
-        # This node's certificate, followed by its CA. The node trusts all certificates in it.
+        # This node's certificate, followed by its CA. Every certificate in the file is trusted.
         # certificateChainPath: /etc/phalanx/node0.pem
-        # The private key of this node's certificate.
+        # The matching private key.
         # privateKeyPath: /etc/phalanx/node0.key
         peerIdentity:
-          # Without a rule, each certificate of the CA can join under any free member id.
+          # Without a rule, any certificate issued by the CA can claim any unused member id.
           # commonName: ["node-{memberId}"]
 
-  # A gateway is a member without a number, so its replicas can share all settings.
-  # `phalanx gateway` reads this section. Delete it if you have no gateways.
+  # Settings for `phalanx gateway`. Gateways aren't numbered, so replicas can share one file.
+  # Delete this section if you don't run any.
   gateway:
     cluster:
-      # The id of this gateway. By default, it is "gateway-" and random letters.
+      # Member id. Defaults to "gateway-" followed by random letters.
       # memberId: gateway-0
-      # The brokers through which it joins.
+      # Brokers to contact when joining.
       initialContactPoints: [127.0.0.1:26502]
-      # These three must be the same as those of the brokers.
+      # These three settings must match the brokers'.
       clusterName: zeebe-cluster
       # clusterSize: 3
       # tokenFile: /etc/phalanx/join-token
 
-      # The addresses, as for a broker. On a broker's machine, choose another port.
+      # Listen and advertised addresses. Pick another port if a broker runs on the same machine.
       host: 0.0.0.0
       port: 26502
       # advertisedHost: gateway0.example.org
 
-      # A gateway does not inherit the settings of the brokers, so repeat them here.
+      # Gateways don't inherit the brokers' security settings, so repeat them here.
       security:
         # enabled: true
         # certificateChainPath: /etc/phalanx/gateway0.pem
@@ -80,12 +80,12 @@ zeebe:
         peerIdentity:
           # commonName: ["node-{memberId}"]
 
-# The management port has the dashboard, metrics and health checks. Commands such as
-# `phalanx members` use it too. Brokers and gateways both read this section.
+# The management port serves the dashboard, metrics, health checks and commands such as
+# `phalanx members`. This section applies to both brokers and gateways.
 management:
   server:
-    # The port, or -1 for none.
+    # Set to -1 to disable the management port.
     port: 9600
-    # By default, only this machine can reach it. Any other address requires a token.
+    # Listens on loopback by default. Any other address requires a token.
     address: 127.0.0.1
     # tokenFile: /etc/phalanx/management-token

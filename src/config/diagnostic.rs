@@ -14,7 +14,7 @@ use crate::source::origin::{FilePosition, SettingSource};
 #[non_exhaustive]
 pub enum ConfigError {
     /// The file could not be read.
-    #[error("cannot read the configuration file {}", file.display())]
+    #[error("cannot read configuration file {}", file.display())]
     #[doc(hidden)]
     Read {
         /// The file, as an absolute path.
@@ -24,7 +24,7 @@ pub enum ConfigError {
         cause: io::Error,
     },
     /// The file is not YAML.
-    #[error("{}:{at}: not valid YAML: {message}", file.display())]
+    #[error("{}:{at}: invalid YAML: {message}", file.display())]
     #[doc(hidden)]
     Syntax {
         /// The path of the file.

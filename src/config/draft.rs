@@ -19,7 +19,7 @@ pub(super) struct ConfigDraft {
 
 impl ConfigDraft {
     pub(super) fn new(role: Role) -> Self {
-        let any_id = MemberId::new("0").expect("a digit is a member id");
+        let any_id = MemberId::new("0").expect("a digit is a valid member id");
         let node = NodeConfig {
             member_id: None,
             role,

@@ -42,7 +42,7 @@ impl LoadedConfig {
                 return None;
             }
             let file = path::absolute(setting.text()).unwrap_or_else(|_| setting.path());
-            let text = format!("the file {} does not exist", file.display());
+            let text = format!("file {} does not exist", file.display());
             (!file.exists()).then(|| Diagnostic::new(Some(key), &setting.source, text, ""))
         };
         self.settings.iter().filter_map(missing).collect()

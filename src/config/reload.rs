@@ -61,10 +61,10 @@ pub struct ConfigReloadOutcome {
 #[non_exhaustive]
 pub enum ConfigReloadError {
     /// The file or the environment has an error.
-    #[error("the configuration has an error, so the node keeps its settings and certificates")]
+    #[error("invalid configuration; keeping the current settings and certificates")]
     Config(#[from] ConfigError),
     /// The node has no certificate files to load, and the changed settings need a restart.
-    #[error("this node has no certificate files, and these new settings need a restart: {0}")]
+    #[error("no certificate files to reload, and the changed settings need a restart: {0}")]
     NeedsRestart(String),
     /// The certificates cannot be loaded.
     #[error(transparent)]
@@ -163,7 +163,7 @@ impl ReloadableConfig {
             changed.into_iter().partition(|key| is_applied(key));
         if !needs_restart.is_empty() {
             let settings = needs_restart.join(", ");
-            tracing::warn!(settings, "these new settings need a restart");
+            tracing::warn!(settings, "changed settings need a restart");
         }
         let reloaded = match config.tls {
             Some(TlsSource::Files(options)) => node.reload_tls_with(*options).await,
@@ -181,11 +181,11 @@ impl ReloadableConfig {
         }
         if has_new_contacts {
             let set = node.set_contact_points(&config.contact_points).await;
-            set.expect("a contact point can be parsed from its own text");
+            set.expect("a formatted contact point parses again");
         }
         if !applied.is_empty() {
             let settings = applied.join(", ");
-            tracing::info!(settings, "the node uses new settings");
+            tracing::info!(settings, "applied new settings");
         }
         let updated = ResolvedSettings::clone(&current).with_values_from(&settings, is_applied);
         let mut current = self.current.lock();

@@ -128,7 +128,7 @@ impl ResolvedSettings {
             .iter()
             .filter(|(key, _)| changed.contains(&key.path))
             .map(|(key, source)| {
-                let text = "is empty, but the running node has a value";
+                let text = "is empty and would clear the running node's value";
                 Diagnostic::new(Some(key), source, text, key.empty_value_remedy())
             })
             .collect()
@@ -173,7 +173,7 @@ impl Setting {
         let is_for_binding = |(text, _): &(&str, &SettingSource)| is_wildcard(text.trim());
         if key.path.ends_with("dvertisedHost") && texts.iter().any(is_for_binding) {
             // Zeebe configurations commonly have this value.
-            let text = "is ignored, because nobody can reach a wildcard address";
+            let text = "is ignored because a wildcard address cannot be advertised";
             let warning = Diagnostic::new(Some(key), source, text, "");
             diagnostics.warnings.push(warning);
             return Self::default_of(key);
@@ -206,7 +206,7 @@ impl Setting {
         let value = (!spec.default.is_empty()).then(|| {
             spec.kind
                 .parse(spec.default)
-                .expect("defaults are of their kind")
+                .expect("defaults are valid")
         });
         Self {
             key,
@@ -270,8 +270,8 @@ fn check_lost_token(
     let has_token = in_file.key.spec.kind == ValueKind::ContactPoint
         && in_file.texts().iter().any(|(text, _)| text.contains('@'));
     if has_token && !variable.has_value() {
-        let text = format!("is empty, but overrides the value at {}", in_file.source);
-        let remedy = "give the variable a value, or unset it";
+        let text = format!("is empty and would discard the join token at {}", in_file.source);
+        let remedy = "set a value or unset the variable";
         let error = Diagnostic::new(Some(variable.key), &variable.source, text, remedy);
         diagnostics.errors.push(error);
     }
@@ -288,8 +288,8 @@ fn blank_warning(blank: &RawSettingValue, in_file: Option<&RawSettingValue>) -> 
         return None;
     }
     let text = match key.spec.default {
-        "" => "is empty, so the setting has no value".to_owned(),
-        default => format!("is empty, so the setting has its default, {default}"),
+        "" => "is empty, so it is treated as unset".to_owned(),
+        default => format!("is empty, so the default ({default}) is used"),
     };
     Some(Diagnostic::new(Some(key), source, text, ""))
 }
@@ -307,8 +307,8 @@ fn missing_unit_warning(
         _ => None,
     };
     (parse(text)? * 10 < parse(key.spec.default)?).then(|| {
-        let text = format!("{number} has no unit, so it means {number} milliseconds");
-        let remedy = format!("write {number}s for seconds, or {number}ms");
+        let text = format!("{number} has no unit and is read as milliseconds");
+        let remedy = format!("use {number}s for seconds, or {number}ms to silence this warning");
         Diagnostic::new(Some(key), source, text, remedy)
     })
 }
@@ -323,16 +323,16 @@ fn parse(key: &SettingKey, text: &str) -> Result<SettingValue, (String, String)>
     let text = text.trim();
     if inline_secrets::is_file_content(key, text) {
         return Err((
-            "this looks like the content of a file".to_owned(),
+            "the value looks like file contents".to_owned(),
             inline_secrets::remedy(key),
         ));
     }
     let is_quoted = |quote| text.len() > 1 && text.starts_with(quote) && text.ends_with(quote);
     let is_rule = matches!(key.spec.kind, ValueKind::IdentityRule(_));
     let cause = if !is_rule && (is_quoted('"') || is_quoted('\'')) {
-        "the quotes are part of the value. Write it without them".to_owned()
+        "remove the quotes, which are being read as part of the value".to_owned()
     } else if !is_rule && text.contains("$(") {
-        "the variable was not replaced. Kubernetes only replaces $(NAME) if NAME is defined first"
+        "the variable was not expanded (Kubernetes only expands $(NAME) if NAME is defined first)"
             .to_owned()
     } else {
         match key.spec.kind.parse(text) {

@@ -57,9 +57,9 @@ pub(super) fn check_sources(section: Role, diagnostics: &mut Diagnostics) {
         && let Some(source) = &diagnostics.other_section
     {
         let text = format!(
-            "there are no settings below zeebe.{section}, but this one is for another kind of node"
+            "this setting applies to the other role, and nothing is set under zeebe.{section}"
         );
-        let remedy = format!("is this node a {section}?");
+        let remedy = format!("did you mean to start a {section}?");
         let warning = Diagnostic::new(None, source, text, remedy);
         diagnostics.warnings.push(warning);
     }
@@ -156,7 +156,7 @@ impl<'a> ConfigValidator<'a> {
             let [one, other] = pair.map(|suffix| self.setting(suffix));
             let is_unused = !has_tls && one.key.needs_tls();
             if one.is_set() && other.is_set() && !is_unused {
-                let text = format!("{} is set too", other.key);
+                let text = format!("conflicts with {}", other.key);
                 self.error(one, text, "remove one of them");
             }
         }
@@ -186,14 +186,15 @@ impl<'a> ConfigValidator<'a> {
         let brokers = size.int();
         if node_id.int() >= brokers && !size.source.is_default() {
             let text = format!(
-                "{} is too high, because the cluster has {brokers} brokers, numbered from 0",
+                "{} is out of range for a cluster of {brokers} brokers numbered from 0",
                 node_id.int()
             );
             self.warning(node_id, text, "");
         }
         if brokers > 1 && node.contact_points.is_empty() {
             let text = format!(
-                "the cluster has {brokers} brokers, but this one has no contact point, so it is alone until another broker connects to it"
+                "expects {brokers} brokers, but without contact points this broker will stay alone \
+                 until another one connects to it"
             );
             let contacts = self.setting(suffix!(".initialContactPoints")).key;
             self.warning(size, text, &format!("list all brokers in {contacts}"));
@@ -203,8 +204,8 @@ impl<'a> ConfigValidator<'a> {
     fn voters(&mut self, node: &NodeConfig) {
         let count = node.voters.len();
         if count > VOTERS_MAX {
-            let text = format!("it lists {count} voters, and the limit is {VOTERS_MAX}");
-            let remedy = "choose 3, 5 or 7 members, and list the same ones on all nodes";
+            let text = format!("must list at most {VOTERS_MAX} voters, got {count}");
+            let remedy = "choose 3, 5 or 7 members and list the same ones on all nodes";
             self.error(self.setting(suffix!(".voters")), text, remedy);
         }
     }
@@ -226,10 +227,8 @@ impl<'a> ConfigValidator<'a> {
                 Ok(shifted) => *port = shifted,
                 Err(_) => {
                     let key = self.setting(suffix).key;
-                    let text = format!(
-                        "{key} is {port}, and with ten times the offset it would be above 65535"
-                    );
-                    self.error(offset, text, "lower one of them");
+                    let text = format!("would shift {key} from {port} to above 65535");
+                    self.error(offset, text, "lower the port or the offset");
                 }
             }
         }
@@ -247,8 +246,8 @@ impl<'a> ConfigValidator<'a> {
         for (contact, source) in contacts.contacts() {
             let implies_tls = contact.scheme.map(|scheme| scheme == ContactScheme::Tls);
             if implies_tls.is_some_and(|implies_tls| implies_tls != switch.bool()) {
-                let text = format!("{contact} disagrees with {}", switch.key);
-                let remedy = "use the other scheme or none, or change the switch";
+                let text = format!("the scheme in {contact} conflicts with {}", switch.key);
+                let remedy = "use tls:// only with TLS enabled and tcp:// only without it";
                 let error = Diagnostic::new(Some(contacts.key), source, text, remedy);
                 self.diagnostics.errors.push(error);
             }
@@ -259,8 +258,8 @@ impl<'a> ConfigValidator<'a> {
             match &node.token {
                 Some(known) if *known == token => {}
                 Some(_) => {
-                    let text = "there is another token in an earlier setting or element";
-                    let remedy = "a cluster has only one";
+                    let text = "contains a join token that differs from one set earlier";
+                    let remedy = "use the same token everywhere";
                     let error = Diagnostic::new(Some(contacts.key), source, text, remedy);
                     self.diagnostics.errors.push(error);
                 }
@@ -309,15 +308,15 @@ impl<'a> ConfigValidator<'a> {
         let zone = zone.filter(|zone| zone.is_set());
         let zone = zone.map(|zone| format!("zone={}", zone.text()));
         for entry in zone.into_iter().chain(setting.texts()) {
-            let (key, value) = entry.split_once('=').expect("the kind requires it");
+            let (key, value) = entry.split_once('=').expect("entries were validated");
             let (key, value) = (key.trim(), value.trim());
             if node
                 .metadata
                 .get(key)
                 .is_some_and(|it| it != value.as_bytes())
             {
-                let text = format!("the key {key:?} has two different values");
-                let remedy = "remove one of them. The zone of a broker counts as the key zone";
+                let text = format!("key {key:?} has two different values");
+                let remedy = "remove one of them (a broker's zone is stored under the key zone)";
                 self.error(setting, text, remedy);
             } else if let Err(cause) = node.metadata.insert(key, value) {
                 return self.error(setting, cause.to_string(), "");
@@ -327,7 +326,7 @@ impl<'a> ConfigValidator<'a> {
 
     fn token(&mut self, setting: &Setting, token: &Secret) {
         if let Err(cause) = JoinToken::new(token.expose()) {
-            let remedy = "make one with `openssl rand -hex 32`";
+            let remedy = "generate one with `openssl rand -hex 32`";
             self.error(setting, cause.to_string(), remedy);
         }
     }
@@ -337,13 +336,13 @@ impl<'a> ConfigValidator<'a> {
             let timeout = self.setting(suffix!(".heartbeatTimeout"));
             let interval = self.setting(suffix!(".heartbeatInterval"));
             let text = format!("must be longer than {}", interval.key);
-            self.error(timeout, text, "increase it, or reduce the other");
+            self.error(timeout, text, "raise the timeout or lower the interval");
         }
         let params = &mut node.membership;
         params.suspicion_floor = params.suspicion_floor.min(params.failure_timeout);
         if params.probe_timeout * 3 > params.probe_interval {
-            let text = "more than a third of the probe interval, \
-                which is lengthened to three times the timeout";
+            let text = "exceeds a third of the probe interval, \
+                so the interval is raised to three times the timeout";
             self.warning(self.setting(suffix!(".probeTimeout")), text, "");
         }
     }
@@ -355,17 +354,13 @@ impl<'a> ConfigValidator<'a> {
         if !switch.bool() {
             if node.transport == Transport::Quic {
                 let text = format!("quic requires TLS, but {} is false", switch.key);
-                self.error(
-                    self.setting(suffix!(".transport")),
-                    text,
-                    "switch TLS on, or use tcp",
-                );
+                self.error(self.setting(suffix!(".transport")), text, "enable TLS or use tcp");
             }
             for setting in self.settings.iter() {
                 let key = setting.key;
                 if key.needs_tls() && setting.is_set() && !key.is_default(&setting.text()) {
-                    let text = format!("has no effect, because {} is false", switch.key);
-                    self.warning(setting, text, "set it to true if you want TLS");
+                    let text = format!("has no effect because {} is false", switch.key);
+                    self.warning(setting, text, "set that to true if you want TLS");
                 }
             }
         } else if !self.setting(suffix!(".keyStore.filePath")).is_set() {
@@ -378,8 +373,8 @@ impl<'a> ConfigValidator<'a> {
                 };
                 let is_missing = !path.is_set() && !text.is_set();
                 if is_missing && !self.diagnostics.errors.iter().any(is_wrong) {
-                    let text = format!("switches TLS on, but {} is not set", path.key);
-                    self.error(switch, text, "set it to a PEM file, or switch TLS off");
+                    let text = format!("TLS is enabled, but {} is not set", path.key);
+                    self.error(switch, text, "point it to a PEM file or disable TLS");
                 }
             }
         }
@@ -422,8 +417,8 @@ impl<'a> ConfigValidator<'a> {
         let client_auth = self.setting(suffix!(".ssl.clientAuth"));
         let authorities = self.setting(suffix!(".ssl.trustCertificate"));
         if client_auth.text() == "need" && !authorities.is_set() {
-            let text = format!("is need, but {} is not set", authorities.key);
-            let remedy = "set it to a PEM file with the CAs of the clients, or remove clientAuth";
+            let text = format!("requires client certificates, but {} is not set", authorities.key);
+            let remedy = "point it to a PEM file containing the client CAs, or remove clientAuth";
             self.error(client_auth, text, remedy);
         }
     }
@@ -437,16 +432,16 @@ impl<'a> ConfigValidator<'a> {
         }
         if admin.tls.is_some() {
             let client_auth = self.setting(suffix!(".ssl.clientAuth"));
-            let text = format!("has no effect, because {} is none", client_auth.key);
+            let text = format!("has no effect because {} is none", client_auth.key);
             return self.warning(authorities, text, "use want or need, or remove the CAs");
         }
         let switch = self.setting(suffix!(".ssl.enabled"));
-        let text = format!("has no effect, because {} is false", switch.key);
+        let text = format!("has no effect because {} is false", switch.key);
         if admin.token.is_some() {
-            self.warning(authorities, text, "switch TLS on, or remove the CAs");
+            self.warning(authorities, text, "enable TLS or remove the CAs");
         } else {
-            let text = format!("{text}, so every client could read the metrics");
-            let remedy = "switch TLS on, set management.server.token, or remove the CAs";
+            let text = format!("{text}, so any client could read the metrics");
+            let remedy = "enable TLS, set management.server.token, or remove the CAs";
             self.error(authorities, text, remedy);
         }
     }
@@ -470,11 +465,11 @@ impl<'a> ConfigValidator<'a> {
         for (setting, missing) in [(address, for_api), (metrics_address, for_metrics)] {
             if let Some(missing) = missing {
                 let text = format!(
-                    "other machines can reach {}, so {} is required",
+                    "{} is reachable from other machines, so {} is required",
                     setting.text(),
                     schema::key(missing)
                 );
-                self.error(setting, text, "set it, or use 127.0.0.1");
+                self.error(setting, text, "set it or listen on 127.0.0.1");
             }
         }
     }
@@ -484,12 +479,8 @@ impl<'a> ConfigValidator<'a> {
         let has_both = node.transport == Transport::Quic && node.udp;
         let port = node.bind_port;
         if has_both && port != 0 && node.quic_port == Some(port) {
-            let text = format!("gossip also has UDP port {port}");
-            self.error(
-                self.setting(suffix!(".quic.port")),
-                text,
-                "give each its own port",
-            );
+            let text = format!("UDP port {port} is already used for gossip");
+            self.error(self.setting(suffix!(".quic.port")), text, "choose a different port");
         }
     }
 
@@ -520,8 +511,8 @@ impl<'a> ConfigValidator<'a> {
                 *port != 0 && port == other_port && is_shared
             };
             if let Some((other, ..)) = listeners[..index].iter().find(is_same) {
-                let text = format!("{} also has port {port}", self.setting(*other).key);
-                self.error(self.setting(*suffix), text, "give each its own port");
+                let text = format!("port {port} is already used by {}", self.setting(*other).key);
+                self.error(self.setting(*suffix), text, "choose a different port");
             }
         }
     }

@@ -30,8 +30,8 @@ pub(crate) fn is_file_content(key: &SettingKey, text: &str) -> bool {
 /// Returns the remedy for the content of a file as the value of `key`.
 pub(crate) fn remedy(key: &SettingKey) -> String {
     match (inline_key(key), key.spec.kind) {
-        (Some(text), _) => format!("use {text} for it. If it is a path, there is no such file"),
-        (None, ValueKind::Path) => "write it to a file, and set the path of the file".to_owned(),
+        (Some(text), _) => format!("use {text} for inline values, or check that the file exists"),
+        (None, ValueKind::Path) => "write it to a file and set the path instead".to_owned(),
         (None, kind) => format!("accepted: {kind}"),
     }
 }
@@ -114,7 +114,7 @@ mod tests {
             let error = load_with(&format!("{SECURITY}{name}"), value)
                 .unwrap_err()
                 .to_string();
-            assert!(error.contains("the content of a file"), "{name}: {error}");
+            assert!(error.contains("file contents"), "{name}: {error}");
             assert!(error.contains(instead), "{name}: {error}");
             let secret = &value[value.len() / 2..][..4];
             assert!(!error.contains(secret), "{name}: {error}");

@@ -30,8 +30,7 @@ impl Diagnostics {
             return;
         };
         let name_prefix = name_prefix(source, name);
-        let text =
-            format!("{name_prefix}is for another kind of node, so this {section} ignores it");
+        let text = format!("{name_prefix}applies to the other role, so this {section} ignores it");
         let remedy = format!("set {} too", suggestion(source, key));
         let diagnostic = Diagnostic::new(None, source, text, remedy);
         self.other_access_control.insert(&key.path, diagnostic);

@@ -98,11 +98,12 @@ impl UnknownName {
             (true, hint.unwrap_or_else(|| fallback.to_owned()))
         } else if self.is_in(&CLIENT_SECURITY_SECTIONS) {
             let switch = suggestion(&self.source, switch);
-            let remedy = format!("it secures Zeebe's clients; for TLS between nodes, set {switch}");
+            let remedy =
+                format!("it only applies to Zeebe clients; for TLS between nodes, set {switch}");
             (false, remedy)
         } else if !is_switch_set && self.may_enable_tls(intended) {
             let switch = suggestion(&self.source, schema::security_key(role, "enabled"));
-            let remedy = format!("it may be meant to enable TLS, so set {switch} to true or false");
+            let remedy = format!("it might be meant to enable TLS; set {switch} to true or false");
             match hint {
                 Some(hint) => (true, format!("{remedy}; {hint}")),
                 None => (true, remedy),

@@ -130,9 +130,9 @@ impl SettingKey {
     /// Returns the remedy for an empty value, including how to remove the setting on purpose.
     pub(crate) const fn empty_value_remedy(&self) -> &'static str {
         if self.is_identity_rule() {
-            "give it a value, or write [] for no rules"
+            "set a value, or use [] for no rules"
         } else {
-            "give it a value, or remove it entirely"
+            "set a value or remove the setting"
         }
     }
 
@@ -183,7 +183,7 @@ impl Setting {
             .zip(all)
             .filter_map(|(word, value)| (*word == text).then_some(value))
             .next()
-            .expect("there is a value for each word")
+            .expect("every choice has a value")
     }
 
     pub(crate) fn duration(&self) -> Duration {
@@ -202,11 +202,11 @@ impl Setting {
 
     pub(crate) fn count(&self) -> NonZeroUsize {
         let number = usize::try_from(self.int()).ok().and_then(NonZeroUsize::new);
-        number.expect("the schema bounds the counts")
+        number.expect("the schema only allows positive counts")
     }
 
     pub(crate) fn port(&self) -> u16 {
-        self.port_unless_off().expect("the schema bounds the ports")
+        self.port_unless_off().expect("the schema only allows valid ports")
     }
 
     /// Returns the port, or `None` for -1.

@@ -24,7 +24,7 @@ pub fn read_text(file: &Path) -> io::Result<String> {
         .take(FILE_LEN_MAX + 1)
         .read_to_string(&mut text)?;
     if len as u64 > FILE_LEN_MAX {
-        let text = format!("it is longer than {FILE_LEN_MAX} bytes");
+        let text = format!("file is larger than {FILE_LEN_MAX} bytes");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, text));
     }
     Ok(text)

@@ -235,8 +235,8 @@ impl<'a> ConfigSourceReader<'a> {
                 }
             } else if leaf.is_scalar {
                 let name = if path.is_empty() { "the file" } else { path };
-                let text = format!("{name} needs further keys, not a value");
-                let error = Diagnostic::new(None, &source, text, "write key: value");
+                let text = format!("{name} must contain keys, not a single value");
+                let error = Diagnostic::new(None, &source, text, "expected key: value");
                 self.diagnostics.errors.push(error);
             }
         }
@@ -281,9 +281,9 @@ impl<'a> ConfigSourceReader<'a> {
         if has_placeholder(text) {
             let text = "contains a ${…} placeholder, which Phalanx does not expand";
             let remedy = if raw.source.is_file() {
-                format!("write the value itself, or pass it in {}", key.variable)
+                format!("use a literal value, or pass it in {}", key.variable)
             } else {
-                "write the value itself".to_owned()
+                "use a literal value".to_owned()
             };
             self.error(&raw, text, &remedy);
         } else if key.is_security_setting() && !raw.has_value() && !is_explicitly_unset {
@@ -339,11 +339,11 @@ impl<'a> ConfigSourceReader<'a> {
         }
         let winner = &existing.source;
         if winner.is_file() {
-            let text = format!("{} also sets it", raw.source);
+            let text = format!("is also set at {}", raw.source);
             let error = Diagnostic::new(Some(key), winner, text, "remove one of them");
             self.diagnostics.errors.push(error);
         } else {
-            let text = format!("is ignored, because {winner} sets the same key");
+            let text = format!("is ignored because {winner} sets the same key");
             let warning = Diagnostic::new(Some(key), &raw.source, text, "");
             self.diagnostics.warnings.push(warning);
         }
@@ -354,7 +354,7 @@ impl<'a> ConfigSourceReader<'a> {
         for raw in &self.values {
             if let Some(gap) = raw.gap() {
                 let remedy = format!(
-                    "number the elements from 0 without a gap, or use {} with commas",
+                    "number the elements consecutively from 0, or set {} to a comma-separated list",
                     raw.key.variable
                 );
                 let text = format!("element {gap} is missing");

@@ -85,10 +85,7 @@ impl<'t> YamlTreeBuilder<'t> {
                 Event::StreamStart | Event::DocumentStart(..) | Event::DocumentEnd => {}
                 Event::StreamEnd => break,
                 _ if root.is_some() => {
-                    return Err(syntax(
-                        &span,
-                        "there is a second document, but a file can have only one",
-                    ));
+                    return Err(syntax(&span, "unexpected second document"));
                 }
                 event => root = Some(self.node(event, &span, 0)?),
             }
@@ -108,7 +105,7 @@ impl<'t> YamlTreeBuilder<'t> {
         depth: usize,
     ) -> Result<YamlNode, YamlSyntaxError> {
         if depth > DEPTH_MAX {
-            return Err(syntax(span, "the nesting is too deep"));
+            return Err(syntax(span, "nesting is too deep"));
         }
         let (anchor, content) = match event {
             Event::Scalar(text, style, anchor, _) => {
@@ -118,7 +115,7 @@ impl<'t> YamlTreeBuilder<'t> {
             Event::SequenceStart(_, anchor, _) => (anchor, self.sequence(depth)?),
             Event::MappingStart(_, anchor, _) => (anchor, self.mapping(depth)?),
             Event::Alias(anchor) => (0, self.alias(anchor, span)?),
-            _ => return Err(syntax(span, "a value is missing")),
+            _ => return Err(syntax(span, "expected a value")),
         };
         self.charge(NODE_SIZE, span)?;
         let node = YamlNode {
@@ -158,14 +155,14 @@ impl<'t> YamlTreeBuilder<'t> {
                         text: text.into_owned(),
                     }
                 }
-                (_, span) => return Err(syntax(&span, "a key must be a text")),
+                (_, span) => return Err(syntax(&span, "keys must be strings")),
             };
             let (event, span) = self.next()?;
             let value = self.node(event, &span, depth + 1)?;
             if name.text == "<<" {
                 merge(&mut merged, value)?;
             } else if let Some(first) = lines.insert(name.text.clone(), name.at.line) {
-                let message = format!("the key {} is here twice, first in line {first}", name.text);
+                let message = format!("duplicate key {}, first defined on line {first}", name.text);
                 return Err(YamlSyntaxError {
                     at: name.at,
                     message,
@@ -182,7 +179,7 @@ impl<'t> YamlTreeBuilder<'t> {
 
     fn alias(&mut self, anchor: usize, span: &Span) -> Result<YamlContent, YamlSyntaxError> {
         let Some(node) = self.anchors.get(&anchor) else {
-            return Err(syntax(span, "an alias is inside its own anchor"));
+            return Err(syntax(span, "alias refers to its own anchor"));
         };
         let size = node.size();
         let content = node.content.clone();
@@ -193,7 +190,7 @@ impl<'t> YamlTreeBuilder<'t> {
     fn charge(&mut self, more: usize, span: &Span) -> Result<(), YamlSyntaxError> {
         self.size += more;
         if self.size > SIZE_MAX {
-            Err(syntax(span, "there are too many values, or too long ones"))
+            Err(syntax(span, "document is too large"))
         } else {
             Ok(())
         }
@@ -251,7 +248,7 @@ fn merge(merged: &mut Vec<(YamlKey, YamlNode)>, value: YamlNode) -> Result<(), Y
         YamlContent::Sequence(items) => items.into_iter().try_for_each(|item| merge(merged, item)),
         YamlContent::Null | YamlContent::Scalar(_) => Err(YamlSyntaxError {
             at: value.at,
-            message: "<< needs a mapping".to_owned(),
+            message: "<< requires a mapping".to_owned(),
         }),
     }
 }
@@ -353,13 +350,13 @@ mod tests {
         let depth = DEPTH_MAX + 2;
         let deep = "[".repeat(depth) + &"]".repeat(depth);
         for (text, line, message) in [
-            ("a: 1\na: 2\n", 2, "twice, first in line 1"),
+            ("a: 1\na: 2\n", 2, "duplicate key a, first defined on line 1"),
             ("a: b: c\n", 1, "mapping"),
             ("a: [1\n", 1, ""),
             ("a: 1\n---\nb: 2\n", 3, "second document"),
             ("a: *nothing\n", 1, "unknown anchor"),
-            ("? [a]\n: b\n", 1, "a key must be a text"),
-            ("a:\n  <<: x\n", 2, "<< needs a mapping"),
+            ("? [a]\n: b\n", 1, "keys must be strings"),
+            ("a:\n  <<: x\n", 2, "<< requires a mapping"),
             (&deep, 1, "too deep"),
         ] {
             let error = parse(text).unwrap_err();
@@ -370,7 +367,7 @@ mod tests {
 
     #[test]
     fn yaml_alias_expansion_is_bounded() {
-        const TOO_LARGE: &str = "there are too many values, or too long ones";
+        const TOO_LARGE: &str = "document is too large";
         let mut text = "a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n".to_owned();
         for level in 1..9 {
             let below = format!("*a{}", level - 1);

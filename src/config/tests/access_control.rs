@@ -112,7 +112,7 @@ fn empty_env_var_cannot_remove_join_token() {
     let yaml = format!("{contacts}: [8d6bff1b2c0e4a7f93@a:1]");
     load_values(Role::Broker, &yaml, &[]).unwrap();
     let error = load_values(Role::Broker, &yaml, &[(contacts, "")]).unwrap_err();
-    assert!(error.contains("is empty, but overrides"), "{error}");
+    assert!(error.contains("would discard the join token"), "{error}");
 }
 
 #[test]
@@ -141,7 +141,7 @@ fn tls_setting_warns_while_tls_is_off() {
         }
         let warns = |value: &str| {
             let (_, warnings) = load_values(section, "", &[(name, value)]).unwrap();
-            warnings.contains("has no effect, because")
+            warnings.contains("has no effect because")
         };
         let needs_tls = !work_without_tls.contains(&key.spec.name);
         assert_eq!(warns(valid_value(key)), needs_tls, "{name}");
@@ -194,7 +194,7 @@ fn empty_string_for_section_is_rejected() {
     ] {
         let error = load_values(Role::Broker, &format!("{section}: ''"), &[]).unwrap_err();
         assert!(
-            error.contains(&format!("{section} needs further keys")),
+            error.contains(&format!("{section} must contain keys")),
             "{error}"
         );
         load_values(Role::Broker, &format!("{section}: {{}}"), &[]).unwrap();
@@ -206,7 +206,7 @@ fn required_client_certificate_needs_ca() {
     for certificate in ["", ", certificate: a, certificatePrivateKey: b"] {
         let yaml = format!("management.server.ssl: {{clientAuth: need{certificate}}}");
         let error = load_values(Role::Broker, &yaml, &[]).unwrap_err();
-        assert!(error.contains("is need, but"), "{error}");
+        assert!(error.contains("requires client certificates"), "{error}");
         assert!(error.contains("ssl.trustCertificate"), "{error}");
     }
 }
@@ -260,7 +260,7 @@ fn access_control_only_for_other_role_warns() {
             assert_eq!(only_other.matches(&remedy).count(), 1, "{only_other}");
             assert!(!only_other.contains(TOKEN), "{only_other}");
             let both = warnings(format!("{other}: {value}\n{own}: {value}"));
-            assert!(!both.contains("another kind of node"), "{both}");
+            assert!(!both.contains("the other role"), "{both}");
         }
     }
     let yaml = format!("zeebe.gateway.cluster.token: {TOKEN}\nzeebe.broker.cluster.tokenFile: /a");

@@ -145,17 +145,17 @@ fn conflicting_settings_are_rejected() {
         (format!("{tls} {contacts}=tls://a:1").as_str(), ""),
         (format!("{tls} {contacts}=a:1").as_str(), ""),
         (format!("{contacts}=TCP://a:1").as_str(), ""),
-        (format!("{contacts}=tls://a:1").as_str(), "disagrees with"),
+        (format!("{contacts}=tls://a:1").as_str(), "conflicts with"),
         (
             format!("{tls} {contacts}=b:2,tcp://a:1").as_str(),
-            "disagrees with",
+            "conflicts with",
         ),
-        (format!("{contacts}=http://a:1").as_str(), "no scheme"),
+        (format!("{contacts}=http://a:1").as_str(), "without the http:// prefix"),
         // A cluster has only one token.
         (format!("{contacts}=12345678@a:1,12345678@b:1").as_str(), ""),
         (
             format!("{contacts}=12345678@a:1,123456789@b:1").as_str(),
-            "another token",
+            "token that differs",
         ),
         (format!("{contacts}=1234@a:1").as_str(), "at least 8"),
         (
@@ -170,7 +170,7 @@ fn conflicting_settings_are_rejected() {
         (metrics, "MANAGEMENT_SERVER_PORT"),
         (
             format!("{tls} {quic}=26502").as_str(),
-            "gossip also has UDP port 26502",
+            "UDP port 26502 is already used for gossip",
         ),
         (format!("{tls} {quic}=26503").as_str(), ""),
         ("MANAGEMENT_SERVER_PORT=26502", "INTERNALAPI_PORT"),
@@ -423,11 +423,11 @@ fn inconsistent_cluster_or_tls_settings_cause_warning() {
     for (variables, expected) in [
         (
             "ZEEBE_GATEWAY_CLUSTER_CLUSTERNAME=a",
-            "is this node a broker?",
+            "did you mean to start a broker?",
         ),
         (
             "ZEEBE_GATEWAY_CLUSTER_INITIALCONTACTPOINTS_0=a:1",
-            "is this node a broker?",
+            "did you mean to start a broker?",
         ),
         ("ZEEBE_BROKER_CLUSTER_CLUSTERNAME=a", ""),
         ("MANAGEMENT_SERVER_ADDRESS=::1", ""),
@@ -638,8 +638,8 @@ fn metadata_setting_includes_broker_zone() {
 #[test]
 fn invalid_metadata_setting_is_refused() {
     for (value, words) in [
-        ("role", "it has no ="),
-        ("=api", "a metadata key has 1 to 128 bytes"),
+        ("role", "missing '='"),
+        ("=api", "metadata key must be 1 to 128 bytes"),
         ("a=1,a=2", "two different values"),
         (
             "zone=west ZEEBE_BROKER_CLUSTER_ZONE=east",

@@ -14,8 +14,8 @@ fn upper_case_env_var_overrides_dotted_one() {
     assert_eq!(set, ["zeebe.broker.cluster.nodeId=2"]);
     assert_eq!(
         warnings,
-        "environment variable zeebe.broker.cluster.node-id: zeebe.broker.cluster.nodeId: is ignored, \
-         because environment variable ZEEBE_BROKER_CLUSTER_NODEID sets the same key"
+        "environment variable zeebe.broker.cluster.node-id: zeebe.broker.cluster.nodeId: \
+         is ignored because environment variable ZEEBE_BROKER_CLUSTER_NODEID sets the same key"
     );
 }
 
@@ -79,14 +79,14 @@ fn placeholder_remedy_suggests_variable_only_in_file() {
     let error = load_values(Role::Broker, yaml, &[]).unwrap_err();
     assert!(error.ends_with(&format!("pass it in {name}")), "{error}");
     let error = load_values(Role::Broker, "", &[(name, "${A}")]).unwrap_err();
-    assert!(error.ends_with("write the value itself"), "{error}");
+    assert!(error.ends_with("use a literal value"), "{error}");
 }
 
 #[test]
 fn unexpanded_kubernetes_reference_is_rejected_as_token() {
     for name in ["ZEEBE_BROKER_CLUSTER_TOKEN", "MANAGEMENT_SERVER_TOKEN"] {
         let error = load_values(Role::Broker, "", &[(name, "$(HUSH_HUSH)")]).unwrap_err();
-        assert!(error.contains("was not replaced"), "{error}");
+        assert!(error.contains("was not expanded"), "{error}");
         assert!(!error.contains("HUSH"), "{error}");
         load_values(Role::Broker, "", &[(name, "8d6b$(ff1b2c0e4a7f93)")]).unwrap();
     }
@@ -128,7 +128,7 @@ fn wildcard_advertised_host_is_ignored() {
         let yaml = format!("zeebe.broker.network.advertisedHost: {host}");
         let (set, warnings) = load_values(Role::Broker, &yaml, &[]).unwrap();
         assert_eq!(set, [""; 0]);
-        assert!(warnings.contains("is ignored, because"), "{warnings}");
+        assert!(warnings.contains("is ignored because"), "{warnings}");
     }
 }
 

@@ -104,7 +104,7 @@ impl ValueKind {
             }
             Self::ContactPoint => {
                 if text.parse::<u16>().is_ok() {
-                    return Err(ValueError::new(format!("no host; write HOST:{text}")));
+                    return Err(ValueError::new(format!("missing host, as in HOST:{text}")));
                 }
                 let contact: ContactUrl = text.parse().map_err(ValueError::new)?;
                 check_numeric_host(&contact.point.host)?;
@@ -116,7 +116,7 @@ impl ValueKind {
                     && value.is_some_and(|value| value < min)
                 {
                     return Err(ValueError(format!(
-                        "a number without a unit is in milliseconds. Write {number}s for seconds"
+                        "a bare number means milliseconds, so use {number}s for seconds"
                     )));
                 }
                 let is_allowed = |value: &Duration| (min..=max).contains(value);
@@ -129,8 +129,8 @@ impl ValueKind {
             }
             Self::Int { .. } if text.contains("://") => {
                 return Err(ValueError::new(
-                    "Kubernetes has set this variable for a service of that name. \
-                     Set enableServiceLinks: false for the pod, or rename the service",
+                    "Kubernetes injected this variable for a Service of the same name. \
+                     Set enableServiceLinks: false on the pod or rename the Service",
                 ));
             }
             Self::Int { min, max } => {
@@ -139,7 +139,7 @@ impl ValueKind {
                     .filter(is_allowed)
                     .map(SettingValue::Int)
             }
-            Self::KeyValue if !text.contains('=') => return Err(ValueError::new("it has no =")),
+            Self::KeyValue if !text.contains('=') => return Err(ValueError::new("missing '='")),
             Self::MemberId => {
                 let id = MemberId::new(text).map_err(ValueError::new)?;
                 Some(SettingValue::Text(id.to_string()))
@@ -157,20 +157,20 @@ impl ValueKind {
                 Some(SettingValue::Text(text.to_owned()))
             }
         };
-        value.ok_or_else(|| ValueError::new("not allowed"))
+        value.ok_or_else(|| ValueError::new("invalid value"))
     }
 
     /// Returns the format of the value, for the end of an error message.
     pub(crate) const fn hint(self) -> &'static str {
         match self {
-            Self::ContactPoint => ", with or without tls:// or tcp:// before it",
+            Self::ContactPoint => ", optionally prefixed with tls:// or tcp://",
             Self::Duration { .. } => ", such as 250ms, 10s or 5m",
-            Self::Int { .. } => ", a whole number",
+            Self::Int { .. } => " (integer)",
             Self::KeyValue => {
-                ", such as role=api. A value with a comma needs a list element of its own"
+                ", such as role=api (use a separate list element for a value containing commas)"
             }
-            Self::MemberId => ", printable ASCII without spaces",
-            Self::Size { .. } => ", with the units B, KB, MB, GB and TB in capitals",
+            Self::MemberId => " of printable ASCII, without spaces",
+            Self::Size { .. } => ", with an upper-case unit (B, KB, MB, GB or TB)",
             _ => "",
         }
     }
@@ -243,7 +243,7 @@ fn check_numeric_host(host: &str) -> Result<(), ValueError> {
     let is_numeric = host.chars().all(|c| c.is_ascii_digit() || c == '.');
     if is_numeric && host.parse::<IpAddr>().is_err() {
         return Err(ValueError::new(
-            "it is neither a name nor an IP address. In a flag, a port alone is written as :PORT",
+            "not a host name or IP address (to pass only a port to a flag, use :PORT)",
         ));
     }
     Ok(())
@@ -278,9 +278,9 @@ mod tests {
             (int, "-1", Ok(SettingValue::Int(-1))),
             (int, "65535", Ok(SettingValue::Int(65_535))),
             (int, "007", Ok(SettingValue::Int(7))),
-            (int, "-2", Err("not allowed")),
-            (int, "65536", Err("not allowed")),
-            (int, "1.0", Err("not allowed")),
+            (int, "-2", Err("invalid value")),
+            (int, "65536", Err("invalid value")),
+            (int, "1.0", Err("invalid value")),
             (
                 duration,
                 "500ms",
@@ -291,15 +291,15 @@ mod tests {
                 "5m",
                 Ok(SettingValue::Duration(Duration::from_secs(300))),
             ),
-            (duration, "15", Err("Write 15s for seconds")),
-            (duration, "-5s", Err("not allowed")),
-            (duration, "301s", Err("not allowed")),
+            (duration, "15", Err("use 15s for seconds")),
+            (duration, "-5s", Err("invalid value")),
+            (duration, "301s", Err("invalid value")),
             (size, "1KB", Ok(SettingValue::Size(1_024))),
             (size, "1GB", Ok(SettingValue::Size(1 << 30))),
-            (size, "4.194304e+06", Err("not allowed")),
-            (size, "1023", Err("not allowed")),
-            (size, "-1", Err("not allowed")),
-            (size, "4mb", Err("not allowed")),
+            (size, "4.194304e+06", Err("invalid value")),
+            (size, "1023", Err("invalid value")),
+            (size, "-1", Err("invalid value")),
+            (size, "4mb", Err("invalid value")),
         ] {
             match (kind.parse(text), expected) {
                 (Err(error), Err(words)) => assert!(error.to_string().ends_with(words)),

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::cli::fixture::message_count;
 
 /// A part of the warning about plaintext that nobody has chosen.
-const PLAINTEXT: &str = "without TLS, and anybody who reaches it can join";
+const PLAINTEXT: &str = "without TLS, so anyone who can reach it can join";
 
 /// Like `run`, but without the warning about plaintext, because every node with default settings
 /// gets it.
@@ -131,7 +131,7 @@ fn env_var_works_with_or_without_word_underscores() {
         let entries = run.entries("zeebe.broker.network.security.certificateChainPath");
         assert_eq!(entries[0]["value"], "chain.pem");
         assert_eq!(entries[0]["source"], from_environment(variable));
-        run.expect_line(0, "warning: ", "has no effect, because");
+        run.expect_line(0, "warning: ", "has no effect because");
     }
 }
 
@@ -173,10 +173,7 @@ fn env_var_replaces_whole_list() {
 #[test]
 fn invalid_env_var_exits_with_2() {
     for (variable, words) in [
-        (
-            "BROKER_CLUSTER_NODEID=a",
-            "cluster.nodeId \"a\" whole number",
-        ),
+        ("BROKER_CLUSTER_NODEID=a", "cluster.nodeId \"a\" integer"),
         ("BROKER_CLUSTER_NODEID=-1", "\"-1\" 0 to 2147483647"),
         (
             "BROKER_CLUSTER_INITIALCONTACTPOINTS=a:1,b",
@@ -185,7 +182,7 @@ fn invalid_env_var_exits_with_2() {
         ("BROKER_CLUSTER_INITIALCONTACTPOINTS=tls://a:1", "tls://"),
         (
             "BROKER_CLUSTER_INITIALCONTACTPOINTS_1_=a:1",
-            "element 0 gap",
+            "element 0 consecutively",
         ),
         (
             "BROKER_CLUSTER_INITIALCONTACTPOINTS=[a:1, b:2]",
@@ -193,7 +190,7 @@ fn invalid_env_var_exits_with_2() {
         ),
         (
             "BROKER_CLUSTER_CLUSTERNAME=$(NAMESPACE)-zeebe",
-            "variable was not replaced",
+            "variable was not expanded",
         ),
         ("BROKER_CLUSTER_MEMBERSHIP_PROBETIMEOUT=1.5s", "250ms"),
         (
@@ -204,7 +201,7 @@ fn invalid_env_var_exits_with_2() {
             "BROKER_NETWORK_PORTOFFSET=6000",
             "internalApi.port 26502 65535",
         ),
-        ("BROKER_NETWORK_MAXMESSAGESIZE=4mb", "1KB to 512MB capitals"),
+        ("BROKER_NETWORK_MAXMESSAGESIZE=4mb", "1KB to 512MB upper"),
         (
             "BROKER_NETWORK_HEARTBEATTIMEOUT=5s",
             "longer than heartbeatInterval",
@@ -212,7 +209,7 @@ fn invalid_env_var_exits_with_2() {
         ("BROKER_NETWORK_UDPENABLED=maybe", "true, false"),
         (
             "BROKER_NETWORK_ADVERTISEDHOST=10.0.0.5:26502",
-            "the host alone",
+            "without a scheme or port",
         ),
         (
             "BROKER_CLUSTER_TOKNE=hush",
@@ -224,7 +221,7 @@ fn invalid_env_var_exits_with_2() {
         ),
         (
             "BROKER_NETWORK_SECURITY_ENABLED=\"true\"",
-            "quotes are part of the value",
+            "remove the quotes",
         ),
         (
             "BROKER_NETWORK_SECURITY_HANDSHAKETIMEOUT=15",
@@ -262,7 +259,7 @@ fn invalid_config_file_error_has_position() {
         (
             "zeebe:\n  broker:\n    network: yes\n",
             "3:14",
-            "zeebe.broker.network further keys",
+            "zeebe.broker.network must contain keys",
         ),
         (
             "zeebe.broker.network.host: [a]\n",
@@ -287,9 +284,9 @@ fn invalid_config_file_error_has_position() {
         (
             "zeebe:\n  broker: {}\n  broker: {}\n",
             "3:3",
-            "twice line 2",
+            "duplicate line 2",
         ),
-        ("zeebe: [\n", "1:8", "not valid YAML"),
+        ("zeebe: [\n", "1:8", "invalid YAML"),
     ] {
         let (_directory, path) = file(yaml);
         let run = phalanx(&["check", "--config", path.to_str().unwrap()], &[]);
@@ -336,7 +333,7 @@ fn config_check_succeeds_despite_warnings() {
         ("ZEEBE_BROKER_NETWROK_HOST=x", "ZEEBE_BROKER_NETWORK_HOST?"),
         (
             "ZEEBE_GATEWAY_CLUSTER_PORT=1",
-            "no settings zeebe.broker is this node a broker?",
+            "other role zeebe.broker did you mean to start a broker?",
         ),
         (
             "ZEEBE_GATEWAY_SECURITY_ENABLED=true",
@@ -345,7 +342,7 @@ fn config_check_succeeds_despite_warnings() {
         ("ZEEBE_BROKER_CLUSTER_NODEID=", "empty nodeId default"),
         (
             "ZEEBE_BROKER_CLUSTER_MEMBERSHIP_PROBETIMEOUT=500ms",
-            "probeTimeout lengthened",
+            "probeTimeout raised",
         ),
     ] {
         phalanx(&["check"], &[variable]).expect_line(0, "warning: ", words);
@@ -358,7 +355,7 @@ fn config_check_succeeds_despite_warnings() {
     phalanx(&["check", "--settings-only"], &tls).expect_line(
         0,
         "warning: ",
-        "the file / does not exist",
+        "file / does not exist",
     );
     // The check binds the address.
     let loopback = if TcpListener::bind("[::1]:0").is_ok() {
@@ -399,7 +396,7 @@ fn empty_env_var_unsets_file_value() {
     let run = show_file(&path, &["ZEEBE_BROKER_CLUSTER_CLUSTERID="]);
     let entries = run.entries("zeebe.broker.cluster.clusterId");
     assert_eq!(entries[0]["value"], Value::Null);
-    run.expect_line(0, "warning: ", "clusterId empty no value");
+    run.expect_line(0, "warning: ", "clusterId empty unset");
 }
 
 #[test]

@@ -97,7 +97,7 @@ fn port_offset_does_not_move_flags() {
     let offset = [("ZEEBE_BROKER_NETWORK_PORTOFFSET", "2".to_owned())];
     let (_, out, err) =
         run(phalanx(&offset).args(["doctor", "--bind", &address, "--advertise", &address]));
-    let expected = format!("bound to {address}, advertises {address}");
+    let expected = format!("bound to {address}, advertising {address}");
     assert!(out.contains(&expected), "{out}{err}");
 }
 
@@ -111,28 +111,28 @@ fn bare_number_is_not_a_host() {
     ] {
         let (code, _, err) = run(phalanx(&[]).args(["config", "show", flag]));
         assert_eq!(code, Some(2), "{flag}: {err}");
-        assert!(err.contains("neither a name nor an IP address"), "{err}");
+        assert!(err.contains("not a host name or IP address"), "{err}");
     }
     let (_, _, err) = run(phalanx(&[]).args(["config", "show", "--join=26502"]));
-    assert!(err.contains("no host; write HOST:26502"), "{err}");
+    assert!(err.contains("missing host, as in HOST:26502"), "{err}");
 }
 
 #[cfg(unix)]
 #[test]
 fn endless_files_are_refused() {
-    let too_long = "it is longer than";
+    let too_long = "file is larger than";
     for (variable, line, words) in [
         ("UNUSED", "config check --config /dev/zero", too_long),
         ("UNUSED", "simulate /dev/zero", too_long),
         (
             "ZEEBE_BROKER_CLUSTER_TOKENFILE",
             "config check",
-            "the token cannot be used",
+            "invalid token",
         ),
         (
             "MANAGEMENT_SERVER_TOKENFILE",
             "config check",
-            "the token cannot be used",
+            "invalid token",
         ),
     ] {
         let (code, _, err) = run(phalanx(&[])
@@ -158,7 +158,7 @@ fn certificate_files_cannot_be_pipes() {
         let (code, _, err) = run(command.stdin(std::process::Stdio::piped()));
         assert_eq!(code, Some(3), "{err}");
         assert!(
-            err.contains("it is a pipe") && err.contains(variable),
+            err.contains("pipes are not supported") && err.contains(variable),
             "{err}"
         );
     }
@@ -240,7 +240,7 @@ fn config_check_finds_start_failures() {
     let (code, _, err) =
         run(phalanx(&[]).args(["config", "check", "--advertise", "nobody.invalid"]));
     assert_eq!(code, Some(0), "{err}");
-    assert!(err.contains("`nobody.invalid` has no address"), "{err}");
+    assert!(err.contains("cannot resolve `nobody.invalid`"), "{err}");
 
     let crl = fixture.directory().join("crl.pem");
     fs::write(
@@ -249,10 +249,10 @@ fn config_check_finds_start_failures() {
     )
     .unwrap();
     for (variable, remedy) in [
-        (CHAIN, "nodes read no CRLs"),
+        (CHAIN, "CRLs are not supported"),
         (
             "ZEEBE_BROKER_NETWORK_SECURITY_REVOKEDCERTIFICATESPATH",
-            "`phalanx certs revoke node.pem` prints the line",
+            "`phalanx certs revoke node.pem` to generate the line",
         ),
     ] {
         let (_, _, err) = run(phalanx(&variables)
@@ -277,7 +277,7 @@ fn config_check_prints_warnings_of_start() {
     assert_eq!(code, Some(0), "{err}");
     for words in [
         "matches no identity rule",
-        "made for development",
+        "development certificate",
         "easy to guess",
     ] {
         assert!(

@@ -19,25 +19,25 @@ const CASES: &[(i32, &str, &str, &[&str])] = &[
         3,
         "zeebe.broker.network.security.certificateChainPath",
         "none.pem",
-        &["the file does not exist", "check the path"],
+        &["file not found", "check the path"],
     ),
     (
         3,
         "zeebe.broker.network.security.certificateChainPath",
         "directory.pem",
-        &["it is a directory", "source of a mount"],
+        &["found a directory", "a mount's source"],
     ),
     (
         3,
         "zeebe.broker.network.security.certificateChainPath",
         "empty.pem",
-        &["it is empty", "the right file"],
+        &["the file is empty", "check the path"],
     ),
     (
         3,
         "zeebe.broker.network.security.certificateChainPath",
         "cut.pem",
-        &["cut off", "copy the file again"],
+        &["truncated", "copy the file from its source"],
     ),
     (
         3,
@@ -55,13 +55,13 @@ const CASES: &[(i32, &str, &str, &[&str])] = &[
         3,
         "zeebe.broker.network.security.certificateChainPath",
         "old.pem",
-        &["expired at 2020-10-13", "issue a certificate"],
+        &["expired at 2020-10-13", "renew the certificate"],
     ),
     (
         3,
         "zeebe.broker.network.security.privateKeyPath",
         "none.key",
-        &["the file does not exist", "check the path"],
+        &["file not found", "check the path"],
     ),
     (
         3,
@@ -73,13 +73,13 @@ const CASES: &[(i32, &str, &str, &[&str])] = &[
         3,
         "zeebe.broker.network.security.privateKeyPath",
         "other.key",
-        &["does not belong", "CN=valid", "use the key"],
+        &["does not match", "CN=valid", "use the key"],
     ),
     (
         3,
         "zeebe.broker.network.security.trustedCertificatesPath",
         "none.pem",
-        &["the file does not exist"],
+        &["file not found"],
     ),
     (
         3,
@@ -103,19 +103,19 @@ const CASES: &[(i32, &str, &str, &[&str])] = &[
         3,
         "zeebe.broker.network.host",
         "192.0.2.1",
-        &["does not have that address"],
+        &["an address that belongs to this machine"],
     ),
     (
         3,
         "zeebe.broker.network.host",
         "nobody.invalid",
-        &["cannot be resolved", "use an IP address"],
+        &["failed to resolve", "use an IP address"],
     ),
     (
         3,
         "zeebe.broker.network.advertisedHost",
         "nobody.invalid",
-        &["cannot be resolved"],
+        &["failed to resolve"],
     ),
     (
         2,
@@ -158,8 +158,8 @@ const CASES: &[(i32, &str, &str, &[&str])] = &[
         "broker-0",
         &["write broker-0:26502"],
     ),
-    (2, "PHALANX_LOG", "loud", &["write a level"]),
-    (2, "PHALANX_LOG", "info,phalanx=loud", &["write a level"]),
+    (2, "PHALANX_LOG", "loud", &["expected a level"]),
+    (2, "PHALANX_LOG", "info,phalanx=loud", &["expected a level"]),
 ];
 
 #[test]
@@ -271,11 +271,11 @@ fn gateway_startup_error_names_gateway_setting() {
         panic!("{text}");
     };
     assert!(
-        cause.ends_with("none.pem: the file does not exist"),
+        cause.ends_with("none.pem: file not found"),
         "{text}"
     );
     assert!(help.starts_with("  help: check the path"), "{text}");
-    assert!(note.starts_with("  note: the setting is zeebe."), "{text}");
+    assert!(note.starts_with("  note: configured by zeebe."), "{text}");
 }
 
 /// The limit does not apply to root, so root runs the broker as a user that has no other process.
@@ -300,7 +300,7 @@ fn task_limit_error_names_limit() {
         args.push("--ambient-caps=+dac_override");
     }
     args.extend([env!("CARGO_BIN_EXE_phalanx"), "broker"]);
-    expect_error("3 tasks", &output(&args).unwrap(), 3, ["limit on tasks"]);
+    expect_error("3 tasks", &output(&args).unwrap(), 3, ["task limit"]);
 }
 
 /// One variable has a typing error, one switch lacks its files, and one file does not exist.
@@ -319,7 +319,7 @@ fn daemon_with_invalid_config_exits_with_code_2() {
         (
             &no_files,
             &["broker"],
-            &["certificateChainPath", "set it to a PEM file"],
+            &["certificateChainPath", "point it to a PEM file"],
         ),
         (
             &[],
