@@ -15,15 +15,15 @@ enum ClockKind {
     Monotonic,
 }
 
-/// The clocks of a node that change.
+/// Which clocks are affected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize, serde::Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum ClockSelection {
-    /// Both the wall clock and the monotonic clock, as after a suspended machine.
+    /// The wall and monotonic clocks, as after a suspend.
     Both,
-    /// Only the wall clock, as after a change of the date.
+    /// The wall clock only.
     Wall,
 }
 

@@ -70,7 +70,7 @@ impl<T> EventQueue<T> {
     pub(crate) fn push(&mut self, at: Timestamp, event: T) {
         let free = self.free.pop().unwrap_or_else(|| {
             self.events.push(None);
-            u32::try_from(self.events.len() - 1).expect("fewer events than 2^32")
+            u32::try_from(self.events.len() - 1).expect("too many queued events")
         });
         self.events[free as usize] = Some(event);
         self.pushed += 1;

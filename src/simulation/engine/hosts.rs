@@ -54,10 +54,10 @@ impl HostTable {
         service_time: Duration,
     ) -> NodeId {
         let local = &options.local;
-        let node = NodeId(u32::try_from(self.hosts.len()).expect("fewer nodes than 2^32"));
+        let node = NodeId(u32::try_from(self.hosts.len()).expect("too many nodes"));
         assert_tls_is_consistent(&options, trust.as_ref());
         let owner = self.node_at(local.advertised);
-        assert!(owner.is_none(), "{} is taken", local.advertised);
+        assert!(owner.is_none(), "{} is in use", local.advertised);
         self.addresses.assign(local.advertised, node);
         let taken = self.ids.insert(local.id.as_str().into(), node).is_some();
         assert!(!taken, "member {} already exists", local.id);
@@ -122,7 +122,7 @@ impl HostTable {
     ) {
         let host = &mut self.hosts[node.index()];
         assert!(host.process.is_none(), "{} is running", host.name());
-        assert_eq!(options.local.id, host.options.local.id, "another member");
+        assert_eq!(options.local.id, host.options.local.id, "id changed");
         assert_tls_is_consistent(&options, trust.as_ref());
         let advertised = host.addr();
         host.options = options;
@@ -137,7 +137,7 @@ impl HostTable {
     /// If the node has no TLS.
     pub(crate) fn set_trust(&mut self, node: NodeId, trust: TlsContext) {
         let host = &mut self.hosts[node.index()];
-        assert!(host.credentials.is_some(), "{} has no TLS", host.name());
+        assert!(host.credentials.is_some(), "{} has TLS off", host.name());
         host.options.certificate = Some((&trust).into());
         let credentials = HostCredentials::new(trust, &self.interned);
         host.credentials = Some(credentials);
@@ -321,7 +321,7 @@ impl SimHost {
 
     pub(crate) const fn trust(&self) -> &TlsContext {
         let credentials = self.credentials();
-        credentials.expect("only nodes with TLS need it").trust()
+        credentials.expect("only used with TLS enabled").trust()
     }
 
     /// Returns whether the node requests client certificates.

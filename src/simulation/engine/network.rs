@@ -78,7 +78,7 @@ impl Network {
     pub fn add_plain_nodes(&mut self, count: u32) -> Vec<NodeId> {
         let first = self.nodes().first().copied();
         let first = first.map(|first| self.world.hosts[first].addr());
-        let next = u32::try_from(self.world.hosts.len()).expect("fewer nodes than 2^32");
+        let next = u32::try_from(self.world.hosts.len()).expect("too many nodes");
         (next..next + count)
             .map(|number| {
                 let options = plain_options(number);
@@ -418,7 +418,7 @@ impl Network {
             check_liveness(network).is_ok()
         })?;
         let Some(took) = took else {
-            let (node, failure) = check_liveness(self).expect_err("it was not well a moment ago");
+            let (node, failure) = check_liveness(self).expect_err("the same check just failed");
             return Err(self.world.stop(node, failure));
         };
         let before = self.transcript().changes_len();

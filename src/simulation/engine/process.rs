@@ -139,7 +139,7 @@ impl SimProcess {
     fn cert_rotation(&mut self) -> &mut CertRotation {
         self.credentials
             .as_mut()
-            .expect("only nodes with TLS need it")
+            .expect("only used with TLS enabled")
             .cert_rotation()
     }
 

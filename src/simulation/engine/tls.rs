@@ -51,7 +51,7 @@ impl HostCredentials {
     /// Selects the certificate that this identity names, so that the node presents it.
     pub(crate) fn present(&mut self, identity: &SignedIdentity) {
         let fields = IdentityClaims::decode(&identity.claims);
-        let leaf = fields.expect("the core has encoded it").leaf;
+        let leaf = fields.expect("encoded by our own code").leaf;
         if self.rotation.present(&leaf) {
             self.leaf = leaf;
             self.flights = TlsFlights::of(self.rotation.current());
@@ -77,7 +77,7 @@ impl HostCredentials {
         let signer = self.rotation.signer(&claims);
         let signature = signer
             .sign_identity(&claims)
-            .expect("a key in memory signs");
+            .expect("signing cannot fail");
         let chain = signer.chain().iter();
         SignedIdentity {
             claims,
@@ -135,7 +135,7 @@ fn proof_len(trust: &TlsContext) -> usize {
 /// Returns the length of a signature. ECDSA's signatures differ in length, so the longest possible
 /// length counts.
 fn signature_len(trust: &TlsContext) -> usize {
-    let signature = trust.sign_identity(&[]).expect("a key in memory signs");
+    let signature = trust.sign_identity(&[]).expect("signing cannot fail");
     match signature.scheme {
         0x0403 => 72,
         0x0503 => 104,

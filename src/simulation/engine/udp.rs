@@ -18,18 +18,18 @@ const RANDOM_LEN_MAX: u64 = 1_400;
 /// An address that no node has (RFC 5737).
 const ATTACKER_ADDR: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 66)), 26_502);
 
-/// A forged or replayed datagram.
+/// How a datagram is forged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize, serde::Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ForgeryKind {
     /// Random bytes.
     Random,
-    /// A replayed datagram of a member.
+    /// A captured datagram, unmodified.
     Replayed,
-    /// A datagram of a member with one wrong byte.
+    /// A captured datagram with one byte changed.
     Corrupted,
-    /// The first part of a datagram of a member.
+    /// A captured datagram cut short.
     Truncated,
 }
 

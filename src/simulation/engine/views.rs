@@ -115,7 +115,7 @@ impl PackedRecord {
 
     fn new(version: VersionIndex, state: MemberState, since: Timestamp) -> Self {
         let number = version.0 + 1;
-        assert!(number < 1 << 30, "fewer versions than 2^30");
+        assert!(number < 1 << 30, "version count < 2^30");
         let micros = since.as_micros();
         Self {
             version_and_state: number << 2 | state as u32,
@@ -164,7 +164,7 @@ struct VersionIndex(u32);
 impl VersionInterner {
     fn intern(&mut self, version: MemberVersion) -> VersionIndex {
         let version = (version.generation, version.incarnation);
-        let next = VersionIndex(u32::try_from(self.seen.len()).expect("fewer versions than 2^32"));
+        let next = VersionIndex(u32::try_from(self.seen.len()).expect("version count < 2^32"));
         *self.indices.entry(version).or_insert_with(|| {
             self.seen.push(version);
             next

@@ -471,7 +471,7 @@ impl SimWorld {
         let process = self.hosts.process_mut(node);
         let credentials = process
             .and_then(|process| process.credentials.as_mut())
-            .expect("only processes with TLS sign");
+            .expect("signing requires TLS");
         let signed = DriverResponse::Signed(Box::new(credentials.sign(fields)));
         self.respond_after_crypto_delay(node, signed);
     }
@@ -577,7 +577,7 @@ impl SimWorld {
         checker
             .violation()
             .cloned()
-            .expect("a run with a violation has stopped")
+            .expect("a violation was just recorded")
     }
 
     /// Moves the time to `end`, because nothing happens until then, unless the run has stopped.

@@ -65,7 +65,7 @@ impl CertificateAuthority {
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
         let key = key(seed, &format!("authority {name}"));
-        let issuer = CertifiedIssuer::self_signed(params, key).expect("Ed25519 signs anything");
+        let issuer = CertifiedIssuer::self_signed(params, key).expect("signing cannot fail");
         Self {
             seed,
             name: name.to_owned(),
@@ -102,7 +102,7 @@ impl CertificateAuthority {
         ];
         let certificate = params
             .signed_by(&key, &self.issuer)
-            .expect("Ed25519 signs anything");
+            .expect("signing cannot fail");
         NodeCertificate {
             chain: certificate.pem() + &self.issuer.pem(),
             key: key.serialize_pem(),

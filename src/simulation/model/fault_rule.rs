@@ -16,14 +16,14 @@ use super::rng::Probability;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RuleId(pub(crate) usize);
 
-/// The protocol of a packet.
+/// A transport protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize, serde::Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum IpProtocol {
-    /// A segment of a connection.
+    /// TCP segments.
     Tcp,
-    /// A datagram.
+    /// UDP datagrams.
     Udp,
 }
 

@@ -75,7 +75,7 @@ fn expectations(meta: &HtmlReportMeta<'_>) -> Vec<Value> {
     let stated = stated.map(|it| line(&it.text, rule == Some(&it.rule)));
     let is_invariant = |rule: &str| Invariant::ALL.iter().any(|it| it.to_string() == rule);
     let invariants = line(
-        "at all times: the invariants of the protocol",
+        "at all times: the protocol invariants hold",
         rule.is_some_and(is_invariant),
     );
     stated

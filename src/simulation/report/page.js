@@ -6,16 +6,16 @@ const whole = { from: 0, to: data.end };
 const view = { from: 0, to: data.end, messages: false, node: null };
 const messagesDrawn = 3000, linesShown = 500, left = 110, right = 12, curveHeight = 70, letterWidth = 6.5;
 const states = ["alive", "suspect", "dead", "left", "unknown"];
-/* The height of the strip below each lane that shows the quorum status. */
+/* Height of the quorum strip under each lane. */
 const quorumHeight = data.quorums.some((steps) => steps.length > 1) ? 7 : 0;
 /* In a small cluster, each lane has a row per observer, below a strip that shows whether the node is running. */
 const showsObservers = data.observers.length > 1, rowHeight = 14, activityHeight = 6, laneGap = 8;
 
-/* Faults of one row are drawn side by side. */
+/* Number the rows. Faults that share a row are drawn side by side. */
 const rows = [...new Set(data.faults.map((fault) => fault.row))];
 for (const fault of data.faults) fault.row = rows.indexOf(fault.row);
 
-/* For each fault, the time when the next one in its row begins. The text of the fault must end before that. */
+/* When the next fault in the same row starts, which limits the space for each fault's label. */
 const nextInRow = new Map(), begun = [];
 for (const fault of [...data.faults].sort((one, other) => other.from - one.from)) {
   nextInRow.set(fault, begun[fault.row] ?? Infinity);
@@ -34,7 +34,7 @@ function make(parent, tag, attributes = {}, text = null) {
 const seconds = (micros) => `${(micros / 1e6).toFixed(micros % 1e6 ? 3 : 0)} s`;
 const nameOf = (node) => data.nodes[node];
 
-/* Returns the step that is valid at a time. The steps are in order. */
+/* Binary-searches the sorted `steps` for the one in effect at time `at`. */
 function valueAt(steps, at) {
   let low = 0, high = steps.length;
   while (high - low > 1) {
@@ -73,7 +73,7 @@ function header() {
     make(item, "b", {}, cause);
     make(item, "span", { class: "effect" }, effect);
   }
-  /* A failure ends the run, so the other expectations are then neither met nor failed. */
+  /* A failure aborts the run, leaving the remaining expectations undecided. */
   const expected = data.expectations.length ? make(fact("Expected", null), "ul", { id: "expected" }) : null;
   for (const { text, failed } of data.expectations) {
     const result = failed ? "failed" : data.failure ? "open" : "met";
@@ -84,8 +84,8 @@ function header() {
   if (data.replay) fact("Replay", data.replay, "code");
   fact("Trace hash", data.trace_hash, "code");
   fact("Nodes", `${data.nodes.length}`);
-  const recovery = data.end - data.length >= 1e6 ? `, and ${seconds(data.end - data.length)} more to check that the cluster recovers and stays stable` : "";
-  fact("Length", seconds(data.length) + recovery);
+  const recovery = data.end - data.length >= 1e6 ? `, plus ${seconds(data.end - data.length)} to check that the cluster recovers and stays stable` : "";
+  fact("Duration", seconds(data.length) + recovery);
 }
 
 function legend() {
@@ -99,7 +99,7 @@ function legend() {
   }
 }
 
-/* Computes the positions of all parts of the chart. They depend on the size of the window. */
+/* Computes the chart geometry for the current window size. */
 function layout() {
   const width = Math.max(480, byId("chart").clientWidth);
   const count = data.nodes.length;
@@ -119,12 +119,12 @@ function draw() {
   const geometry = layout();
   chart.replaceChildren();
   const svg = make(chart, "svg", { height: geometry.bottom + 6, role: "img",
-    "aria-label": "Faults, convergence and a lane for each node over time" });
+    "aria-label": "Faults, convergence and node states over time" });
   drawAxis(svg, geometry);
   drawCurve(svg, geometry);
   make(svg, "text", { class: "dim", x: 4, y: geometry.lanes - 8 },
     "Each lane shows how the other nodes see this node" +
-    (showsObservers ? ", one row per observer." : ". Several colours mean that they disagree."));
+    (showsObservers ? ", one row per observer." : ". Mixed colours mean they disagree."));
   /* Faults are drawn first so that their bands don't tint the lanes. */
   data.faults.forEach((fault) => drawFault(svg, geometry, fault));
   data.nodes.forEach((_, node) => drawLane(svg, geometry, node));
@@ -239,13 +239,13 @@ function drawStackedStates(svg, geometry, node, top, height) {
   });
 }
 
-/* Returns the number of other nodes that are running. */
+/* Counts the running nodes other than `node`. */
 function observersAt(at, node) {
   return data.activities.reduce((sum, steps, other) =>
     sum + (other !== node && valueAt(steps, at)[1] !== "down" ? 1 : 0), 0);
 }
 
-/* Calls `take` for each step in the visible part of the run. */
+/* Calls `take` for each step, clipped to the visible range. */
 function eachSpan(steps, take) {
   for (let index = 0; index < steps.length; index += 1) {
     const from = Math.max(view.from, steps[index][0]);
@@ -269,12 +269,12 @@ function drawMessages(svg, geometry) {
   const inView = data.messages.filter(([at]) => at >= view.from && at <= view.to)
     .filter(([, from, to]) => view.node === null || from === view.node || to === view.node);
   const missing = data.messages_total - data.messages.length;
-  const earlier = missing ? `; the first ${missing} of the run are not on this page` : "";
+  const earlier = missing ? ` (the report omits the first ${missing} messages)` : "";
   if (inView.length > messagesDrawn) {
-    count.textContent = `${inView.length} messages in this part. Zoom in to fewer than ${messagesDrawn} to see them${earlier}`;
+    count.textContent = `${inView.length} messages in view${earlier}. Zoom in to fewer than ${messagesDrawn} to draw them.`;
     return;
   }
-  count.textContent = `${inView.length} messages in this part${earlier}`;
+  count.textContent = `${inView.length} messages in view${earlier}`;
   const y = (node) => geometry.lanes + geometry.lane * (node + .4);
   for (const [at, from, to, kind, length, arrives] of inView) {
     const isLost = arrives === null, end = isLost ? at + (view.to - view.from) / 100 : arrives;
@@ -285,7 +285,7 @@ function drawMessages(svg, geometry) {
   }
 }
 
-/* Dragging selects a part of the run. Moving the pointer shows details of the position below it. */
+/* Drag to zoom in, or hover to show details. */
 function listen(svg, geometry) {
   let start = null, selection = null;
   const pointerX = (event) => {
@@ -323,9 +323,9 @@ function point(at, node) {
   if (node >= 0 && node < data.nodes.length) {
     const [, [alive, suspect, dead, gone]] = valueAt(data.lanes[node], at);
     const activity = { up: "running", down: "not running", paused: "paused" }[valueAt(data.activities[node], at)[1]];
-    text += `; ${nameOf(node)} is ${activity}; others see it as: ${alive} alive, ${suspect} suspect, ${dead} dead, ${gone} left`;
+    text += `; ${nameOf(node)} is ${activity}, seen as alive by ${alive}, suspect by ${suspect}, dead by ${dead} and left by ${gone}`;
     const [, quorum] = valueAt(data.quorums[node], at);
-    if (quorum) text += `; its quorum is ${quorum}`;
+    if (quorum) text += `; quorum: ${quorum}`;
   }
   byId("pointer").textContent = text;
 }
@@ -338,13 +338,13 @@ function list() {
     (!word || line.toLowerCase().includes(word)) && isAbout(line));
   const shown = lines.slice(0, linesShown);
   const more = data.entries_total - data.entries.length;
-  byId("shown").textContent = `${shown.length} of ${lines.length} lines in this part` +
-    (more > 0 ? `; ${more} early changes of views and log lines are not on this page` : "");
+  byId("shown").textContent = `Showing ${shown.length} of ${lines.length} lines in this range` +
+    (more > 0 ? ` (the report omits the first ${more} view changes and log lines)` : "");
   byId("entries").replaceChildren();
   for (const [, kind, line] of shown) make(byId("entries"), "li", { class: kind }, line);
 }
 
-/* Shows a part of the run. */
+/* Zooms to a time range, clamped to the run. */
 function show(from, to) {
   const span = Math.min(whole.to, Math.max(1000, to - from));
   view.from = Math.max(0, Math.min(from, whole.to - span));
@@ -377,7 +377,7 @@ byId("messages").addEventListener("change", (event) => { view.messages = event.t
 byId("filter").addEventListener("input", list);
 window.addEventListener("resize", draw);
 
-/* The address can select a part of the run, and can show messages, such as #from=1.5&to=2&messages. */
+/* The URL fragment can select a time range and turn on messages, as in #from=1.5&to=2&messages. */
 function applyUrlHash() {
   const wanted = new URLSearchParams(location.hash.slice(1));
   view.messages = byId("messages").checked = wanted.has("messages");

@@ -69,13 +69,13 @@ fn reference(schema: &Json) -> String {
         owners.extend(rows.iter().cloned().map(|row| (row, name)));
         writeln!(text, "\n### {name}\n\n{}", description(schema)).unwrap();
         if !rows.is_empty() {
-            text += "\n| key or word | takes | meaning |\n|---|---|---|\n";
+            text += "\n| name | type | description |\n|---|---|---|\n";
         }
         for (key, value_type, meaning) in rows {
             writeln!(text, "| `{key}` | {value_type} | {meaning} |").unwrap();
         }
         if let Some(like) = like {
-            writeln!(text, "| … |  | The other words are those of {like}. |").unwrap();
+            writeln!(text, "| … |  | Any condition from {like}. |").unwrap();
         }
     }
     text

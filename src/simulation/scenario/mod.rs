@@ -77,7 +77,7 @@ use spec::selector::NodeTable;
 #[non_exhaustive]
 pub enum ScenarioError {
     /// The file could not be read.
-    #[error("cannot read the scenario {}", file.display())]
+    #[error("cannot read scenario {}", file.display())]
     Read {
         /// The path of the file.
         file: PathBuf,
@@ -171,7 +171,7 @@ impl Scenario {
     /// Returns the scenario as YAML, without keys that have their default values.
     #[must_use]
     pub fn to_yaml(&self) -> String {
-        let mut written = serde_json::to_value(self).expect("a scenario has text keys");
+        let mut written = serde_json::to_value(self).expect("all keys are strings");
         for (part, defaults) in [
             ("nodes", json!(NodesSpec::default())),
             ("network", json!(NetworkSpec::default())),
@@ -182,7 +182,7 @@ impl Scenario {
             }
         }
         prune(&mut written);
-        serde_saphyr::to_string(&written).expect("every value of JSON is one of YAML")
+        serde_saphyr::to_string(&written).expect("JSON is a subset of YAML")
     }
 }
 
@@ -347,16 +347,13 @@ fn explain(error: &YamlError) -> spec::validate::ScenarioLineError {
             expected,
             ..
         } => match word.as_str() {
-            "" => format!(
-                "a key is missing here; it is one of {}",
-                expected.join(", ")
-            ),
-            word => format!("{word} is not known here{}", suggest(word, expected)),
+            "" => format!("missing key; expected one of {}", expected.join(", ")),
+            word => format!("unknown name {word}{}", suggest(word, expected)),
         },
         YamlError::Unexpected {
             expected: "mapping start",
             ..
-        } => "keys and values are expected here, as in nodes: {count: 3}".to_owned(),
+        } => "expected a mapping, as in nodes: {count: 3}".to_owned(),
         error => {
             let text = error.render_with_formatter(&UserMessageFormatter);
             let end = text.rfind(" at line ").unwrap_or(text.len());
@@ -371,7 +368,7 @@ fn suggest(word: &str, choices: &[&str]) -> String {
     let distance = |choice: &&&str| strsim::osa_distance(word, choice);
     match choices.iter().min_by_key(distance) {
         Some(near) if distance(&near) <= 1 + near.len() / 4 => format!("; did you mean {near}?"),
-        Some(_) => format!("; write one of {}", choices.join(", ")),
+        Some(_) => format!("; expected one of {}", choices.join(", ")),
         None => String::new(),
     }
 }

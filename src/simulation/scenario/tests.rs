@@ -79,7 +79,7 @@ fn default_duration_covers_faults_and_expectations() {
     }
     let endless = parse("nodes: {count: 2}\ntimeline: [{every: 10s, pause: n1, for: 1s}]");
     let error = endless.unwrap_err().to_string();
-    assert!(error.contains("2: this comes back forever"), "{error}");
+    assert!(error.contains("2: this fault repeats forever"), "{error}");
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn expectations_are_described_in_words() {
         .map(|it| format!("{} {}", it.rule, it.text))
         .collect();
     let expected = [
-        "expect.always[0] from 2s after the start of “split” on: \
+        "expect.always[0] from 2s after the start of “split” onwards: \
          each of n2 to n3 never sees n1 as dead, left or unknown",
         "expect.eventually[0] within 15s of the end of “split”: \
          each node sees exactly the running nodes",
@@ -107,7 +107,7 @@ fn failed_expectation_has_readable_message() {
     let failure = failure_of(&text).unwrap();
     assert_eq!(
         failure.to_string(),
-        "seed 1, after 40s, at n3: expect.eventually[0]: n3 sees n4 alive; expected otherwise within 15s"
+        "seed 1, after 40s, at n3: expect.eventually[0]: not met within 15s: n3 sees n4 as alive"
     );
 }
 
@@ -176,7 +176,7 @@ const ERRORS: &[(&str, &str, &str)] = &[
     (
         "version: 1",
         "version: 2",
-        "1: version 2 is not known; this build reads 1",
+        "1: unsupported version 2; expected 1",
     ),
     ("version: 1", "version: [", "1:"),
     (
@@ -187,23 +187,23 @@ const ERRORS: &[(&str, &str, &str)] = &[
     (
         "name: halves",
         "name: thirds",
-        "2: thirds is not the name of the file",
+        "2: name thirds must match the file name",
     ),
     (
         "duration: 60s",
         "duratoin: 60s",
-        "5: duratoin is not known here; did you mean duration?",
+        "5: unknown name duratoin; did you mean duration?",
     ),
     (
         "duration: 60s",
         "duration: 60",
-        "5: 60 has no unit; write 60s or 60ms",
+        "5: 60 has no unit; use 60s or 60ms",
     ),
-    ("{count: 4}", "{}", "6: write either a count or groups"),
+    ("{count: 4}", "{}", "6: set either count or groups"),
     (
         "{count: 4}",
         "{count: 4, contacts: n5}",
-        "6: n5 has no nodes; the nodes are n1..n4",
+        "6: n5 does not match the available nodes (n1..n4)",
     ),
     (
         "{count: 4}",
@@ -213,84 +213,84 @@ const ERRORS: &[(&str, &str, &str)] = &[
     (
         "{count: 4}",
         "{count: 4, config: {cluster.clusterName: a}}",
-        "6: cluster.clusterName is no setting",
+        "6: unknown setting cluster.clusterName",
     ),
     (
         "{count: 4}",
         "{count: 4, config: {zeebe.broker.cluster.voters: [1, 2, 9]}}",
-        "6: no node has the id of the voter 9",
+        "6: voter 9 matches no node",
     ),
     (
         "{count: 4}",
         "{count: 4, config: {zeebe.broker.cluster.voters: [0, 2, 4]}}",
-        "6: no node has the id of the voter 0",
+        "6: voter 0 matches no node",
     ),
     (
         "{count: 4}",
         "{count: 4, config: {zeebe.broker.cluster.voters: [0, 1, 2]}}",
-        "6: no node has the id of the voter 0",
+        "6: voter 0 matches no node",
     ),
     (
         "at: 5s, partition:",
         "partition:",
-        "8: write at, after or every",
+        "8: missing `at`, `after` or `every`",
     ),
-    ("at: 5s", "after: other.end", "8: other is not known here"),
+    ("at: 5s", "after: other.end", "8: unknown name other"),
     (
         "partition:",
         "partitoin:",
-        "8: partitoin is not known here; did you mean partition?",
+        "8: unknown name partitoin; did you mean partition?",
     ),
     (
         "partition: [n1..n2, rest], for",
         "for",
-        "8: a key is missing here; it is one of blackhole,",
+        "8: missing key; expected one of blackhole,",
     ),
     (
         "partition: [n1..n2, rest]",
         "isolate: n1, crash: n2",
-        "8: crash needs an entry of its own",
+        "8: unexpected key crash; each fault",
     ),
     (
         "partition: [n1..n2, rest]",
         "restart: {nodes: n1}",
-        "8: there is nothing to undo; remove for",
+        "8: this fault has no duration; remove `for`",
     ),
     (
         "partition: [n1..n2, rest], for: 20s",
         "clock: {nodes: n1}",
-        "8: write one of ahead, back and drift",
+        "8: set exactly one of `ahead`, `back` and `drift`",
     ),
     (
         "partition: [n1..n2, rest], for: 20s",
         "every: 1ns, crash: n1",
-        "8: this comes to more than 100000 faults",
+        "8: this entry expands to more than 100000 faults",
     ),
     (
         "partition: [n1..n2, rest], for: 20s",
         "chaos: {mean_gap: 0s, until: 40s}",
-        "8: this comes to more than 100000 faults",
+        "8: this entry expands to more than 100000 faults",
     ),
-    ("n1..n2, rest", "n1..n9, rest", "8: n1..n9 has no nodes"),
+    ("n1..n2, rest", "n1..n9, rest", "8: n1..n9 does not match"),
     (
         "split.end",
         "split.stop",
-        "11: split.stop is not a moment such as 10s, ID.end",
+        "11: invalid time split.stop; expected 10s, ID.end",
     ),
     (
         "split.end",
         "splat.end",
-        "11: splat is not known here; did you mean split?",
+        "11: unknown name splat; did you mean split?",
     ),
     (
         "views: truth",
         "views: true",
-        "11: true is not known here; did you mean truth?",
+        "11: unknown name true; did you mean truth?",
     ),
     (
         "views: truth",
         "refused: {who: n1, code: SecurityMissmatch}",
-        "11: SecurityMissmatch is not known here; did you mean",
+        "11: unknown name SecurityMissmatch; did you mean",
     ),
 ];
 
@@ -306,18 +306,18 @@ fn scenario_errors_name_line_and_remedy() {
     let key = format!("at: 5s, metadata: {{nodes: n1, key: {}}}", "k".repeat(200));
     let long = parse(&HALVES.replace(SPLIT, &key)).unwrap_err().to_string();
     assert!(
-        long.contains("8: a metadata key has 1 to 128 bytes, not 200"),
+        long.contains("8: metadata key must be 1 to 128 bytes, got 200"),
         "{long}"
     );
     let entries = "timeline:\n  - {id: split, at: 1s, crash: n1}\n";
     let twice = parse(&HALVES.replace("timeline:\n", entries)).unwrap_err();
-    let expected = "halves.yaml:9: another entry has the id split";
+    let expected = "halves.yaml:9: duplicate id split";
     assert_eq!(twice.to_string(), expected);
     let (start, _) = HALVES.split_once("expect:").unwrap();
     let nothing = parse(&format!("{start}expect: {{}}\n"))
         .unwrap_err()
         .to_string();
-    assert!(nothing.contains("9: nothing is expected; write only_invariants: true"));
+    assert!(nothing.contains("9: expect is empty; remove it or set only_invariants: true"));
 }
 
 const SPLIT: &str = "at: 5s, partition: [n1..n2, rest], for: 20s";
@@ -387,13 +387,13 @@ fn scenario_fails_if_fault_or_expectation_has_no_effect() {
 fn scenario_expectation_fails_when_all_nodes_are_down() {
     let text = HALVES.replace(SPLIT, "at: 5s, crash: all");
     for (predicate, expected) in [
-        ("views: truth", "no node runs"),
+        ("views: truth", "all nodes are down"),
         ("seen: {who: n1, as: alive}", "no running node can see n1"),
         ("metadata: {who: n1, key: a}", "no running node can see n1"),
     ] {
         let text = text.replace(TRUTH, &format!("within: 15s, of: split.start, {predicate}"));
         let failure = failure_of(&text).unwrap();
-        assert!(failure.message.starts_with(expected), "{failure}");
+        assert!(failure.message.ends_with(expected), "{failure}");
     }
 }
 

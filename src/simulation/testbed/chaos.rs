@@ -252,7 +252,7 @@ impl Chaos {
         // All hosts exist before the first start, so that each node has all others as contacts.
         for node in NodeId::first(self.members) {
             if testbed.host(&name(node)) != node {
-                return Err("start other members only after the members of the chaos test".into());
+                return Err("start the chaos test before adding other members".into());
             }
         }
         let start = |node| {
@@ -265,10 +265,10 @@ impl Chaos {
                 starting.lock().remove(&node);
                 let error = match returned {
                     Ok(handle) => return handle,
-                    Err(error) => format!("the program has returned an error: {error}"),
+                    Err(error) => format!("the program returned an error: {error}"),
                 };
                 // A panic here would give all errors one location, and shrinking would mix them up.
-                let run = FirstFailure::current().expect("a process runs within a run");
+                let run = FirstFailure::current().expect("processes only exist during a run");
                 run.record(Failure::new(error));
                 pending().await
             })
@@ -324,10 +324,10 @@ impl Chaos {
             .find(|span| !(now..=end).contains(&span.start))
         {
             let at = span.start;
-            return Err(format!("move the fault at {at:?} between {begin:?} and {end:?}").into());
+            return Err(format!("fault at {at:?} must be in {begin:?}..={end:?}").into());
         }
         if plan.spans.iter().any(|span| span.end.is_none()) {
-            return Err("a fault never ends; give it a length with `for`".into());
+            return Err("a fault never ends; set its duration with `for`".into());
         }
         Ok(plan)
     }
@@ -391,7 +391,7 @@ impl Chaos {
                 FaultAction::Crash(nodes) => names(nodes).for_each(|id| testbed.crash(id)),
                 FaultAction::Leave(nodes) => {
                     for node in nodes {
-                        let handle = handles.remove(&node).ok_or("a member leaves twice")?;
+                        let handle = handles.remove(&node).ok_or("a member cannot leave twice")?;
                         exits.insert(node, self.exit_after(node, handle, shutdown.clone()));
                     }
                 }
@@ -407,8 +407,8 @@ impl Chaos {
                     }
                 }
                 action => {
-                    let remedy = "use faults of links, blackhole, crash, leave, pause or restart";
-                    return Err(format!("a testbed cannot do {action:?}; {remedy}").into());
+                    let remedy = "use link faults, blackhole, crash, leave, pause or restart";
+                    return Err(format!("unsupported fault {action:?}; {remedy}").into());
                 }
             }
         }

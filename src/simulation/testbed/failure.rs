@@ -42,7 +42,7 @@ impl Failure {
     pub(super) fn from_panic(payload: &(dyn Any + Send)) -> Self {
         let text = payload.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| payload.downcast_ref::<&str>().copied());
-        Self::new(text.unwrap_or("a task has panicked"))
+        Self::new(text.unwrap_or("a task panicked"))
     }
 
     /// Returns a text that is equal for two runs that fail in the same way. It has no numbers from
@@ -123,8 +123,8 @@ impl FirstFailure {
     pub(super) fn get(&self) -> Option<Failure> {
         if self.hook.strong_count() == 0 {
             self.record(Failure::new(
-                "the panic hook was replaced during the run, so panics of tasks would be lost; set \
-                 your hook before the first run, or let it call the hook from `take_hook`",
+                "the panic hook was replaced during the run, so task panics could be missed; set \
+                 your hook before the first run, or chain it to the hook returned by `take_hook`",
             ));
         }
         self.failure.get().cloned()

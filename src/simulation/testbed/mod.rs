@@ -106,7 +106,7 @@ impl Testbed {
 
     /// Returns the host of a member. Creates it if the member is new.
     fn host(&self, id: &str) -> NodeId {
-        let id = MemberId::new(id).expect("a member id is printable ASCII");
+        let id = MemberId::new(id).expect("invalid member id");
         self.network.lock().host(&id)
     }
 
@@ -180,7 +180,7 @@ impl Testbed {
     /// # example(network).await
     /// # });
     /// ```
-    #[must_use = "only the handle gets the program's error; await it, or `drop` it if there is none"]
+    #[must_use = "await the handle to see the program's error, or `drop` it explicitly"]
     #[track_caller]
     pub fn spawn<T: Send + 'static>(
         &self,
@@ -221,7 +221,7 @@ impl Testbed {
     ///
     /// # Panics
     ///
-    /// As [`Testbed::crash`], and if the process is paused already.
+    /// As [`Testbed::crash`], and if the process is already paused.
     ///
     /// # Examples
     ///
@@ -245,7 +245,7 @@ impl Testbed {
         let node = self.process_of(&id);
         assert!(
             !self.processes.is_paused(node),
-            "member {id} is paused already; resume it first"
+            "member {id} is already paused; resume it first"
         );
         self.processes.set_paused(node, true);
         self.record_state_change(node, "pauses");
@@ -297,11 +297,11 @@ impl Testbed {
         let runs_outside = self.network.lock().running.runs_outside_process(node);
         assert!(
             !runs_outside,
-            "the node of member {id} runs outside its process; call `start` within `Testbed::spawn`"
+            "member {id} is running outside its process; call `start` within `Testbed::spawn`"
         );
         assert!(
             self.processes.has_tasks(node),
-            "member {id} does not run; start it with `Testbed::spawn`, and keep its `Node`"
+            "member {id} is not running; start it with `Testbed::spawn` and keep its `Node`"
         );
         node
     }
@@ -314,7 +314,7 @@ impl Testbed {
             let names = net.transcript.names().collect::<Vec<_>>().join(", ");
             // A panic hook may log, which needs the lock.
             drop(net);
-            panic!("there is no member {id}, only {names}");
+            panic!("unknown member {id}; known members: {names}");
         };
         node
     }
@@ -402,7 +402,7 @@ impl Testbed {
             let text =
                 rule.describe(&|node| net.transcript.names().nth(node.index()).unwrap_or("?"));
             drop(net);
-            panic!("the rule \"{text}\" affects no packet; change its members or its effect");
+            panic!("the rule \"{text}\" affects no packets; change its members or its effect");
         }
         net.add_rule(rule)
     }
@@ -415,7 +415,7 @@ impl Testbed {
     #[track_caller]
     pub fn remove_rule(&self, rule: RuleId) {
         let is_active = self.network.lock().rules().any(|(id, _)| id == rule);
-        assert!(is_active, "the rule is not active; remove it only once");
+        assert!(is_active, "the rule has already been removed");
         self.network.lock().remove_rule(rule);
     }
 
@@ -432,7 +432,7 @@ impl Testbed {
         let had_connections = self.network.lock().blackhole(node);
         assert!(
             had_connections,
-            "member {id} has no connection; wait until it has joined"
+            "member {id} has no connections; wait until it has joined"
         );
     }
 

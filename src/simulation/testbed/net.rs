@@ -126,7 +126,7 @@ impl SimNet {
         if let Some(known) = self.find(id.as_str()) {
             return known;
         }
-        let node = NodeId(u32::try_from(self.hosts.len()).expect("fewer hosts than 2^32"));
+        let node = NodeId(u32::try_from(self.hosts.len()).expect("too many hosts"));
         let ip = self.addr(node).ip().to_string();
         self.hosts.push(TestbedHost {
             certificate: self.authority.issue(id.as_str(), validity(), &[&ip]),

@@ -85,18 +85,18 @@ impl RunningNodes {
     pub(super) fn describe(&self, transcript: &Transcript) -> Vec<String> {
         let describe = |(node, name)| {
             let Some(running) = self.0.get(&node) else {
-                return format!("{name} does not run");
+                return format!("{name} is not running");
             };
             let seen =
                 |(other, state): (&NodeId, _)| format!("{} {state}", transcript.name_of(*other));
             let seen: Vec<_> = running.view.iter().map(seen).collect();
             let seen = if seen.is_empty() {
-                "no other member".to_owned()
+                "no other members".to_owned()
             } else {
                 seen.join(", ")
             };
             match running.quorum {
-                Some(status) => format!("{name} sees {seen}; its quorum is {status}"),
+                Some(status) => format!("{name} sees {seen} (quorum: {status})"),
                 None => format!("{name} sees {seen}"),
             }
         };

@@ -70,7 +70,7 @@ fn build_runtime(builder: &mut Builder) -> Runtime {
         .start_paused(true)
         .on_thread_start(move || FirstFailure::set_current(run.clone()))
         .build()
-        .expect("a runtime without I/O needs nothing")
+        .expect("failed to build the runtime")
 }
 
 /// Lets a runtime run until all its tasks wait. Its clock then shows the next tick.

@@ -80,22 +80,22 @@ pub fn for_each_seed(
 ) {
     assert!(
         Handle::try_current().is_err(),
-        "`for_each_seed` has a runtime of its own: use `#[test]`, not `#[tokio::test]`"
+        "`for_each_seed` starts its own runtime; use `#[test]`, not `#[tokio::test]`"
     );
     let seeds: Vec<u64> = match env::var(SEEDS_VAR) {
         Ok(chosen) if chosen != "all" => parse_seeds(&chosen)
-            .expect("PHALANX_SEEDS is `all`, a count such as 1000, or a range such as 501..1000")
+            .expect("PHALANX_SEEDS must be `all`, a count like 1000 or a range like 501..1000")
             .collect(),
         _ => seeds.into_iter().collect(),
     };
     assert!(
         !seeds.is_empty(),
-        "`for_each_seed` needs at least one seed; give it a range such as `1..=10`"
+        "`for_each_seed` needs at least one seed; pass a range such as `1..=10`"
     );
     let faults = env::var(FAULTS_VAR).ok();
     for seed in seeds {
         if let Some(failed) = run(seed, faults.clone(), Verbosity::Normal, &test) {
-            eprintln!("seed {seed} fails, and is run again to explain the failure");
+            eprintln!("seed {seed} failed; rerunning it to diagnose the failure");
             let rerun = |other: Option<String>| {
                 run(
                     seed,
@@ -131,9 +131,9 @@ fn explain(mut failed: FailedRun, rerun: impl Fn(Option<String>) -> Option<Faile
     lines.extend(difference);
     lines.push(match failed.write_report(&test, &command) {
         Ok(file) => format!("report: {}", file.display()),
-        Err(error) => format!("cannot write the report: {error}"),
+        Err(error) => format!("failed to write the report: {error}"),
     });
-    lines.push(format!("repeat it with {command}"));
+    lines.push(format!("reproduce with {command}"));
     lines.join("\n")
 }
 
@@ -256,7 +256,7 @@ async fn enforce_time_limit(
         }
     };
     let mut lines = vec![format!(
-        "the test still waits after {limit:?} of virtual time; `set_time_limit` allows more"
+        "test timed out after {limit:?} of virtual time; raise the limit with `set_time_limit`"
     )];
     let net = testbed.network.lock();
     lines.extend(
@@ -264,16 +264,19 @@ async fn enforce_time_limit(
             .waits()
             .into_iter()
             .map(|(node, call)| match node {
-                Some(node) => format!("  member {} waits in {call}", net.transcript.name_of(node)),
-                None => format!("  the test waits in {call}"),
+                Some(node) => format!(
+                    "  member {} is waiting in {call}",
+                    net.transcript.name_of(node)
+                ),
+                None => format!("  the test is waiting in {call}"),
             }),
     );
     for node in testbed.starting.lock().iter() {
         let name = net.transcript.name_of(*node);
-        lines.push(format!("  the program of member {name} has not returned"));
+        lines.push(format!("  member {name}'s program has not returned"));
     }
     if lines.len() == 1 {
-        lines.push("  it waits for something other than a view, a join or a quorum".to_owned());
+        lines.push("  it is not waiting for a view, a join or a quorum".to_owned());
     }
     first_failure.record(Failure::new(lines.join("\n")));
 }

@@ -54,7 +54,7 @@ impl FailedRun {
             }
         };
         match self.chaos_faults() {
-            Some(faults) if faults.is_empty() => section("faults", &["none is needed".to_owned()]),
+            Some(faults) if faults.is_empty() => section("faults", &["none required".to_owned()]),
             Some(faults) => {
                 let lines: Vec<_> = faults.iter().map(|fault| format!("- {fault}")).collect();
                 section(&format!("{} of {drawn} faults", lines.len()), &lines);
@@ -66,7 +66,7 @@ impl FailedRun {
                         TranscriptEntry::Fault { .. } | TranscriptEntry::Node { .. }
                     )
                 });
-                section("last faults and starts", &lines);
+                section("recent faults and node events", &lines);
             }
         }
         section("views", &self.views);
@@ -92,17 +92,17 @@ impl FailedRun {
             .repeatable_entries()
             .find(|entry| others.next() != Some(*entry));
         let at = match differing {
-            _ if second.is_none() => "passes".to_owned(),
+            _ if second.is_none() => "passed".to_owned(),
             Some(entry) => format!(
-                "differs from here on: {}",
+                "diverged at: {}",
                 self.transcript.format_entry(entry)
             ),
-            None => others.next().map(|_| "takes longer".to_owned())?,
+            None => others.next().map(|_| "took longer".to_owned())?,
         };
         Some(format!(
             "a second run {at}\n\
-             so something in the program does not follow the seed, such as `select!` without \
-             `biased`, a `HashMap`, a thread, or the clock of `std`"
+             the test is not deterministic; common causes are `select!` without `biased`, \
+             `HashMap` iteration, threads and `std::time`"
         ))
     }
 

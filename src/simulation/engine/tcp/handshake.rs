@@ -147,7 +147,7 @@ impl TcpStack {
         end: TcpEndpointId,
         role: PeerRole,
     ) -> Result<(), CertRefusal> {
-        let (presenter, verifier) = self.connections.nodes(end).expect("both ends are there");
+        let (presenter, verifier) = self.connections.nodes(end).expect("both endpoints exist");
         let presented = net.hosts[presenter].trust().tls_chain();
         let verifier = &net.hosts[verifier];
         let now = verifier.wall_clock(net.queue.now());

@@ -347,7 +347,7 @@ impl TcpStack {
             .expect("we encoded it");
         let frame = FrameHeader::decode(header)
             .and_then(|header| Frame::decode(header, payload))
-            .expect("what we encode, we decode");
+            .expect("our own frames decode");
         if let Some(link) = self.connections.end(to)?.link {
             return Some(TcpEvent::Frame(link, frame));
         }
@@ -409,7 +409,7 @@ impl TcpStack {
 
 fn frame_segment(frame: &Frame) -> TcpSegment {
     // A real driver would close the connection. Here, that would hide a fault of the protocol.
-    let bytes = frame.encode().expect("a node splits or cuts long frames");
+    let bytes = frame.encode().expect("frames fit the size limit");
     TcpSegment::Frame(PacketKind::of_frame(frame), bytes)
 }
 

@@ -287,7 +287,7 @@ fn fault_span(
     from: Duration,
     to: Option<Duration>,
 ) -> FaultSpan {
-    let written = serde_json::to_value(fault).expect("a scenario has text keys");
+    let written = serde_json::to_value(fault).expect("all keys are strings");
     let key = written.as_object().and_then(|fault| fault.keys().next());
     let name = key.map_or("fault", String::as_str);
     let names: Vec<_> = nodes

@@ -41,7 +41,7 @@ pub fn shrink(
     let name = &case.scenario.name;
     let mut start = resolve_randomness(case);
     start.name = format!("{name}-seed-{seed}-shrunk");
-    start.about = format!("The smallest part of {name} that still breaks {rule}.");
+    start.about = format!("Minimal version of {name} that still violates {rule}.");
     let mut search = ScenarioShrinker {
         seed: *seed,
         rule: keep_failed_expectation(&mut start.expect, rule),
@@ -191,7 +191,7 @@ impl ScenarioShrinker<'_> {
     /// Tries the best scenario so far with a change.
     fn try_change(&mut self, change: impl FnOnce(&mut Scenario, &ScenarioFailure)) -> bool {
         let best = self.best.as_ref();
-        let (loaded, failure) = best.expect("the search starts with what failed");
+        let (loaded, failure) = best.expect("the search starts from a failing case");
         let mut smaller = loaded.scenario.clone();
         change(&mut smaller, failure);
         self.try_candidate(smaller)

@@ -15,23 +15,22 @@ use phalanx_trust::{TlsConfig, TlsContext, TlsPem};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// The certificate of a node, and the CAs that the node trusts. Times count from the start of the
-/// run.
+/// A node's certificate and trusted CAs. Times are relative to the start of the run.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct CertificateSpec {
-    /// The CA that issued the certificate. The node trusts it too.
+    /// Issuing CA, which the node also trusts.
     pub authority: String,
-    /// The time from which it is valid (default: 30 days before the run).
+    /// When it becomes valid (default: 30 days before the run).
     pub from: Option<DurationSpec>,
-    /// The time at which it expires.
+    /// When it expires.
     pub valid: DurationSpec,
-    /// True if all nodes with the same CA and times have one certificate and one key.
+    /// Share one certificate and key among nodes with the same CA and validity.
     pub shared: bool,
-    /// Other CAs that the node trusts.
+    /// Additional trusted CAs.
     pub trusts: Vec<String>,
-    /// The longest time for which a process that loads new files also trusts its old ones.
+    /// Maximum time the old files stay trusted after a reload.
     pub overlap: DurationSpec,
 }
 
@@ -48,22 +47,21 @@ impl Default for CertificateSpec {
     }
 }
 
-/// New certificates of nodes, and the CAs that the nodes trust from then on. If the CA and the
-/// times are as before, the certificate is the same.
+/// New certificates and trusted CAs. A node keeps its certificate if the CA and validity are
+/// unchanged.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CertificateChange {
-    /// The nodes whose certificates change.
+    /// Nodes to update.
     pub nodes: NodeSelector,
-    /// The new certificates.
+    /// The replacement certificate.
     #[serde(default)]
     pub certificate: CertificateSpec,
-    /// True if a running process loads them immediately, as when its files change. Otherwise, it
-    /// uses them from its next start.
+    /// Reload immediately instead of at the next start.
     #[serde(default)]
     pub in_place: bool,
-    /// The time between one node and the next.
+    /// Delay between nodes.
     #[serde(default)]
     pub every: DurationSpec,
 }
@@ -140,7 +138,7 @@ impl CaRegistry {
             ..TlsPem::default()
         };
         let loaded = TlsContext::from_pem(&pem, not_before);
-        loaded.expect("it is valid when its validity begins").0
+        loaded.expect("valid at not_before").0
     }
 
     /// Returns the certificate that a CA has issued, or issues it now.

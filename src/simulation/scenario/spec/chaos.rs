@@ -14,19 +14,19 @@ use super::units::{DurationSpec, Percentage};
 use crate::model::rng::SimRng;
 use crate::{NodeId, Probability};
 
-/// Random faults. The seed decides their kinds, nodes and lengths. The kinds are `blackhole`,
-/// `crash`, `cut`, `isolate`, `leave`, `link` with latency or loss, `oneway`, `partition`, `pause`,
-/// `reject` and `restart`.
+/// Random faults, whose kind, targets and length are derived from the seed. The possible kinds are
+/// `blackhole`, `crash`, `cut`, `isolate`, `leave`, `link` (latency or loss), `oneway`,
+/// `partition`, `pause`, `reject` and `restart`.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ChaosSpec {
-    /// The average time from the start of one fault to the start of the next.
+    /// Average interval between fault starts.
     pub mean_gap: DurationSpec,
-    /// The most faults at the same time.
+    /// Maximum number of concurrent faults.
     #[serde(default = "default_max_at_once")]
     pub max_at_once: u32,
-    /// The time at which the last fault ends.
+    /// When all faults must be over.
     pub until: DurationSpec,
 }
 

@@ -8,31 +8,30 @@ use super::selector::NodeSelector;
 use super::units::{BitRate, ByteSize, DurationSpec, Percentage};
 use crate::{Bandwidth, FaultEffect, Latency, LinkConfig, LossModel, Probability};
 
-/// Properties of the links from some nodes to others. A missing property does not change. At first,
-/// all links are those of a quiet local network.
+/// Link properties. Links start out as a quiet LAN, and omitted properties stay unchanged.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct LinkSpec {
-    /// The senders (default: all nodes).
+    /// Senders (default: all).
     pub from: Option<NodeSelector>,
-    /// The receivers (default: all nodes).
+    /// Receivers (default: all).
     pub to: Option<NodeSelector>,
-    /// True if the way back changes too.
+    /// Also apply to the reverse direction.
     pub both_ways: bool,
-    /// The time that a packet takes.
+    /// One-way delay.
     pub latency: Option<LatencySpec>,
-    /// The packets that are lost. TCP sends a lost segment again, so it arrives late.
+    /// Packet loss. TCP retransmits, so lost segments arrive late.
     pub loss: Option<LossSpec>,
-    /// The share of datagrams that arrive twice.
+    /// Share of datagrams delivered twice.
     pub duplicate: Option<Percentage>,
-    /// The share of packets that take a second latency, so that others overtake them.
+    /// Share of packets delayed twice, letting later packets overtake them.
     pub reorder: Option<Percentage>,
-    /// The number of bits that pass in a second.
+    /// Link capacity.
     pub bandwidth: Option<BitRate>,
-    /// The number of bytes that can wait for bandwidth (default: `256KB`).
+    /// Buffer for packets awaiting bandwidth (default: `256KB`).
     pub queue: Option<ByteSize>,
-    /// The longest IP packet that passes, in bytes. Longer datagrams are lost.
+    /// Maximum IP packet size. Larger datagrams are dropped.
     pub mtu: Option<ByteSize>,
 }
 
@@ -75,18 +74,17 @@ impl LinkSpec {
     }
 }
 
-/// The time that a packet takes: one time such as `5ms`, a range such as `1ms..5ms`, or a
-/// distribution.
+/// A fixed latency (`5ms`), a range (`1ms..5ms`) or a distribution.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(
     untagged,
-    expecting = "a latency is 1ms, 1ms..5ms, or {dist: lognormal, median: 40ms, p99: 60ms}"
+    expecting = "expected a latency: 1ms, 1ms..5ms or {dist: lognormal, median: 40ms, p99: 60ms}"
 )]
 pub enum LatencySpec {
-    /// A time between the first and the second. All are equally likely.
+    /// A uniformly distributed latency.
     Range(#[cfg_attr(test, schemars(with = "String"))] LatencyRange),
-    /// A time from a distribution.
+    /// A latency drawn from a distribution.
     Drawn(DistributionSpec),
 }
 
@@ -112,17 +110,17 @@ impl From<LatencyRange> for String {
     }
 }
 
-/// A distribution of latencies.
+/// A latency distribution.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "dist", rename_all = "snake_case", deny_unknown_fields)]
 pub enum DistributionSpec {
-    /// The logarithms of the latencies follow a bell curve, as in most real networks.
+    /// Must be `lognormal`, which fits most real networks.
     #[serde(rename = "lognormal")]
     LogNormal {
-        /// Half of all packets take at most this time.
+        /// Median latency.
         median: DurationSpec,
-        /// 99 of 100 packets take at most this time.
+        /// 99th percentile latency.
         p99: DurationSpec,
     },
 }
@@ -138,25 +136,26 @@ impl LatencySpec {
     }
 }
 
-/// The packets that are lost: a share such as `5%`, or bursts.
+/// A loss rate such as `5%`, or bursty loss such as
+/// `{turns_bad: 1%, turns_good: 5%, loss_when_bad: 90%}`.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(
     untagged,
     deny_unknown_fields,
-    expecting = "a loss is 5%, or {turns_bad: 1%, turns_good: 5%, loss_when_bad: 90%}"
+    expecting = "expected a loss: 5% or {turns_bad: 1%, turns_good: 5%, loss_when_bad: 90%}"
 )]
 pub enum LossSpec {
-    /// Each packet is equally likely to be lost.
+    /// Every packet is equally likely to be lost.
     Even(Percentage),
-    /// Bursts of losses, as in the model of Gilbert and Elliott. A path is good or bad, and may
-    /// change before each packet.
+    /// Bursty loss following the Gilbert-Elliott model, in which a path can switch between good and
+    /// bad before each packet.
     Bursts {
-        /// The probability that a good path turns bad.
+        /// Probability of a good path turning bad.
         turns_bad: Percentage,
-        /// The probability that a bad path turns good.
+        /// Probability of a bad path turning good.
         turns_good: Percentage,
-        /// The share of packets that a bad path loses (default: all).
+        /// Loss rate while the path is bad (default: `100%`).
         loss_when_bad: Option<Percentage>,
     },
 }

@@ -13,37 +13,36 @@ use super::timeline::TimelineEntry;
 use super::units::DurationSpec;
 use phalanx_gossip::member::Role;
 
-/// A simulated cluster, its faults, and the conditions that must hold.
+/// A simulated cluster, the faults it suffers and the expected outcome.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Scenario {
-    /// The version of this format: 1, which is the default.
+    /// Format version (default: 1, the only version).
     #[serde(default = "default_version")]
     pub version: u32,
-    /// The name of the file without `.yaml`, which is the default.
+    /// Defaults to the file name without `.yaml`, and must match it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
-    /// One or two sentences about the faults and the result that must follow.
+    /// A short description of the scenario.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub about: String,
-    /// The cost of a run (default: `quick`).
+    /// How expensive a run is (default: `quick`).
     #[serde(default)]
     pub cost: ScenarioCost,
-    /// The length of a run, in virtual time (default: until a minute after the last fault, or
-    /// longer if an expectation needs that).
+    /// Virtual run time (default: until a minute after the last fault, or longer if an expectation
+    /// requires it).
     #[serde(default, skip_serializing_if = "DurationSpec::is_zero")]
     pub duration: DurationSpec,
-    /// The nodes of which the cluster consists.
+    /// The nodes to simulate.
     pub nodes: NodesSpec,
-    /// The network between the nodes.
+    /// Initial link properties.
     #[serde(default)]
     pub network: NetworkSpec,
-    /// The faults and their times.
+    /// The faults to inject.
     #[serde(default)]
     pub timeline: Vec<TimelineEntry>,
-    /// The conditions that must hold, in addition to the invariants (default: in the end, each
-    /// running node sees exactly the running nodes).
+    /// Conditions to check (default: `views: truth` at the end of the run).
     #[serde(default = "Expectations::right_views_in_the_end")]
     pub expect: Expectations,
 }
@@ -58,89 +57,89 @@ const fn default_version() -> u32 {
     1
 }
 
-/// The CPU time of a run in a release build.
+/// CPU time per run in a release build.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ScenarioCost {
-    /// A fraction of a second.
+    /// Under a second.
     #[default]
     Quick,
-    /// Often seconds or more. Without `--large`, only the first seed runs.
+    /// Often seconds or more. Only the first seed runs unless you pass `--large`.
     Large,
 }
 
-/// The nodes `n1`, `n2` and so on. Write either `count` or `groups`.
+/// The cluster's nodes. Set either `count` or `groups`.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct NodesSpec {
-    /// The number of nodes, if all are alike.
+    /// Number of identical nodes.
     pub count: Option<u32>,
-    /// Groups of nodes with different settings.
+    /// Groups with their own settings.
     pub groups: Vec<GroupSpec>,
-    /// The contact points of all nodes (default: `n1`).
+    /// Contact points (default: `n1`).
     pub contacts: Option<NodeSelector>,
-    /// True if the nodes use TLS.
+    /// Enables TLS.
     pub tls: bool,
-    /// The certificates of the nodes, if they use TLS.
+    /// Certificates used with TLS.
     pub certificate: CertificateSpec,
-    /// Settings of all nodes, as in a configuration file.
+    /// Settings for every node.
     pub config: Option<ConfigOverrides>,
-    /// The times at which the nodes start.
+    /// When the nodes start.
     pub start: StartSchedule,
-    /// The time that a node needs for each datagram and each frame. The next one waits.
+    /// Processing time per datagram or frame. Other input queues up meanwhile.
     pub service_time: DurationSpec,
 }
 
-/// Nodes with the same settings. A key that is missing here has its value from `nodes`.
+/// A group of identical nodes. Omitted keys are inherited from `nodes`.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct GroupSpec {
-    /// The name for `group:NAME`.
+    /// Name used in `group:NAME`.
     pub name: String,
-    /// The number of nodes.
+    /// Number of nodes.
     pub count: u32,
-    /// The zone, for `zone:NAME`.
+    /// Name used in `zone:NAME`.
     pub zone: Option<String>,
     /// `broker` (default) or `gateway`.
     #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub role: Option<Role>,
-    /// The contact points of these nodes.
+    /// The group's contact points.
     pub contacts: Option<NodeSelector>,
-    /// True if these nodes use TLS.
+    /// Whether the group uses TLS.
     pub tls: Option<bool>,
-    /// The certificates of these nodes.
+    /// The group's certificates.
     pub certificate: Option<CertificateSpec>,
-    /// Settings that override those of all nodes.
+    /// Overrides for `nodes.config`.
     pub config: Option<ConfigOverrides>,
-    /// The times at which these nodes start.
+    /// When the group starts.
     pub start: Option<StartSchedule>,
 }
 
-/// The times at which nodes start.
+/// When nodes start.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct StartSchedule {
-    /// The time at which the first node starts.
+    /// When the first node starts.
     pub at: DurationSpec,
-    /// The time between the start of one node and the next.
+    /// Delay between nodes.
     pub every: DurationSpec,
-    /// The longest random delay of a start.
+    /// Maximum random delay.
     pub jitter: DurationSpec,
-    /// True if the nodes start only when the timeline starts them.
+    /// Wait for a `start` entry in the timeline.
     pub later: bool,
 }
 
-/// The network between the nodes.
+/// Initial link properties.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct NetworkSpec {
-    /// All links, except those in `links`.
+    /// Applies to every link.
     pub default: LinkSpec,
-    /// Links that differ from `default`. If several entries fit a link, the last one counts.
+    /// Overrides for specific links. The last match wins.
     pub links: Vec<LinkSpec>,
 }

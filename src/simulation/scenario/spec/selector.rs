@@ -15,17 +15,18 @@ use crate::NodeId;
 use crate::model::rng::SimRng;
 use phalanx_gossip::member::Role;
 
-/// A set of nodes: `n3`, `n2..n5`, `all`, `group:NAME`, `zone:NAME`, `random:2`, `random:25%`,
-/// `minority`, `majority`, `rest`, `not:` before one of these, or a list of them.
+/// A set of nodes: `n3`, `n2..n5`, `all`, `group:NAME`, `zone:NAME` or a list of sets. `random:2`,
+/// `random:25%`, `minority` and `majority` are drawn from the seed, `rest` selects the remaining
+/// nodes in a partition, and the prefix `not:` inverts a set.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(try_from = "SelectorText", into = "SelectorText")]
 pub struct NodeSelector(#[cfg_attr(test, schemars(with = "SelectorText"))] Vec<SelectorTerm>);
 
-/// One text, or a list of texts.
+/// A string or a list of strings.
 #[derive(Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(untagged, expecting = "a set of nodes is a text, or a list of texts")]
+#[serde(untagged, expecting = "expected a node set or a list of node sets")]
 enum SelectorText {
     One(String),
     Several(Vec<String>),
@@ -68,7 +69,7 @@ impl TryFrom<SelectorText> for NodeSelector {
         };
         let term = |text: &String| {
             let syntax = "n3, n2..n5, all, group:NAME, zone:NAME, random:2, random:25%, minority, majority or not:...";
-            parse(text).ok_or_else(|| format!("{text} is not a set of nodes; write {syntax}"))
+            parse(text).ok_or_else(|| format!("invalid node set {text}; expected {syntax}"))
         };
         texts.iter().map(term).collect::<Result<_, _>>().map(Self)
     }
@@ -243,7 +244,7 @@ impl NodeTable {
     }
 
     pub(crate) fn len(&self) -> u32 {
-        u32::try_from(self.0.len()).expect("a scenario has fewer nodes than 2^32")
+        u32::try_from(self.0.len()).expect("node count fits in a u32")
     }
 
     pub(crate) fn members(&self) -> impl Iterator<Item = (NodeId, &NodeSpec)> {
@@ -266,7 +267,7 @@ impl NodeTable {
     pub(crate) fn validate(&self, set: &NodeSelector) -> Result<(), String> {
         match set.0.iter().find(|term| !self.is_valid_term(term)) {
             Some(term) => Err(format!(
-                "{term} has no nodes; the nodes are n1..n{}",
+                "{term} does not match the available nodes (n1..n{})",
                 self.len()
             )),
             None => Ok(()),

@@ -15,7 +15,7 @@ use phalanx_config::source::yaml::{YamlContent, YamlKey, YamlNode};
 use phalanx_config::{ConfigError, FilePosition, LoadedConfig};
 use phalanx_gossip::member::{MemberId, Role};
 
-/// Settings, as in a configuration file.
+/// Settings in configuration file syntax.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ConfigOverrides(#[cfg_attr(test, schemars(with = "Json"))] pub Spanned<Json>);
@@ -31,7 +31,7 @@ impl ConfigOverrides {
             .keys()
             .find(|name| !name.starts_with("zeebe"))?;
         let message =
-            format!("{name} is no setting; settings begin with zeebe.broker or zeebe.gateway");
+            format!("unknown setting {name}; settings start with zeebe.broker or zeebe.gateway");
         Some((self.0.referenced.line(), message))
     }
 
@@ -74,7 +74,7 @@ pub(crate) fn member_id(node: NodeId, role: Role) -> MemberId {
         Role::Broker => node_number(node).to_string(),
         Role::Gateway => format!("n{}", node_number(node)),
     };
-    MemberId::new(&id).expect("letters and digits")
+    MemberId::new(&id).expect("generated ids are valid")
 }
 
 /// Returns whether the voters come from the setting `voters`, and not from `clusterSize`.
@@ -96,8 +96,8 @@ impl NodeTable {
         let voters = &config.node.voters;
         let unknown = voters.iter().find(|voter| ids().all(|id| id != **voter))?;
         Some(format!(
-            "no node has the id of the voter {unknown}; the broker n1 has the id 1, and the gateway \
-             n2 has the id n2"
+            "voter {unknown} matches no node; broker n1 has member id 1, while gateway n2 has \
+             member id n2"
         ))
     }
 }

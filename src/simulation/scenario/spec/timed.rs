@@ -11,7 +11,7 @@ use serde::de::{DeserializeSeed, Error as _, IntoDeserializer, MapAccess, Visito
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_saphyr::Spanned;
 
-/// A mapping with exactly one fault or condition. The other keys are its times.
+/// Exactly one fault or condition, plus its timing.
 #[derive(Clone, Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "{When}", extend("unevaluatedProperties" = false)))]
 pub struct TimedEntry<When, What> {
@@ -133,7 +133,8 @@ impl<'de, M: MapAccess<'de>, What: Deserialize<'de>> MapAccess<'de>
                 return seed.deserialize(name.into_deserializer()).map(Some);
             }
             if self.what.is_some() {
-                let what = format!("{name} needs an entry of its own, or is not known here");
+                let what =
+                    format!("unexpected key {name}; each fault or condition needs its own entry");
                 return Err(M::Error::custom(what));
             }
             self.variant = Some(name);

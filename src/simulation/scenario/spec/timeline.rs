@@ -15,21 +15,21 @@ pub type TimelineEntry = TimedEntry<FaultSchedule, FaultSpec>;
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FaultSchedule {
-    /// The name by which other entries refer to this one, as `ID.start` and `ID.end`.
+    /// Name used in `ID.start` and `ID.end`.
     pub id: Option<String>,
-    /// The time at which it begins.
+    /// Start time.
     pub at: Option<DurationSpec>,
-    /// The time at which it begins, counted from an earlier entry: `ID.end + 5s`.
+    /// Start time relative to an earlier entry, as in `ID.end + 5s`.
     #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub after: Option<TimeRef>,
-    /// The time after which it is undone (default: at the end of the run).
+    /// How long the fault lasts (default: the rest of the run).
     #[serde(rename = "for")]
     pub lasts: Option<DurationSpec>,
-    /// The time from one beginning to the next, if it comes back.
+    /// Repeat interval, from start to start.
     pub every: Option<DurationSpec>,
-    /// The number of times that it happens.
+    /// Number of occurrences.
     pub times: Option<u32>,
-    /// The time after which it no longer comes back.
+    /// When to stop repeating.
     pub until: Option<DurationSpec>,
 }
 
@@ -61,7 +61,7 @@ impl TryFrom<String> for TimeRef {
         match (edge, DurationSpec::try_from(offset.to_owned())) {
             (Ok(edge), Ok(DurationSpec(offset))) => Ok(Self { edge, offset }),
             _ => Err(format!(
-                "{text} is not a moment such as 10s, ID.end or ID.end + 5s"
+                "invalid time {text}; expected 10s, ID.end, ID.end + 5s or similar"
             )),
         }
     }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Probability;
 
-/// A time with its unit: `250ms`, `10s`, `5m`, `1h`, `3d`.
+/// A duration such as `250ms`, `10s`, `5m`, `1h` or `3d`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(try_from = "String", into = "String")]
@@ -24,8 +24,8 @@ impl TryFrom<String> for DurationSpec {
     fn try_from(text: String) -> Result<Self, String> {
         let time = humantime::parse_duration(&text);
         time.map(Self).map_err(|error| match text.parse::<u64>() {
-            Ok(_) => format!("{text} has no unit; write {text}s or {text}ms"),
-            Err(_) => format!("{text} is not a time such as 250ms or 5m: {error}"),
+            Ok(_) => format!("{text} has no unit; use {text}s or {text}ms"),
+            Err(_) => format!("expected a duration such as 250ms or 5m, got {text}: {error}"),
         })
     }
 }
@@ -36,7 +36,7 @@ impl From<DurationSpec> for String {
     }
 }
 
-/// A share from `0%` to `100%`, with up to four decimals.
+/// `0%` to `100%`, with up to four decimal places.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(try_from = "String", into = "String")]
@@ -46,7 +46,7 @@ impl TryFrom<String> for Percentage {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        let invalid = || format!("{text} is not a share such as 5% or 0.1%");
+        let invalid = || format!("expected a percentage such as 5% or 0.1%, got {text}");
         let number = text.strip_suffix('%').ok_or_else(invalid)?;
         let (whole, decimals) = number.split_once('.').unwrap_or((number, ""));
         let digits = format!("{whole}{decimals:0<4}");
@@ -67,7 +67,7 @@ impl From<Percentage> for String {
     }
 }
 
-/// A number of bytes: `512`, `8KB`, `1MB`.
+/// A size such as `512`, `8KB` or `1MB`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(extend("type" = ["string", "integer"])))]
 #[serde(try_from = "String", into = "String")]
@@ -79,7 +79,7 @@ impl TryFrom<String> for ByteSize {
     fn try_from(text: String) -> Result<Self, String> {
         let units = [("KB", 1 << 10), ("MB", 1 << 20), ("B", 1), ("", 1)];
         let bytes = with_unit(&text, &units).and_then(|bytes| usize::try_from(bytes).ok());
-        let invalid = || format!("{text} is not a size such as 512, 8KB or 1MB");
+        let invalid = || format!("expected a size such as 512, 8KB or 1MB, got {text}");
         bytes.map(Self).ok_or_else(invalid)
     }
 }
@@ -90,7 +90,7 @@ impl From<ByteSize> for String {
     }
 }
 
-/// A number of bits in a second: `500kbit`, `10mbit`, `1gbit`.
+/// Bits per second, such as `500kbit`, `10mbit` or `1gbit`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(try_from = "String", into = "String")]
@@ -108,7 +108,7 @@ impl TryFrom<String> for BitRate {
         ];
         with_unit(&text, &units)
             .map(Self)
-            .ok_or_else(|| format!("{text} is not a bandwidth such as 500kbit or 10mbit"))
+            .ok_or_else(|| format!("expected a bandwidth such as 500kbit or 10mbit, got {text}"))
     }
 }
 
@@ -118,7 +118,7 @@ impl From<BitRate> for String {
     }
 }
 
-/// Parts in a million, between minus one million and one million: `200ppm`, `-200ppm`.
+/// Parts per million, such as `200ppm` or `-200ppm`. The magnitude must be under one million.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(try_from = "String", into = "String")]
@@ -130,7 +130,7 @@ impl TryFrom<String> for Ppm {
     fn try_from(text: String) -> Result<Self, String> {
         let number = text.strip_suffix("ppm").and_then(|text| text.parse().ok());
         let number = number.filter(|number: &i32| number.unsigned_abs() < 1_000_000);
-        let invalid = || format!("{text} is not a drift such as 200ppm or -200ppm");
+        let invalid = || format!("expected a drift such as 200ppm or -200ppm, got {text}");
         number.map(Self).ok_or_else(invalid)
     }
 }

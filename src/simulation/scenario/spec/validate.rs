@@ -134,7 +134,7 @@ fn check_time_refs(scenario: &Scenario) -> Result<(), ScenarioLineError> {
             .try_for_each(|known| known.map_err(|message| (entry.line, message)))?;
         let id = entry.when.id.as_deref();
         if let Some(id) = id.filter(|id| ids.contains(id)) {
-            return Err((entry.line, format!("another entry has the id {id}")));
+            return Err((entry.line, format!("duplicate id {id}")));
         }
         ids.extend(id);
     }
@@ -148,7 +148,7 @@ fn require_known(word: &str, words: &[&str]) -> Result<(), String> {
     if words.contains(&word) {
         Ok(())
     } else {
-        Err(format!("{word} is not known here{}", suggest(word, words)))
+        Err(format!("unknown name {word}{}", suggest(word, words)))
     }
 }
 
@@ -166,23 +166,23 @@ impl Scenario {
         let total: u64 = counts.map(u64::from).sum();
         let expectations = expect.always.len() + expect.eventually.len() + expect.finally.len();
         if self.version != 1 {
-            let message = format!("version {} is not known; this build reads 1", self.version);
+            let message = format!("unsupported version {}; expected 1", self.version);
             Some(("version", message))
         } else if file
             .file_stem()
             .is_some_and(|stem| stem != self.name.as_str())
         {
-            let message = format!("{} is not the name of the file without .yaml", self.name);
+            let message = format!("name {} must match the file name without .yaml", self.name);
             Some(("name", message))
         } else if nodes.count.is_some() != nodes.groups.is_empty() {
-            Some(("nodes", "write either a count or groups".to_owned()))
+            Some(("nodes", "set either count or groups".to_owned()))
         } else if has_empty_group || total > NODES_MAX {
             Some((
                 "nodes",
-                format!("write 1 to {NODES_MAX} nodes, and 1 or more in each group"),
+                format!("expected 1 to {NODES_MAX} nodes, with at least 1 in each group"),
             ))
         } else if expectations == 0 && !expect.only_invariants {
-            let message = "nothing is expected; write only_invariants: true if that is meant, or remove expect";
+            let message = "expect is empty; remove it or set only_invariants: true";
             Some(("expect", message.to_owned()))
         } else {
             None
@@ -195,29 +195,27 @@ impl TimelineEntry {
         let when = &self.when;
         let repeats = when.every.is_some();
         match (&when.at, &when.after) {
-            (Some(_), Some(_)) => Some("write either at or after"),
-            (None, None) if !repeats => Some("write at, after or every"),
+            (Some(_), Some(_)) => Some("`at` and `after` cannot be combined"),
+            (None, None) if !repeats => Some("missing `at`, `after` or `every`"),
             _ if !repeats && (when.times.is_some() || when.until.is_some()) => {
-                Some("times and until need every")
+                Some("`times` and `until` require `every`")
             }
             _ if when.lasts.is_some() && self.what.is_one_shot() => {
-                Some("there is nothing to undo; remove for")
+                Some("this fault has no duration; remove `for`")
             }
             _ if repeats
                 && when.times.is_none()
                 && when.until.is_none()
                 && scenario.duration == Scenario::UNLIMITED =>
             {
-                Some(
-                    "this comes back forever; write times or until, or the duration of the scenario",
-                )
+                Some("this fault repeats forever; set `times`, `until` or a top-level `duration`")
             }
             _ if self.faults_max(scenario.duration.0) > FAULTS_MAX => {
-                Some("this comes to more than 100000 faults; let it come back less often")
+                Some("this entry expands to more than 100000 faults; repeat it less often")
             }
             _ => match &self.what {
                 FaultSpec::Clock(clock) if clock.change().is_none() => {
-                    Some("write one of ahead, back and drift")
+                    Some("set exactly one of `ahead`, `back` and `drift`")
                 }
                 _ => None,
             },

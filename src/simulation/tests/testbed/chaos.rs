@@ -442,10 +442,10 @@ fn failing_seed_shrinks_to_replayable_faults() {
 #[test]
 fn invalid_replay_fails_seed() {
     for (faults, expected) in [
-        ("- {at: 2s, crash: n9, for: 1s}", "n9 has no nodes"),
+        ("- {at: 2s, crash: n9, for: 1s}", "n9 does not match"),
         ("- {at: 2s, crash: n1}", "a fault never ends"),
-        ("- {at: 99s, crash: n1, for: 1s}", "move the fault at 99s"),
-        ("- {at: 2s, reset: n1}", "a testbed cannot do Reset"),
+        ("- {at: 99s, crash: n1, for: 1s}", "fault at 99s must be"),
+        ("- {at: 2s, reset: n1}", "unsupported fault Reset"),
     ] {
         let text = failure_of(async |network| {
             network.chaos(2).replay(faults).run(|_, _| idle()).await?;
@@ -478,8 +478,8 @@ fn hang_names_programs_that_have_not_returned() {
         network.chaos(2).run(program).await?;
         Ok(())
     });
-    assert_contains(&text, &["the program of member n2 has not returned"]);
-    assert!(!text.contains("member n1 has not returned"), "{text}");
+    assert_contains(&text, &["member n2's program has not returned"]);
+    assert!(!text.contains("n1's program has not returned"), "{text}");
 }
 
 #[test]

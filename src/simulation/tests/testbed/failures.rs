@@ -166,14 +166,14 @@ fn logging_panic_hook_does_not_deadlock() {
     in_own_process(|| {
         panic::set_hook(Box::new(|info| tracing::error!("{info}")));
         let faults: [Case; 3] = [
-            (|network| network.crash("c"), "there is no member c"),
+            (|network| network.crash("c"), "unknown member c"),
             (|network| _ = network.cut_one_way("a", "a"), "affects no"),
             (
                 |network| {
                     let cut = network.add_rule(FaultRule::everywhere(None, FaultEffect::Cut));
                     (0..2).for_each(|_| network.remove_rule(cut));
                 },
-                "the rule is not active",
+                "has already been removed",
             ),
         ];
         for (fault, expected) in faults {
@@ -206,24 +206,24 @@ fn panic_of_other_thread_is_ignored() {
 #[test]
 fn fault_without_effect_fails_seed() {
     let faults: [Case; 11] = [
-        (|network| network.crash("a"), "a runs outside its process"),
+        (|network| network.crash("a"), "a is running outside"),
         (
             |network| {
                 drop(network.spawn("a", pending::<()>()));
                 network.pause("a");
             },
-            "a runs outside its process",
+            "a is running outside",
         ),
         (
             |network| (0..2).for_each(|_| network.crash("b")),
-            "b does not run",
+            "b is not running",
         ),
         (
             |network| (0..2).for_each(|_| network.pause("b")),
-            "b is paused already",
+            "b is already paused",
         ),
         (|network| network.resume("b"), "b is not paused"),
-        (|network| network.crash("c"), "no member c, only a, b"),
+        (|network| network.crash("c"), "c; known members: a, b"),
         (
             |network| _ = network.partition(&[&["a", "b"]]),
             "affects no packet",
@@ -244,7 +244,7 @@ fn fault_without_effect_fails_seed() {
                 let cut = network.cut_one_way("a", "b");
                 (0..2).for_each(|_| network.remove_rule(cut));
             },
-            "the rule is not active",
+            "has already been removed",
         ),
         (
             |network| (0..2).for_each(|_| network.blackhole("b")),
@@ -278,9 +278,9 @@ fn time_limit_names_waits_views_and_faults() {
     assert_contains(
         &text,
         &[
-            "the test still waits after 20s of virtual time",
-            &format!("the test waits in `wait_until` at {}:", file!()),
-            &format!("member b waits in `wait_until` at {}:", file!()),
+            "test timed out after 20s of virtual time",
+            &format!("the test is waiting in `wait_until` at {}:", file!()),
+            &format!("member b is waiting in `wait_until` at {}:", file!()),
             "a sees b dead",
             "packets cut between a | b",
         ],
@@ -368,7 +368,7 @@ fn report_has_faults_views_quorum_and_logs() {
             "it went wrong",
             "packets cut between a, b | c",
             "a: c was suspect, is dead",
-            "a sees b alive, c dead; its quorum is majority",
+            "a sees b alive, c dead (quorum: majority)",
             "c: quorum is minority",
             r#","minority"]]]"#,
             "25.000000 c: INFO it is lonely",

@@ -357,7 +357,7 @@ fn testbed_failure_reports_seed_and_nondeterminism() {
         "{text}"
     );
     assert!(text.contains("PHALANX_SEEDS=3..3 cargo test "), "{text}");
-    assert!(!text.contains("differs"), "{text}");
+    assert!(!text.contains("diverged"), "{text}");
     let text = text_of(true);
-    assert!(text.contains("a second run differs from here on"), "{text}");
+    assert!(text.contains("a second run diverged at"), "{text}");
 }

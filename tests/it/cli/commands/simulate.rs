@@ -141,7 +141,7 @@ fn failing_scenario_is_shrunk_and_replayable() {
         run.stdout
     );
     assert!(
-        run.stderr.contains("sees n4 dead, which must not happen"),
+        run.stderr.contains("n4 as dead, which is not allowed"),
         "{}",
         run.stderr
     );
@@ -170,7 +170,7 @@ fn invalid_scenario_error_has_file_and_line() {
     for arguments in [&["planted.yaml"][..], &["planted.yaml", "--check"], &["."]] {
         let run = simulate(dir.path(), arguments);
         assert_eq!((run.code, run.stdout.as_str()), (2, ""), "{}", run.stderr);
-        let expected = "planted.yaml:9: crsh is not known here; did you mean crash?";
+        let expected = "planted.yaml:9: unknown name crsh; did you mean crash?";
         assert!(run.stderr.contains(expected), "{}", run.stderr);
     }
     fs::rename(
@@ -179,7 +179,7 @@ fn invalid_scenario_error_has_file_and_line() {
     )
     .unwrap();
     let renamed = simulate(dir.path(), &["."]);
-    let expected = "error: . has no .yaml file; rename ./planted.yml to ./planted.yaml\n";
+    let expected = "error: no .yaml files in .; rename ./planted.yml to ./planted.yaml\n";
     assert_eq!((renamed.code, renamed.stderr.as_str()), (2, expected));
     let missing = simulate(dir.path(), &["nowhere.yaml"]);
     assert_eq!(missing.code, 2);

@@ -127,7 +127,7 @@ fn failed_run_report_shows_violated_expectation() {
         "expect.eventually[0], after 10 s",
         "--seeds 7",
         r#"class="failed">within 10s of the start: each running node sees n3 as dead (failed)<"#,
-        r#"class="open">at all times: the invariants"#,
+        r#"class="open">at all times: the protocol invariants"#,
         "how the other nodes see this node",
         r#"<details id="transcript" open="">"#,
         r#"role="button">n3<"#,
