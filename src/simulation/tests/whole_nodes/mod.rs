@@ -330,8 +330,7 @@ fn docs_list_each_promise() {
     let page = repository().join("docs/reference/guarantees.md");
     let page = std::fs::read_to_string(page).unwrap();
     for promise in Promise::ALL {
-        let name = format!("| `{promise:?}` |");
-        let is_listed = page.lines().any(|line| line.starts_with(&name));
-        assert!(is_listed, "{promise:?} has no row");
+        let name = format!("(`{promise:?}`)");
+        assert!(page.contains(&name), "{promise:?} is not documented");
     }
 }
