@@ -1,5 +1,5 @@
-# Builds Phalanx from source. The context is the top folder of the repository. docs/howto/systemd-and-docker.md has the commands.
-# The C library of BASE must be as new as that of BUILDER.
+# Builds Phalanx from source, with the repository root as the build context. See docs/howto/systemd-and-docker.md.
+# If you override the images, BASE's C library must be at least as new as BUILDER's.
 ARG BUILDER=rust:1-bookworm
 ARG BASE=debian:bookworm-slim
 
@@ -10,14 +10,14 @@ RUN cargo build --locked --profile dist --package phalanx-cli
 
 FROM ${BASE}
 COPY --from=build /src/target/dist/phalanx /usr/local/bin/phalanx
-# The cluster port (TCP and UDP) and the management port.
+# Cluster port (TCP and UDP) and management port.
 EXPOSE 26502/tcp 26502/udp 9600/tcp
-# A number, because the base has no user for Phalanx.
+# Use a numeric id, since the base image has no account for Phalanx.
 USER 65532:65532
-# The node leaves its cluster on this signal. That takes up to five seconds.
+# SIGTERM makes the node leave the cluster gracefully, which takes up to five seconds.
 STOPSIGNAL SIGTERM
-# The container is healthy when the node is ready. If the management port has another number or TLS, set
-# PHALANX_ADMIN=https://127.0.0.1:PORT, and PHALANX_ADMIN_CA to the CA of its certificate. No token is needed.
+# Reports healthy once the node is ready, and needs no token. If you change the management port, point PHALANX_ADMIN
+# at it. If it uses TLS, use an https:// URL and set PHALANX_ADMIN_CA to the CA certificate.
 HEALTHCHECK --interval=5s --timeout=3s --start-period=10s CMD ["phalanx", "ready"]
 ENTRYPOINT ["phalanx"]
 CMD ["broker"]

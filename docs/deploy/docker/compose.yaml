@@ -1,4 +1,4 @@
-# Three brokers with TLS on one machine. docs/howto/systemd-and-docker.md has the commands that start them.
+# Runs three brokers with TLS on one machine. See docs/howto/systemd-and-docker.md for instructions.
 
 x-broker: &broker
   image: ${PHALANX_IMAGE:-phalanx}
@@ -8,20 +8,20 @@ x-broker: &broker
   networks:
     cluster:
       aliases: [brokers]
-  # Enough for a node, whatever the defaults of the engine are.
+  # Set explicit limits rather than relying on the container engine's defaults.
   ulimits:
     nofile: {soft: 4096, hard: 4096}
     nproc: {soft: 512, hard: 512}
 
 x-environment: &environment
-  # This name has the addresses of all three brokers. A broker looks it up again at each attempt to join.
+  # This alias resolves to all three brokers, and is looked up again on every join attempt.
   ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS: brokers:26502
   ZEEBE_BROKER_CLUSTER_CLUSTERNAME: compose
   ZEEBE_BROKER_NETWORK_SECURITY_ENABLED: "true"
-  # The management port can be reached from outside the container, so it needs a token and a certificate.
+  # The management port is reachable from outside the container, so protect it with a token and TLS.
   MANAGEMENT_SERVER_ADDRESS: 0.0.0.0
   MANAGEMENT_SERVER_TOKEN: ${PHALANX_TOKEN:?set it to a secret for the management ports}
-  # `phalanx` in the container and the health check use these.
+  # Used by the health check and by `phalanx` commands run inside the container.
   PHALANX_ADMIN: https://127.0.0.1:9600
   PHALANX_ADMIN_TOKEN: ${PHALANX_TOKEN}
 

@@ -1,13 +1,13 @@
-# Three brokers in a StatefulSet, with certificates of cert-manager. docs/howto/kubernetes.md explains this file.
+# Runs three brokers as a StatefulSet, with certificates from cert-manager. See docs/howto/kubernetes.md.
 apiVersion: v1
 kind: Service
 metadata:
   name: phalanx
   labels: {app: phalanx}
 spec:
-  # A headless service: its name has the addresses of all pods, through which a broker joins.
+  # Headless, so that the service name resolves to every pod and can serve as the contact point.
   clusterIP: None
-  # Brokers must find each other before they are ready.
+  # Brokers need to find each other before they can become ready.
   publishNotReadyAddresses: true
   selector: {app: phalanx}
   ports:
@@ -23,7 +23,7 @@ metadata:
 spec:
   serviceName: phalanx
   replicas: 3
-  # The brokers can start in any order.
+  # Brokers can start in any order.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app: phalanx}
@@ -35,7 +35,7 @@ spec:
         prometheus.io/port: "9601"
         prometheus.io/path: /metrics
     spec:
-      # A node needs up to five seconds to leave.
+      # Leaving the cluster takes up to five seconds.
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
@@ -53,28 +53,28 @@ spec:
             - {name: cluster-udp, containerPort: 26502, protocol: UDP}
             - {name: metrics, containerPort: 9601, protocol: TCP}
           env:
-            # The index of the pod. Kubernetes sets this label since version 1.28.
+            # Use the pod index as the node id. This label requires Kubernetes 1.28 or later.
             - name: ZEEBE_BROKER_CLUSTER_NODEID
               valueFrom:
                 fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}
-            # The pod's own address, for IPv4 and IPv6.
+            # Listening on the pod IP works for both IPv4 and IPv6.
             - name: ZEEBE_BROKER_NETWORK_HOST
               valueFrom:
                 fieldRef: {fieldPath: status.podIP}
             - {name: ZEEBE_BROKER_CLUSTER_CLUSTERNAME, value: phalanx}
             - {name: ZEEBE_BROKER_CLUSTER_CLUSTERSIZE, value: "3"}
-            # These brokers count for the majority. With a fixed list, scaling cannot produce two majorities.
+            # Pin the quorum voters, so that scaling can't produce two majorities.
             - {name: ZEEBE_BROKER_CLUSTER_VOTERS, value: "0,1,2"}
             - {name: ZEEBE_BROKER_CLUSTER_INITIALCONTACTPOINTS, value: "phalanx:26502"}
-            # A pod is ready only if the name above leads to the cluster. So a wrong one stops a rolling update at its first pod.
+            # Keep a pod unready until it has joined, so that a wrong contact point halts a rollout at the first pod.
             - {name: ZEEBE_BROKER_CLUSTER_READYMEMBERS, value: "2"}
             - {name: ZEEBE_BROKER_NETWORK_SECURITY_ENABLED, value: "true"}
             - {name: ZEEBE_BROKER_NETWORK_SECURITY_CERTIFICATECHAINPATH, value: /certificates/tls.crt}
             - {name: ZEEBE_BROKER_NETWORK_SECURITY_PRIVATEKEYPATH, value: /certificates/tls.key}
-            # cert-manager writes the CA to its own file.
+            # cert-manager puts the CA certificate in a separate file.
             - {name: ZEEBE_BROKER_NETWORK_SECURITY_TRUSTEDCERTIFICATESPATH, value: /certificates/ca.crt}
-            # This port has only the metrics and the probes. The rest of the management port needs no token, because only
-            # commands within the container reach it.
+            # Expose metrics and probes on a separate port. The management port stays on loopback, so it doesn't
+            # need a token.
             - {name: MANAGEMENT_SERVER_METRICS_PORT, value: "9601"}
             - name: MANAGEMENT_SERVER_METRICS_ADDRESS
               valueFrom:
@@ -88,13 +88,13 @@ spec:
             httpGet: {path: /ready, port: metrics}
             periodSeconds: 2
             timeoutSeconds: 5
-          # This fails if the process hangs or its certificate has expired, but not in a partition.
+          # Fails if the process hangs or its certificate expires. Partitions don't affect it.
           livenessProbe:
             httpGet: {path: /health, port: metrics}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3
-            # A process that hangs does not react to SIGTERM.
+            # A hung process won't respond to SIGTERM, so don't wait long before killing it.
             terminationGracePeriodSeconds: 6
           resources:
             requests: {cpu: 50m, memory: 32Mi}
@@ -120,7 +120,8 @@ spec:
   selector:
     matchLabels: {app: phalanx}
 ---
-# A CA for this cluster alone. Every node with a certificate of this CA can join.
+# A CA for this cluster alone, since any certificate it issues can be used to join.
+# Everything from here on requires cert-manager.
 apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
@@ -147,7 +148,7 @@ metadata:
 spec:
   ca: {secretName: phalanx-authority}
 ---
-# One certificate for all pods. The brokers use renewed files without a restart.
+# All pods share this certificate, and pick up renewals without restarting.
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
