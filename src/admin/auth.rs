@@ -223,25 +223,27 @@ impl DenyReason {
                 StatusCode::MISDIRECTED_REQUEST,
                 "foreign_host",
                 ClientHandshakeFailure {
-                    cause: "the host name does not belong to this server",
-                    remedy: "use its IP address or a name in its certificate, or set and send management.server.token",
+                    cause: "unrecognised host name",
+                    remedy: "use the server's IP address or a name from its certificate, or \
+                        configure management.server.token and send it",
                 },
             ),
             Self::ForeignOrigin => (
                 StatusCode::FORBIDDEN,
                 "foreign_origin",
                 ClientHandshakeFailure {
-                    cause: "the request comes from a page of another origin",
-                    remedy: "open the dashboard of this server",
+                    cause: "cross-origin requests are not allowed",
+                    remedy: "use this server's own dashboard",
                 },
             ),
             Self::NoToken => (
                 StatusCode::UNAUTHORIZED,
                 "no_token",
                 ClientHandshakeFailure {
-                    cause: "the request has no token, or a wrong one",
-                    remedy: "send management.server.token as a bearer token; for metrics, a client certificate of a CA in \
-                             management.server.ssl.trustCertificate or metricsPublic will do",
+                    cause: "missing or invalid token",
+                    remedy: "send management.server.token as a bearer token. For metrics, you can \
+                        instead set metricsPublic or present a client certificate signed by a CA \
+                        in management.server.ssl.trustCertificate",
                 },
             ),
         }

@@ -78,7 +78,7 @@ impl RejectionCounts {
                 client,
                 times,
                 remedy,
-                "the management port refuses a request: {cause}"
+                "management port refused a request: {cause}"
             );
         }
     }

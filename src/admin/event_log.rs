@@ -133,7 +133,7 @@ impl EventLog {
 
     fn push(&self, seq: u64, at: Timestamp, event: &Event) {
         let view = EventView::new(self.id(seq), at, event, self.has_tls);
-        let json = serde_json::to_string(&view).expect("an event has text keys");
+        let json = serde_json::to_string(&view).expect("an event should serialize");
         self.buffer()
             .push(Arc::new(EventLogEntry { seq, view, json }));
         self.last.send_replace(seq);

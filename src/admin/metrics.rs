@@ -23,13 +23,13 @@ const METRICS: &[MetricDefinition<AdminState>] = &[
     ),
     counter(
         "phalanx_log_lines_lost_total",
-        "Lost lines of the log, because its output is full, closed or blocked.",
+        "Log lines dropped because the output was full, closed or blocked.",
         |_| LOG_LINES_LOST.load(Ordering::Relaxed) as f64,
     ),
     counter_vec(
         "phalanx_management_denied_total",
         &["reason"],
-        "Refused requests to the management port.",
+        "Requests refused by the management port.",
         |context, emit| {
             for (_, reason, fault) in DenyReason::ALL.map(DenyReason::details) {
                 emit(&[reason], context.rejections.count_of(fault.cause) as f64);
@@ -42,7 +42,7 @@ const METRICS: &[MetricDefinition<AdminState>] = &[
     ),
     gauge(
         "phalanx_management_streams",
-        "Open streams of events.",
+        "Open event streams.",
         |context| context.streams_open() as f64,
     ),
 ];

@@ -144,7 +144,7 @@ async fn accept(
                     });
                 }
                 Err(error) => {
-                    tracing::debug!(%error, "the management port cannot accept a connection");
+                    tracing::debug!(%error, "failed to accept a management port connection");
                     sleep(ACCEPT_RETRY_DELAY).await;
                 }
             },
@@ -164,7 +164,7 @@ async fn serve_connection(
     let mut first = [0];
     if tls.is_none() && stream.peek(&mut first).await.is_ok() && first == [TLS_HANDSHAKE] {
         return Err(ClientHandshakeFailure {
-            cause: "the client uses TLS, but this port has plain HTTP",
+            cause: "the client sent a TLS handshake to a plain HTTP port",
             remedy: "use http://, or set management.server.ssl.certificate",
         });
     }

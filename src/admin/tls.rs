@@ -88,14 +88,16 @@ impl AdminCertificate {
                     self.files_hash = files_hash;
                     last_error.clear();
                     self.current.send_replace(server_config);
-                    tracing::info!(subject = %trust.subject(), "the management port uses a new certificate");
+                    tracing::info!(subject = %trust.subject(), "reloaded the management port \
+                        certificate");
                 }
                 Err(error) => {
                     let error = ErrorChain(&error).to_string();
                     // Invalid files are retried at each poll, because they may become valid without
                     // a change.
                     if error != last_error {
-                        tracing::error!(%error, "the management port keeps its old certificate, because the new one has an error");
+                        tracing::error!(%error, "failed to reload the management port certificate; \
+                            keeping the current one");
                     }
                     last_error = error;
                 }

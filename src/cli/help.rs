@@ -23,7 +23,7 @@ pub(crate) fn template() -> String {
         text += &format!("\n{heading}:\n");
         for name in names {
             let about = all.find_subcommand(name).and_then(Command::get_about);
-            let about = about.expect("each command has a comment");
+            let about = about.expect("every command should have a doc comment");
             text += &format!("  {name:<10}{about}\n");
         }
     }
@@ -35,6 +35,6 @@ pub(crate) fn template() -> String {
         .collect();
     let others = others.join(", ");
     text + &format!(
-        "\nMore commands: {others}. Add --help to a command for its options.{{after-help}}"
+        "\nMore commands: {others}. See 'phalanx help COMMAND' for details.{{after-help}}"
     )
 }

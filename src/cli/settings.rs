@@ -8,22 +8,22 @@ use phalanx_gossip::member::Role;
 /// The sources of a node's settings besides the environment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
 pub(crate) struct SettingArgs {
-    /// The configuration file. Environment variables override it, and flags override both.
+    /// Configuration file, overridden by environment variables, then by flags.
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
-    /// The member id: `nodeId` of a broker, which is a number, or `memberId` of a gateway.
+    /// Member id: a broker's numeric `nodeId` or a gateway's `memberId`.
     #[arg(long, value_name = "ID", alias = "node", value_parser = not_empty)]
     id: Option<String>,
-    /// The address on which the node listens for other nodes: HOST, HOST:PORT or :PORT.
+    /// Listen address for cluster traffic: HOST, HOST:PORT or :PORT.
     #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
     bind: Option<String>,
-    /// The address at which other nodes reach this one: HOST, HOST:PORT or :PORT.
+    /// Address advertised to other nodes: HOST, HOST:PORT or :PORT.
     #[arg(long, value_name = "ADDRESS", value_parser = parse_address)]
     advertise: Option<String>,
     /// Contact points (repeatable or comma-separated). :PORT means this machine.
     #[arg(long, value_name = "HOST:PORT", alias = "contact")]
     join: Vec<String>,
-    /// The management port: -1 for none, 0 for a free one.
+    /// Management port (-1 to disable, 0 for any free port).
     #[arg(long, value_name = "PORT", allow_negative_numbers = true, value_parser = not_empty)]
     management_port: Option<String>,
 }
@@ -94,14 +94,14 @@ impl SettingArgs {
 /// default, such as the id 0 or all addresses, even if the file has a value.
 fn not_empty(text: &str) -> Result<String, &'static str> {
     if text.trim().is_empty() {
-        return Err("it is empty; give a value, or omit the flag");
+        return Err("the value is empty; provide one or omit the flag");
     }
     Ok(text.to_owned())
 }
 
 fn parse_address(text: &str) -> Result<String, &'static str> {
     match split_address(Some(text)) {
-        (_, Some("")) => Err("the port after the colon is missing"),
+        (_, Some("")) => Err("missing port after the colon"),
         _ => not_empty(text),
     }
 }

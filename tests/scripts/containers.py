@@ -350,7 +350,7 @@ class Page:
             raise SystemExit("chromium failed to start")
         self.session = f"/session/{opened['sessionId']}"
         self.request("POST", f"{self.session}/url", {"url": f"https://127.0.0.1:{DASHBOARD_PORT}/"})
-        self.until("#verdict", "This node requires its token")
+        self.until("#verdict", "Token required")
         unlock = "document.getElementById('token').value = arguments[0]; document.getElementById('unlock').requestSubmit()"
         self.request("POST", f"{self.session}/execute/sync", {"script": unlock, "args": [TOKEN]})
 

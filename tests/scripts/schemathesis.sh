@@ -31,7 +31,7 @@ export MANAGEMENT_SERVER_PORT=0 MANAGEMENT_SERVER_TOKEN=$token PHALANX_ADMIN_TOK
 
 # log_field NODE MESSAGE FIELD: prints FIELD from the first JSON log line containing MESSAGE.
 log_field() { sed -n "/\"$2\"/s/.*\"$3\":\"\([^\"]*\)\".*/\1/p" "$dir/log$1" | head -n 1; }
-management_addr() { log_field "$1" "the management port is open" addr; }
+management_addr() { log_field "$1" "management port listening" addr; }
 start() {
     ZEEBE_BROKER_CLUSTER_NODEID=$1 "$binary" broker --log-format json 2>"$dir/log$1" &
     nodes+=($!)

@@ -61,7 +61,7 @@ pub(super) async fn stream(
     let permit = Arc::clone(&context.streams)
         .try_acquire_owned()
         .map_err(|_| {
-            let text = "too many streams are open. Try again later";
+            let text = "too many open event streams; retry later";
             ApiError::new(StatusCode::TOO_MANY_REQUESTS, text)
         })?;
     let Query(params) = params.unwrap_or_default();
@@ -128,7 +128,7 @@ impl EventCursor {
 
     fn queue_lag_notice(&mut self, count: u64) {
         let view = LaggedView { count };
-        let json = serde_json::to_string(&view).expect("a number");
+        let json = serde_json::to_string(&view).expect("a count should serialize");
         let event = Event::default().event("lagged").data(json);
         self.pending.push_back(event);
         self.queue_snapshot();
@@ -137,7 +137,7 @@ impl EventCursor {
     fn queue_snapshot(&mut self) {
         let (seq, snapshot) = self.context.event_log.snapshot(&self.context.node);
         self.last_seq = seq;
-        let json = serde_json::to_string(&snapshot).expect("members have text keys");
+        let json = serde_json::to_string(&snapshot).expect("a snapshot should serialize");
         let event = Event::default()
             .event("snapshot")
             .id(&snapshot.id)

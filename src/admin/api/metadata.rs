@@ -47,7 +47,7 @@ pub(super) async fn remove(
     let Path(KeyPathParams { key }) = params.map_err(|error| ApiError::not_found(&error))?;
     let current = context.node.metadata(context.node.local().id());
     if current.is_none_or(|current| current.entries.get(&key).is_none()) {
-        let text = format!("the node has no value for the key {key:?}");
+        let text = format!("metadata key {key:?} is not set on this node");
         return Err(ApiError::new(StatusCode::NOT_FOUND, text));
     }
     local_metadata(&context, context.node.remove_metadata(&key).await)

@@ -1,4 +1,4 @@
-// Requests to the management port, with its token.
+// HTTP client for the management API.
 
 const TOKEN = "phalanx.token";
 const RESPONSE_TIMEOUT = 8_000;
@@ -25,7 +25,7 @@ async function getJson(path, timeout = RESPONSE_TIMEOUT) {
   return (await request(path, AbortSignal.timeout(timeout))).json();
 }
 
-// Like `getJson`, but returns null if the node does not have the data.
+// Like `getJson`, but returns null on a 404.
 async function getJsonOrNull(path) {
   try {
     return await getJson(path);
@@ -35,12 +35,12 @@ async function getJsonOrNull(path) {
   }
 }
 
-// Returns whether the node is ready. A ready node stays ready.
+// Callers stop asking once this has returned true.
 async function isReady() {
   return (await fetch("ready", { signal: AbortSignal.timeout(RESPONSE_TIMEOUT), cache: "no-store" })).ok;
 }
 
-// The events after the event `after`, until the stream ends or is silent for too long.
+// Yields the events that follow the id `after`, until the stream closes or times out.
 async function* messages(after) {
   const silence = new AbortController();
   const renew = (timer) => (clearTimeout(timer), setTimeout(() => silence.abort(), IDLE_TIMEOUT));

@@ -1,8 +1,8 @@
-// The views that members have of each other, as a graph and as a matrix.
+// Draws how members see each other, as a graph and as a matrix.
 
 const MANY = 16;
 
-// Returns a function for the view that one member has of another. It is [class, sign, text], or null if it is unknown.
+// Returns a function that describes how one member sees another as [class, sign, text], or null if unknown.
 function pairStates({ topology, peerChecks }) {
   const accused = new Map(topology.suspicions.map(({ member, by }) => [member, new Set(by)]));
   const verified = new Map((peerChecks?.pairs ?? []).map((pair) => [JSON.stringify([pair.from, pair.to]), pair]));
@@ -13,12 +13,12 @@ function pairStates({ topology, peerChecks }) {
       const [kind, mark, as] = seen[to.state];
       return [kind, mark, `${from.id} sees ${to.id}${as}`];
     }
-    // The result is out of date if one of them has died or left since the test.
+    // The test result is stale if either member has since died or left.
     if (![from, to].every(({ state }) => state === "alive" || state === "suspect")) return null;
     const pair = verified.get(JSON.stringify([from.id, to.id]));
     if (!pair) return null;
     if (pair.ok) return ["verifies", "✓", `${from.id} reaches and trusts ${to.id}`];
-    return ["refuses", "!", `${from.id} fails to reach ${to.id}: ${pair.code}${pair.detail ? `: ${pair.detail}` : ""}`];
+    return ["refuses", "!", `${from.id} cannot reach ${to.id}: ${pair.code}${pair.detail ? `: ${pair.detail}` : ""}`];
   };
 }
 
@@ -32,7 +32,7 @@ function drawPairs(view) {
   draw("matrix", value, () => matrix(members, pairStates(view)));
 }
 
-// Sums up the last test. It counts only pairs of members that are alive now, so that it agrees with the cells.
+// Summarises the last test, counting only members that are still alive so that the totals match the matrix.
 function drawCheckResult({ topology, peerChecks }) {
   if (!peerChecks) return;
   const ids = (...states) => topology.members.filter(({ state }) => states.includes(state)).map(({ id }) => id);
@@ -41,15 +41,15 @@ function drawCheckResult({ topology, peerChecks }) {
   const failed = pairs.filter(({ ok }) => !ok).length;
   const of = plural(pairs.length, "pair");
   const result = troubled.length
-    ? `${plural(troubled.length, "member is", "members are")} not alive. Among the others, ${pairs.length - failed} of ${of} worked`
-    : failed ? `${failed} of ${of} failed` : `All ${of} worked`;
+    ? `${plural(troubled.length, "member is", "members are")} not alive. Among the rest, ${pairs.length - failed} of ${of} passed`
+    : failed ? `${failed} of ${of} failed` : `All ${of} passed`;
   setText("check-result", `${result} at ${clock(peerChecks.at)}.`);
 }
 
 function matrix(members, pairState) {
   const cell = (from, to) => {
     if (from.id === to.id) return el("td", { class: "itself" });
-    const [kind, mark, words] = pairState(from, to) ?? ["unknown", "", `it is unknown whether ${from.id} reaches ${to.id}`];
+    const [kind, mark, words] = pairState(from, to) ?? ["unknown", "", `${from.id} to ${to.id}: not tested`];
     return el("td", { class: kind, title: words, "aria-label": words }, mark);
   };
   const head = el("tr", {}, el("td", { class: "itself" }), ...members.map(({ id }) => el("th", { scope: "col", title: id }, short(id, 14))));
@@ -66,7 +66,7 @@ function graph(members, pairState) {
     return [member, { x: radius * Math.cos(angle), y: radius * Math.sin(angle), angle }];
   }));
   const edges = members.flatMap((from) => members.filter((to) => to !== from).map((to) => [from, to, pairState(from, to)]));
-  // Problems are drawn above the rest.
+  // Draw problems last so that they appear on top.
   const order = ["saw-leave", "verifies", "sees", "hears", "holds-dead", "refuses", "suspects"];
   const shown = edges.filter(([, , found]) => found && found[0] !== "saw-leave").sort((a, b) => order.indexOf(a[2][0]) - order.indexOf(b[2][0]));
   const lines = shown.map(([from, to, [kind, , words]]) => edge(positions.get(from), positions.get(to), kind, words, dot));
@@ -79,7 +79,7 @@ function graph(members, pairState) {
   return svg("svg", { viewBox: `-230 ${top} 460 ${bottom - top}`, role: "img", "aria-label": label, class: many ? "many" : null }, svg("defs", {}, arrow), ...lines, ...dots);
 }
 
-// Draws a line between the edges of two dots. Suspicions are curved, so that both are visible if two members suspect each other.
+// Connects two dots. Suspicion arrows are curved so that mutual suspicions don't overlap.
 function edge(from, to, kind, words, dot) {
   const [dx, dy] = [to.x - from.x, to.y - from.y];
   const length = Math.hypot(dx, dy) || 1;

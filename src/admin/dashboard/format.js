@@ -1,4 +1,4 @@
-// Elements and texts. Ids, addresses and details come from peers, so they become text, never markup.
+// DOM and formatting helpers. Ids, addresses and details come from peers, so always insert them as text, never as markup.
 
 const SVG = "http://www.w3.org/2000/svg";
 const byId = (id) => document.getElementById(id);
@@ -14,7 +14,7 @@ function fill(element, attributes, children) {
 const el = (name, attributes = {}, ...children) => fill(document.createElement(name), attributes, children);
 const svg = (name, attributes = {}, ...children) => fill(document.createElementNS(SVG, name), attributes, children);
 
-// Draws only changed parts again, so that selected text stays selected.
+// Skip redrawing unchanged parts, which would clear the user's text selection.
 const drawn = new Map();
 function draw(id, value, make) {
   const key = JSON.stringify(value);
@@ -31,13 +31,13 @@ const byName = new Intl.Collator("en", { numeric: true }).compare;
 const plural = (count, one, many = `${one}s`) => `${count} ${count === 1 ? one : many}`;
 const list = (names) => new Intl.ListFormat("en").format(names);
 const capital = (text) => text.charAt(0).toUpperCase() + text.slice(1);
-// Shortens a text in the middle, because ids often differ only at their ends.
+// Truncates in the middle, since ids often differ only in their suffix.
 const short = (text, length) => (text.length > length ? `${text.slice(0, length / 2 - 1)}…${text.slice(-length / 2)}` : text);
 
 const SIGN = { alive: "", suspect: "?", dead: "✕", left: "–" };
 const sign = (state) => el("i", { class: state, "aria-hidden": "true" }, SIGN[state] ?? "");
 
-// The local time, with the date if it is another day.
+// Formats a local time, adding the date unless it is today.
 function clock(at) {
   const time = new Date(at);
   const day = time.toDateString() === new Date().toDateString() ? "" : `${time.toLocaleDateString("en-CA")} `;

@@ -35,7 +35,7 @@ static CSP_HEADER: LazyLock<HeaderValue> = LazyLock::new(|| {
         hash(SCRIPT),
         hash(STYLE)
     );
-    policy.parse().expect("a policy is ASCII")
+    policy.parse().expect("the policy should be ASCII")
 });
 
 /// Responds with the HTML of the dashboard.

@@ -1,11 +1,11 @@
-// The main part of the page. It sends requests to the node, reads its events, and draws the result.
+// Entry point: polls the node, follows its event stream and redraws the page.
 
 const POLL = 2_000;
 const CERTIFICATES = 60_000;
 const DOCTOR = 35_000;
 
 const view = { ready: false, topology: null, refusals: [], untrusted: [], certificates: null, peerChecks: null };
-// The events, with the newest first.
+// Newest first.
 let events = [];
 let [lastResponse, locked, running] = [null, false, false];
 let [next, streaming] = [null, true];
@@ -18,19 +18,19 @@ function drawAll() {
   for (const part of [drawSummary, drawMembers, drawPairs, drawCheckResult, drawRefusals, drawCertificates]) part(view);
   drawTimeline(events);
   const { name, origin, formed } = view.topology.cluster;
-  setText("cluster", origin ? `${name}, formed ${formed.replace("T", " ")} (origin id ${origin})` : `${name}, not formed yet, because the node has met no other`);
+  setText("cluster", origin ? `${name}, formed ${formed.replace("T", " ")} (origin id ${origin})` : `${name}, not formed yet (no other members seen)`);
 }
 
 function drawLink(problem) {
   const isLost = problem !== null;
   document.body.classList.toggle("lost", isLost);
   byId("link").className = locked ? "" : isLost ? "lost" : "live";
-  const since = lastResponse ? ` since ${clock(lastResponse)}; the page shows the state of that time` : "";
-  setText("link", locked ? "locked" : isLost ? `no response${since} (${problem})` : `view of node ${view.topology.observer}${streaming ? "" : "; events are delayed"}`);
-  if (isLost && !lastResponse && !locked) setText("verdict", "The node does not respond");
+  const since = lastResponse ? ` since ${clock(lastResponse)}; showing the last known state` : "";
+  setText("link", locked ? "locked" : isLost ? `no response${since} (${problem})` : `as seen by node ${view.topology.observer}${streaming ? "" : "; events are delayed"}`);
+  if (isLost && !lastResponse && !locked) setText("verdict", "The node is not responding");
 }
 
-// Only one poll runs at a time, because a slow one would draw its older view over a newer one.
+// Polls never overlap, or a slow response could overwrite a newer view with stale data.
 async function poll() {
   clearTimeout(next);
   needsPoll = isPolling;
@@ -50,7 +50,7 @@ async function poll() {
     drawLink(null);
   } catch (error) {
     if (error.status === 401) return lock();
-    drawLink(error.name === "TimeoutError" ? "too slow" : error.message);
+    drawLink(error.name === "TimeoutError" ? "timed out" : error.message);
   } finally {
     isPolling = false;
   }
@@ -69,11 +69,11 @@ function handleMessage({ event, data }) {
   }
   if (event === "lagged") {
     view.ready &&= data.count > 0;
-    const text = data.count ? `${plural(data.count, "event")} were missed` : "the node has restarted";
+    const text = data.count ? `missed ${plural(data.count, "event")}` : "the node restarted";
     events = [{ id: `lagged-${Date.now()}`, at: new Date().toISOString(), kind: "Lagged", text }, ...events];
   }
   if (view.topology) drawTimeline(events);
-  // A poll that is running would replace the timer when it ends.
+  // An in-flight poll resets the timer when it finishes, so tell it to poll again soon.
   needsPoll ||= isPolling;
   schedulePoll(100);
   return data.id ?? null;
@@ -104,8 +104,8 @@ function lock() {
   clearTimeout(next);
   document.body.dataset.level = "wait";
   document.title = "Locked – Phalanx";
-  setText("verdict", "This node requires its token");
-  setText("unlock-error", sessionStorage.getItem(TOKEN) ? "This token is wrong." : "");
+  setText("verdict", "Token required");
+  setText("unlock-error", sessionStorage.getItem(TOKEN) ? "Invalid token." : "");
   sessionStorage.removeItem(TOKEN);
   byId("attention").replaceChildren();
   setText("cluster", "");
@@ -130,7 +130,7 @@ byId("unlock").addEventListener("submit", (event) => {
   event.preventDefault();
   sessionStorage.setItem(TOKEN, byId("token").value.trim());
   byId("token").value = "";
-  setText("verdict", "Asking the node …");
+  setText("verdict", "Connecting …");
   start();
 });
 

@@ -1,4 +1,4 @@
-// Members, events, certificates and refusals.
+// The member, event, certificate and refusal panels.
 
 const HISTORY_MAX = 60;
 const EVENTS_KEPT = 1_024;
@@ -11,7 +11,7 @@ const LEVEL = {
   MemberJoined: "good", MemberRefuted: "good", UdpReachable: "good", Ready: "good",
 };
 
-// The last round trips of each member since the page was opened.
+// Recent round-trip times per member, collected since the page was opened.
 const history = new Map();
 function recordRoundTrips({ links }) {
   for (const { member, probes } of links) {
@@ -64,7 +64,7 @@ function cells(member, link, certificates) {
 
 const isRefusal = ({ kind }) => kind === "Refused" || kind === "JoinRefused";
 
-// The newest events, with a limit for refusals, because unauthenticated peers can cause them.
+// Trims the event list. Refusals are capped separately because unauthenticated peers can trigger them.
 function keepNewest(events) {
   let refusals = 0;
   return events.filter((event) => !isRefusal(event) || ++refusals <= REFUSALS_KEPT).slice(0, EVENTS_KEPT + REFUSALS_KEPT);
@@ -74,7 +74,7 @@ function drawTimeline(events) {
   const wanted = byId("filter").value.trim().toLowerCase();
   const found = events.filter(({ text, member, address }) => `${text} ${member ?? ""} ${address ?? ""}`.toLowerCase().includes(wanted));
   const listed = [];
-  // Unauthenticated peers can cause many refusals, so successive ones with the same code share a line.
+  // Collapse consecutive refusals with the same code, so that unauthenticated peers can't flood the timeline.
   const refused = new Map();
   for (const event of found) {
     const code = isRefusal(event) && [event.kind, event.code, event.by_us, event.member].join();
@@ -86,8 +86,8 @@ function drawTimeline(events) {
     if (code && !before) refused.set(code, listed.at(-1));
   }
   draw("timeline", listed.map(({ id, times }) => [id, times]), () => listed.length
-    ? listed.map(({ at, kind, text, code, times }) => el("li", { class: LEVEL[kind] ?? "", "data-kind": kind }, moment(at), el("span", {}, text, times > 1 ? el("small", {}, code ? ` the last of ${times}` : ` ${times} times`) : null)))
-    : [el("li", {}, wanted ? "No event has these words." : "There are no events yet.")]);
+    ? listed.map(({ at, kind, text, code, times }) => el("li", { class: LEVEL[kind] ?? "", "data-kind": kind }, moment(at), el("span", {}, text, times > 1 ? el("small", {}, code ? ` latest of ${times}` : ` ${times} times`) : null)))
+    : [el("li", {}, wanted ? "No matching events." : "No events yet.")]);
 }
 
 function drawRefusals({ refusals, untrusted }) {
@@ -97,11 +97,11 @@ function drawRefusals({ refusals, untrusted }) {
       el("span", { class: "count" }, plural(count, "time")),
       el("h3", {}, `${capital(meaning)}.`),
       el("p", {}, `${capital(remedy)}.`),
-      el("p", {}, el("small", {}, `${code}, last one with `, el("span", { class: "address" }, last_peer), ", ", age(last_at), last_correlation ? `. Search both logs for ${last_correlation}` : "")))),
+      el("p", {}, el("small", {}, `${code}, most recently with `, el("span", { class: "address" }, last_peer), ", ", age(last_at), last_correlation ? `. Search both nodes' logs for ${last_correlation}` : "")))),
     ...untrusted.map(({ id, address, code }) => el("article", { "data-code": code },
       el("h3", {}, `Other nodes see member ${id}, but this node does not trust it.`),
       el("p", {}, el("small", {}, `${code}, at `, el("span", { class: "address" }, address))))),
-    ...(newest.length + untrusted.length ? [] : [el("p", { class: "none" }, "There were no refusals since the start of this node.")]),
+    ...(newest.length + untrusted.length ? [] : [el("p", { class: "none" }, "No refusals since this node started.")]),
   ]);
 }
 
@@ -115,8 +115,8 @@ function drawCertificates(view) {
         return el("li", { class: level, "data-member": member },
           el("span", { class: "days" }, `${left} left`), el("b", {}, member),
           el("span", { class: "bar", "aria-hidden": "true" }, bar),
-          el("small", {}, `${subject}, until ${clock(not_after)}`),
+          el("small", {}, `${subject}, expires ${clock(not_after)}`),
           el("small", {}, `signed by ${issuer}, for ${hosts.join(", ")}`));
       }))
-    : el("p", { class: "none" }, "This cluster has no TLS and no certificates. Anybody who reaches its ports can join it."));
+    : el("p", { class: "none" }, "TLS is disabled, so there are no certificates. Unless a join token is set, anyone who can reach the cluster's ports can join."));
 }

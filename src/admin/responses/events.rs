@@ -10,71 +10,72 @@ use phalanx_gossip::member::{Generation, Incarnation};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::{Timestamp, UtcDateTime};
 
-/// The last events. There are about a thousand, and apart from them a few hundred refusals.
+/// The most recent events. The node keeps about a thousand, plus a few hundred refusals.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RecentEventsView {
-    /// The id of the last event. Use it to ask for later ones.
+    /// The id of the newest event. Pass it to `/events` as `after` to continue from here.
     pub last: String,
     /// The events, oldest first.
     pub events: Vec<EventView>,
 }
 
-/// The whole view of the node, at one point in the event stream.
+/// The node's full view at one point in the event stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SnapshotView {
-    /// The id of the last event before it.
+    /// The id of the last event before this snapshot.
     pub id: String,
     /// The same as `/members`.
     pub members: Vec<MemberView>,
 }
 
-/// The number of lost events, if a reader was too slow or came back too late. A snapshot follows.
+/// Sent when a client has missed events by reading too slowly or reconnecting too late. A snapshot
+/// follows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LaggedView {
-    /// The number, or 0 if the node has restarted.
+    /// How many events were missed, or 0 if the node has restarted.
     pub count: u64,
 }
 
-/// One event.
+/// An entry in the node's event log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct EventView {
-    /// The id: the start time of the management port, a dash, and the number of the event.
+    /// The event id: the node's generation at startup and a sequence number, joined by a dash.
     pub id: String,
-    /// The time, in UTC (RFC 3339).
+    /// When the event occurred, in UTC (RFC 3339).
     pub at: String,
-    /// The name of the event.
+    /// The event's name, such as `MemberJoined`.
     pub kind: String,
-    /// The event as a sentence.
+    /// A human-readable description.
     pub text: String,
-    /// The member that it is about.
+    /// The affected member.
     pub member: Option<String>,
-    /// The member that reported a suspicion or a death.
+    /// The member that reported the suspicion or death.
     pub by: Option<String>,
-    /// The address of the member or the peer.
+    /// The member's or peer's address.
     #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub address: Option<SocketAddr>,
-    /// The generation of the member.
+    /// The member's generation.
     pub generation: Option<u64>,
-    /// The incarnation, which a member raises in the same generation.
+    /// The member's incarnation within its generation.
     pub incarnation: Option<u32>,
-    /// The reason for a refusal, or for the end of the node.
+    /// The refusal code, if the event is a refusal or one caused the node to stop.
     #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub code: Option<RefusalCode>,
-    /// The reason why a contact point could not connect back.
+    /// Why the contact point failed to dial back.
     #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub cause: Option<RefusalCode>,
-    /// For a refusal: true if this node refused.
+    /// For refusals, whether this node was the one refusing.
     pub by_us: Option<bool>,
-    /// For a refusal: the id of the connection in the logs and events of both nodes, in 8
-    /// hexadecimal digits.
+    /// For refusals, the connection's correlation id (8 hex digits), which appears in both nodes'
+    /// logs and events.
     pub correlation: Option<String>,
-    /// For a leave: the number of members that acknowledged it.
+    /// For leaves, how many members acknowledged the announcement.
     pub acknowledged: Option<usize>,
-    /// For a change of metadata: the keys that were added, changed or removed.
+    /// For metadata changes, the keys that were added, changed or removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<Vec<String>>,
 }

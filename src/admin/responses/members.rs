@@ -14,131 +14,131 @@ use phalanx_node::transport::tls::parameters::TlsParameters;
 use phalanx_protocol::membership::{PeerProbeStats, QuorumCount, QuorumStatus};
 use phalanx_time::{Timestamp, UtcDateTime};
 
-/// A member, as the responding node sees it.
+/// A member as seen by the responding node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct MemberView {
-    /// The member id: `nodeId` of a broker, `memberId` of a gateway.
+    /// The member id: a broker's `nodeId` or a gateway's `memberId`.
     pub id: String,
-    /// True for the responding node itself.
+    /// Whether this entry is the responding node.
     #[serde(rename = "self")]
     pub is_self: bool,
     /// `broker` or `gateway`.
     #[cfg_attr(test, schemars(with = "String"))]
     pub role: Role,
-    /// The state of the member: `alive`, `suspect`, `dead` or `left`.
+    /// `alive`, `suspect`, `dead` or `left`.
     #[cfg_attr(test, schemars(with = "String"))]
     pub state: MemberState,
-    /// The time since which it has this state, in UTC (RFC 3339).
+    /// When the member entered this state, in UTC (RFC 3339).
     pub since: String,
-    /// Its advertised address, host and port.
+    /// The member's advertised address, as `host:port`.
     #[cfg_attr(test, schemars(with = "String"))]
     pub address: SocketAddr,
-    /// The generation: its start in milliseconds since the Unix epoch.
+    /// The member's generation, which is its start time in milliseconds since the Unix epoch.
     pub generation: u64,
-    /// The incarnation, which the member raises in the same generation.
+    /// The member's incarnation within its generation.
     pub incarnation: u32,
-    /// The highest version of the protocol that it speaks. It differs between members during a
-    /// rolling update.
+    /// The highest protocol version the member supports. Members may differ during a rolling
+    /// upgrade.
     #[serde(default)]
     pub protocol: u8,
-    /// True if it uses UDP.
+    /// Whether the member has UDP enabled.
     pub udp: bool,
-    /// True if it responds over TCP, but datagrams between the two nodes are lost.
+    /// Whether the member responds over TCP while datagrams between the two nodes are being lost.
     pub udp_unreachable: bool,
-    /// Only in `/members`: the cluster of the responding node.
+    /// The responding node's cluster. Only present in `/members`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterView>,
-    /// Only in `/members`: the quorum status of the responding node, if it tracks a quorum.
+    /// The responding node's quorum status, if it tracks one. Only present in `/members`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum: Option<QuorumView>,
-    /// Only in `/members`: the members that have other voters than the responding node, each with
-    /// its voters.
+    /// Voter lists that differ from the responding node's, keyed by member id. Only present in
+    /// `/members`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub voter_mismatches: BTreeMap<String, Vec<String>>,
 }
 
-/// The quorum status of a node.
+/// A node's quorum status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct QuorumView {
-    /// `majority`, `minority`, or `unknown` until the next probe of the voters has ended.
+    /// `majority` or `minority`, or `unknown` until the next round of voter probes completes.
     #[cfg_attr(test, schemars(with = "String"))]
     pub status: QuorumStatus,
-    /// The number of voters that respond.
+    /// How many voters are responding.
     pub responding: usize,
-    /// The number of all voters.
+    /// The total number of voters.
     pub voters: usize,
 }
 
-/// A cluster. Another cluster may have the same name, but not the same origin.
+/// Identifies a cluster. Two clusters may share a name, but never an origin.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ClusterView {
     /// The configured name.
     pub name: String,
-    /// The origin of the cluster, in 8 hexadecimal digits, or null if the node has never met
-    /// another member.
+    /// The cluster's origin id (8 hex digits), or null if the node has never seen another member.
     pub origin: Option<String>,
-    /// The time at which it was formed, in UTC (RFC 3339), by the clock of its first contact point.
+    /// When the cluster formed according to its first contact point's clock, in UTC (RFC 3339).
     pub formed: Option<String>,
 }
 
-/// Connections and suspicions between members, as the responding node sees them.
+/// The cluster's connections and suspicions as seen by the responding node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TopologyView {
-    /// The member id of the responding node, which is one end of each entry of `links`.
+    /// The responding node's member id. All `links` start at this node.
     pub observer: String,
-    /// Its cluster.
+    /// The responding node's cluster.
     pub cluster: ClusterView,
-    /// The quorum status of the node, if it tracks a quorum.
+    /// The node's quorum status, if it tracks one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum: Option<QuorumView>,
-    /// The expected number of brokers (`clusterSize`), or null if a gateway has none.
+    /// The expected number of brokers (`clusterSize`), or null on a gateway that doesn't set it.
     pub cluster_size: Option<u32>,
-    /// While the node is alone, why each contact point failed, by address or unresolved name.
+    /// Why each contact point is failing, keyed by address or unresolved name. Only present while
+    /// the node is alone.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub contact_failures: BTreeMap<String, String>,
     /// The same as `/members`.
     pub members: Vec<MemberView>,
-    /// The connections and probes between the responding node and each other live member, by id.
+    /// Connections and probe results for every other live member, ordered by id.
     pub links: Vec<PeerConnectivityView>,
-    /// The suspect members.
+    /// The members currently under suspicion.
     pub suspicions: Vec<SuspicionView>,
 }
 
-/// The connections and probes between the responding node and another member.
+/// The responding node's connections and probe results for one peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PeerConnectivityView {
-    /// The other member.
+    /// The peer's member id.
     pub member: String,
-    /// The authenticated connections. Nodes open them when they need them.
+    /// Authenticated connections to the peer. These are opened on demand.
     pub connections: Vec<ConnectionView>,
-    /// The results of probes, or null before the first one has ended.
+    /// Probe results, or null until the first probe completes.
     pub probes: Option<ProbeStatsView>,
 }
 
-/// The results of a node's probes of another member.
+/// Probe statistics for one peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ProbeStatsView {
-    /// The number of probes that have ended.
+    /// The number of completed probes.
     pub probes: u64,
-    /// The number of them in which the member did not ack the direct ping in time.
+    /// How many probes got no timely ack to their direct ping.
     pub lost: u64,
-    /// The last round-trip time in microseconds, or null if there was none.
+    /// The latest round-trip time in microseconds, or null if none has been measured.
     pub round_trip_micros: Option<u64>,
 }
 
-/// A suspect member.
+/// A member under suspicion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SuspicionView {
-    /// Its member id.
+    /// The suspect's member id.
     pub member: String,
-    /// The members whose probes it missed.
+    /// The members whose probes the suspect failed to answer.
     pub by: Vec<String>,
 }
 
@@ -146,22 +146,22 @@ pub struct SuspicionView {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ConnectionView {
-    /// The member at the other end.
+    /// The peer's member id.
     pub member: String,
-    /// The address of the other end.
+    /// The peer's address.
     #[cfg_attr(test, schemars(with = "String"))]
     pub peer: SocketAddr,
-    /// True if the responding node opened it.
+    /// Whether the responding node opened the connection.
     pub dialed: bool,
-    /// Its encryption, or null without TLS.
+    /// The negotiated TLS parameters, or null for a plaintext connection.
     pub tls: Option<TlsParametersView>,
     /// `quic` or `tcp`.
     pub transport: String,
-    /// True if it carries messages and byte streams.
+    /// Whether the connection carries messages and byte streams.
     pub has_messages: bool,
 }
 
-/// The encryption of a connection.
+/// A connection's negotiated TLS parameters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TlsParametersView {
@@ -171,7 +171,7 @@ pub struct TlsParametersView {
     pub cipher_suite: String,
     /// The key exchange, such as `X25519MLKEM768`.
     pub key_exchange: String,
-    /// True if quantum computers cannot decrypt a recording of it.
+    /// Whether the key exchange protects recorded traffic from decryption by a quantum computer.
     pub post_quantum: bool,
 }
 
@@ -229,22 +229,19 @@ impl QuorumView {
 }
 
 impl fmt::Display for QuorumView {
-    /// Prints text like `with the majority: 3 of 3 voters respond`.
+    /// Prints text like `in the majority: 3 of 3 voters responding`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             responding, voters, ..
         } = self;
         let status = match self.status {
-            QuorumStatus::Majority => "with the majority",
-            QuorumStatus::Minority => "without a majority",
+            QuorumStatus::Majority => "in the majority",
+            QuorumStatus::Minority => "in the minority",
             _ => {
-                return write!(
-                    f,
-                    "quorum not known yet: the node is probing {voters} voters"
-                );
+                return write!(f, "quorum unknown: still probing {voters} voters");
             }
         };
-        write!(f, "{status}: {responding} of {voters} voters respond")
+        write!(f, "{status}: {responding} of {voters} voters responding")
     }
 }
 
@@ -266,11 +263,7 @@ impl fmt::Display for ClusterView {
                 let formed = formed.replace('T', " ");
                 write!(f, "{}, formed {formed} (origin id {origin})", self.name)
             }
-            _ => write!(
-                f,
-                "{}, not formed yet, because the node has met no other",
-                self.name
-            ),
+            _ => write!(f, "{}, not formed yet (no other members seen)", self.name),
         }
     }
 }
@@ -332,9 +325,9 @@ mod tests {
         };
         let texts = [3, 2, 1].map(|live| QuorumView::new(count, live).to_string());
         let expected = [
-            "with the majority: 3 of 3 voters respond",
-            "with the majority: 2 of 3 voters respond",
-            "quorum not known yet: the node is probing 3 voters",
+            "in the majority: 3 of 3 voters responding",
+            "in the majority: 2 of 3 voters responding",
+            "quorum unknown: still probing 3 voters",
         ];
         assert_eq!(texts, expected);
     }

@@ -8,17 +8,17 @@ use serde::{Deserialize, Serialize};
 use phalanx_gossip::member::MemberId;
 use phalanx_protocol::membership::MemberMetadata;
 
-/// The metadata of a member. Each key is in one of the two maps.
+/// A member's metadata. Each key appears in either `values` or `binary`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct MetadataView {
     /// The member id.
     pub member: String,
-    /// The version, which grows with every change. It is 0 if there is no metadata yet.
+    /// Increases with every change, or is 0 if there is no metadata yet.
     pub version: u64,
-    /// The values that are text.
+    /// Printable UTF-8 values.
     pub values: BTreeMap<String, String>,
-    /// All other values, in Base64.
+    /// All other values, Base64-encoded.
     pub binary: BTreeMap<String, String>,
 }
 

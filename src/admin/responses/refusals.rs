@@ -8,35 +8,36 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::{RefusalStats, UntrustedMember};
 use phalanx_time::UtcDateTime;
 
-/// All refusals with the same code.
+/// A summary of all refusals with the same code.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RefusalView {
-    /// The code that these refusals have in common.
+    /// The refusal code.
     #[cfg_attr(test, schemars(with = "String"))]
     pub code: RefusalCode,
-    /// The meaning of the code.
+    /// What the code means.
     pub meaning: String,
-    /// The action with which an operator can fix it.
+    /// How to fix the problem.
     pub remedy: String,
-    /// The number of refusals since the start, by this node or by others.
+    /// How many refusals the node has sent or received since it started.
     pub count: u64,
-    /// The address of the other end in the last one.
+    /// The peer's address in the most recent refusal.
     #[cfg_attr(test, schemars(with = "String"))]
     pub last_peer: SocketAddr,
-    /// The time of the last one, in UTC (RFC 3339).
+    /// When the most recent refusal occurred, in UTC (RFC 3339).
     pub last_at: String,
-    /// The id of the last connection in the logs and events of both nodes, in 8 hexadecimal digits.
+    /// The most recent refusal's correlation id (8 hex digits), which appears in both nodes' logs
+    /// and events.
     pub last_correlation: Option<String>,
 }
 
-/// A member that others see, but that the responding node does not trust.
+/// A member that peers have accepted but the responding node does not trust.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct UntrustedMemberView {
     /// The member id.
     pub id: String,
-    /// Its advertised address.
+    /// The member's advertised address.
     #[cfg_attr(test, schemars(with = "String"))]
     pub address: SocketAddr,
     /// Why the responding node does not trust the member.

@@ -5,36 +5,36 @@ use serde_json::Value;
 
 use phalanx_config::SettingEntry;
 
-/// A setting, or an element of a list.
+/// A setting, or one element of a list setting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SettingView {
-    /// The key with dots. An element of a list ends with its number in brackets.
+    /// The dotted key. List elements end with an index in brackets.
     pub key: String,
-    /// The value. It is null if there is none. Secrets are masked.
+    /// The value, or null if unset. Secrets are masked.
     pub value: Value,
-    /// The source of the value.
+    /// Where the value came from.
     pub source: SettingSourceView,
 }
 
-/// The source of a value.
+/// Where a setting's value came from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct SettingSourceView {
     /// `default`, `file`, `environment` or `flag`.
     pub kind: String,
-    /// The file, or null.
+    /// The configuration file's path, if the value came from a file.
     pub file: Option<String>,
-    /// The line in the file, counted from 1.
+    /// The line number in that file, starting at 1.
     pub line: Option<usize>,
-    /// The environment variable or the flag, or null.
+    /// The name of the environment variable or flag, if one set the value.
     pub variable: Option<String>,
 }
 
 impl From<SettingEntry> for SettingView {
     /// Converts a setting into the form that `phalanx config show` prints.
     fn from(entry: SettingEntry) -> Self {
-        let entry = serde_json::to_value(entry).expect("a setting has text keys");
-        serde_json::from_value(entry).expect("the two have the same fields")
+        let entry = serde_json::to_value(entry).expect("a setting should serialize");
+        serde_json::from_value(entry).expect("both types should have the same fields")
     }
 }

@@ -12,7 +12,7 @@ pub(crate) fn parse_admin_url(text: &str) -> Result<Uri, String> {
     let text = with_default_host(text.trim());
     // A bare number would otherwise be taken for a host name.
     if let Ok(port) = text.parse::<u16>() {
-        return Err(format!("a port needs a colon before it, as in :{port}"));
+        return Err(format!("a bare port needs a leading colon, as in :{port}"));
     }
     let url = if text.contains("://") {
         text

@@ -67,7 +67,8 @@ pub(super) async fn open(
         .then(tls_config)
         .transpose()?;
     let stream = TcpStream::connect(&addrs[..]).await.map_err(|error| {
-        let help = "check that the node is running, and that this is its management port (MANAGEMENT_SERVER_PORT)";
+        let help = "check that the node is running and that this is its management port \
+            (MANAGEMENT_SERVER_PORT)";
         ClientErrorKind::NoResponse(ErrorReport::new(error.to_string(), help))
     })?;
     let Some(config) = config else {
@@ -77,7 +78,7 @@ pub(super) async fn open(
         .map_err(|error| ClientErrorKind::InvalidRequest(error.to_string().into()))?;
     let secured = TlsConnector::from(config).connect(name, stream).await;
     http_handshake(secured.map_err(|error| {
-        let help = format!("set {CA_VAR} to the file of the CA that signed the port's certificate");
+        let help = format!("point {CA_VAR} at the CA that signed the port's certificate");
         ClientErrorKind::NoResponse(ErrorReport::new(error.to_string(), help))
     })?)
     .await
@@ -109,7 +110,7 @@ pub(super) fn token() -> Result<Option<(&'static str, HeaderValue)>, ClientError
     let token = text.trim().lines().next().unwrap_or_default().trim_end();
     let mut header = HeaderValue::from_str(&format!("Bearer {token}")).map_err(|_| {
         ClientErrorKind::InvalidRequest(
-            format!("the token in {variable} has characters that are not allowed in a header")
+            format!("the token in {variable} contains characters not allowed in an HTTP header")
                 .into(),
         )
     })?;
@@ -130,7 +131,7 @@ fn tls_config() -> Result<Arc<ClientConfig>, ClientErrorKind> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])
-        .expect("the provider has TLS 1.3")
+        .expect("the provider should support TLS 1.3")
         .with_root_certificates(roots)
         .with_no_client_auth();
     Ok(Arc::new(config))

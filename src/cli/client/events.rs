@@ -64,7 +64,7 @@ impl<'a> SseClient<'a> {
                     self.parser.feed(&data);
                 }
                 _ => {
-                    eprintln!("the connection to {} is lost; connecting again", self.base);
+                    eprintln!("lost connection to {}; reconnecting", self.base);
                     self.body = None;
                     self.parser.discard_partial();
                 }

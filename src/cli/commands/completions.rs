@@ -9,7 +9,7 @@ use crate::{Cli, ExitStatus};
 /// Arguments of `phalanx completions`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CompletionsArgs {
-    /// The shell for which the script is written.
+    /// Target shell.
     shell: Shell,
 }
 

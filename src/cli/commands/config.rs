@@ -28,17 +28,18 @@ pub(crate) struct ConfigArgs {
 
 #[derive(Debug, Subcommand)]
 enum ConfigCommand {
-    /// Print each setting and where its value comes from.
+    /// Print each setting's value and source.
     Show(ConfigInputArgs),
-    /// Check the settings, and the files and hosts that they name. Exit with 2 if a node would not
-    /// start.
+    /// Validate settings and the files and hosts they reference.
+    ///
+    /// Exits with 2 if a node would fail to start.
     Check(ConfigCheckArgs),
-    /// Print all environment variables with their defaults.
+    /// List environment variables and their defaults.
     Env {
-        /// Only the variables for this section of the configuration.
+        /// Limit output to one section.
         #[arg(long)]
         section: Option<ConfigSection>,
-        /// The output format.
+        /// Output format.
         #[arg(long, short = 'o', alias = "output", default_value = "human")]
         format: OutputFormat,
     },
@@ -48,10 +49,10 @@ enum ConfigCommand {
 struct ConfigInputArgs {
     #[command(flatten)]
     settings: SettingArgs,
-    /// The section of the configuration.
+    /// Configuration section.
     #[arg(long, default_value = "broker")]
     section: ConfigSection,
-    /// The output format.
+    /// Output format.
     #[arg(long, short = 'o', alias = "output", default_value = "human")]
     format: OutputFormat,
 }
@@ -61,7 +62,7 @@ struct ConfigInputArgs {
 struct ConfigCheckArgs {
     #[command(flatten)]
     input: ConfigInputArgs,
-    /// Check only the settings, because the node will run on another machine.
+    /// Skip the file and host checks. Useful if the node will run on another machine.
     #[arg(long)]
     settings_only: bool,
 }
@@ -213,9 +214,10 @@ fn unresolved_advertised_host(loaded: &LoadedConfig) -> Option<Diagnostic> {
         source: setting.source.clone(),
         setting: Some(setting.key),
         text: format!(
-            "`{host}` has no address ({error}), so the node would advertise one of its own until the name resolves"
+            "cannot resolve `{host}` ({error}); the node would advertise a local address until the \
+             name resolves"
         ),
-        remedy: "correct the name or the DNS".to_owned(),
+        remedy: "check the name and your DNS records".to_owned(),
     })
 }
 
@@ -271,7 +273,7 @@ fn show_table(entries: &[SettingEntry]) -> String {
 }
 
 fn env_table(keys: impl Iterator<Item = &'static SettingKey>) -> String {
-    let mut table = table(["variable", "default", "takes", "meaning"]);
+    let mut table = table(["variable", "default", "accepts", "description"]);
     for key in keys {
         let default = or_dash(key.spec.default).to_owned();
         let meaning = key.spec.help.to_owned();
@@ -283,8 +285,8 @@ fn env_table(keys: impl Iterator<Item = &'static SettingKey>) -> String {
         ]);
     }
     format!(
-        "{}\n\nYou can also write ..._NODE_ID for ..._NODEID. \
-             Separate the elements of a list by commas, or write a variable for each: ..._0_, ..._1_.",
+        "{}\n\nUnderscores between words are optional (..._NODE_ID or ..._NODEID). Lists can be \
+         comma-separated or use one variable per element (..._0_, ..._1_).",
         table.trim_fmt()
     )
 }

@@ -11,7 +11,7 @@ use phalanx_gossip::member::MemberId;
 /// Arguments of `phalanx forget`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ForgetArgs {
-    /// The member id.
+    /// Member id.
     #[arg(value_parser = parse_member_id)]
     id: MemberId,
     #[command(flatten)]
@@ -23,7 +23,7 @@ pub(crate) fn run(ForgetArgs { id, target }: &ForgetArgs) -> ExitStatus {
     client::run(async {
         let path = format!("/members/{}/forget", percent_encode(id.as_str()));
         client::probe(&target.admin, Method::POST, &path).await?;
-        let human = format!("removed member {id}; the other nodes will remove it too");
+        let human = format!("removed member {id}; the removal will spread to all nodes");
         let json = json!({ "forgotten": id.as_str() });
         Ok(print_result(target.format, &json, |_| human))
     })

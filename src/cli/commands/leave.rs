@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) fn run(target: &ClientArgs) -> ExitStatus {
     client::run(async {
         client::probe(&target.admin, Method::POST, "/leave").await?;
-        eprintln!("the node leaves its cluster");
+        eprintln!("waiting for the node to leave");
         let gone = async {
             while client::probe(&target.admin, Method::GET, "/health")
                 .await
@@ -29,7 +29,7 @@ pub(crate) fn run(target: &ClientArgs) -> ExitStatus {
             }
         };
         if timeout(STOP_TIMEOUT, gone).await.is_err() {
-            eprintln!("error: the node still runs after {STOP_TIMEOUT:?}. Its log has the reason");
+            eprintln!("error: the node is still running after {STOP_TIMEOUT:?}; check its log");
             return Ok(ExitStatus::CheckFailed);
         }
         let json = json!({ "left": true });

@@ -13,7 +13,7 @@ use crate::{Cli, ExitStatus};
 /// Arguments of `phalanx man`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ManArgs {
-    /// Write a page for each command into this directory.
+    /// Write one page per command to this directory.
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
 }
@@ -23,7 +23,7 @@ pub(crate) fn run(args: &ManArgs) -> ExitStatus {
     match pages(args) {
         Ok(page) => page.map_or(ExitStatus::Success, |page| print(&page)),
         Err(error) => {
-            eprintln!("error: cannot write: {error}");
+            eprintln!("error: cannot write man pages: {error}");
             ExitStatus::CheckFailed
         }
     }

@@ -27,18 +27,16 @@ const METADATA_LEN_MAX: usize = 60;
 /// Arguments of `phalanx members`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct MembersArgs {
-    /// Wait until the node sees this member as alive, suspect, dead, left or unknown. May be
-    /// repeated.
+    /// Wait until a member is alive, suspect, dead, left or unknown (repeatable).
     #[arg(long, value_name = "ID=STATE", value_delimiter = ',')]
     until: Vec<MemberWaitCondition>,
-    /// The longest time to wait. After it, the exit code is 1.
+    /// How long to wait before exiting with 1.
     #[arg(long, value_name = "DURATION", default_value = "60s", alias = "timeout", value_parser = client::parse_duration)]
     within: Duration,
-    /// Show only members in one of these states: alive, suspect, dead or left.
+    /// Filter by state: alive, suspect, dead or left.
     #[arg(long, value_name = "STATE", value_delimiter = ',', alias = "status", value_parser = parse_state)]
     state: Vec<MemberState>,
-    /// Show only members with this value in their metadata. May be repeated, and all must
-    /// match.
+    /// Filter by metadata (repeatable; all must match).
     #[arg(long, value_name = "KEY=VALUE", alias = "tag", value_parser = parse_entry)]
     metadata: Vec<(String, String)>,
     #[command(flatten)]
@@ -62,7 +60,10 @@ pub(crate) fn run(args: &MembersArgs) -> ExitStatus {
             Err(_) => false,
         };
         if !is_met {
-            eprintln!("error: after {} s, {missing}", args.within.as_secs_f64());
+            eprintln!(
+                "error: timed out after {} s: {missing}",
+                args.within.as_secs_f64()
+            );
         }
         let shown = show(args).await?;
         Ok(if is_met {
@@ -147,11 +148,11 @@ fn parse_state(text: &str) -> Result<MemberState, &'static str> {
     let mut states = [Alive, Suspect, Dead, Left].into_iter();
     states
         .find(|state| state.as_str() == text)
-        .ok_or("a state is alive, suspect, dead or left")
+        .ok_or("expected alive, suspect, dead or left")
 }
 
 fn parse_entry(text: &str) -> Result<(String, String), &'static str> {
-    let (key, value) = text.split_once('=').ok_or("write it as KEY=VALUE")?;
+    let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;
     Ok((key.to_owned(), value.to_owned()))
 }
 
@@ -208,11 +209,11 @@ impl FromStr for MemberWaitCondition {
 
     fn from_str(text: &str) -> Result<Self, String> {
         // An id may contain `=`, but a state does not.
-        let (id, state) = text.rsplit_once('=').ok_or("write it as ID=STATE")?;
+        let (id, state) = text.rsplit_once('=').ok_or("expected ID=STATE")?;
         let id = MemberId::new(id).map_err(|error| error.to_string())?;
         let found = parse_state(state).ok();
         if found.is_none() && state != "unknown" {
-            return Err("a state is alive, suspect, dead, left or unknown".to_owned());
+            return Err("state must be alive, suspect, dead, left or unknown".to_owned());
         }
         Ok(Self { id, state: found })
     }

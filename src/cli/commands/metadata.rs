@@ -34,32 +34,31 @@ pub(crate) struct MetadataArgs {
 
 #[derive(Debug, Subcommand)]
 enum MetadataCommand {
-    /// Remove a value from the metadata of the node.
+    /// Remove a key from the node's metadata.
     Remove {
-        /// The key of the value to remove.
+        /// Key to remove.
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         key: String,
         #[command(flatten)]
         target: ClientArgs,
     },
-    /// Set a value in the metadata of the node, until the node ends. All members can read it.
+    /// Publish a value to all members until the node exits.
     Set {
-        /// The key, of 1 to 128 bytes.
+        /// Key (1 to 128 bytes).
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         key: String,
-        /// The value, or - to read it from standard input. All metadata of a node has at most 64
-        /// KiB.
+        /// Value, or - for standard input. A node's metadata is limited to 64 KiB.
         value: String,
         #[command(flatten)]
         target: ClientArgs,
     },
-    /// Show the metadata of all live members. This is the default.
+    /// Show metadata for all live members (the default).
     Show(MetadataShowArgs),
 }
 
 #[derive(Debug, clap::Args)]
 struct MetadataShowArgs {
-    /// Show only the metadata of this member.
+    /// Show only this member's metadata.
     #[arg(long, value_name = "ID", value_parser = parse_member_id)]
     of: Option<MemberId>,
     #[command(flatten)]
@@ -74,7 +73,8 @@ pub(crate) fn run(args: MetadataArgs) -> ExitStatus {
         }
         (Some(_), MetadataShowArgs { of: Some(id), .. }) => {
             eprintln!(
-                "error: a node can change only its own metadata. Use --admin to ask {id} itself"
+                "error: a node can change only its own metadata; point --admin at member {id} \
+                 instead of using --of"
             );
             return ExitStatus::Usage;
         }
@@ -122,9 +122,7 @@ async fn show_all(
     if let Some(id) = of {
         all.retain(|one| one.member == id.as_str());
         if all.is_empty() {
-            eprintln!(
-                "error: member {id} is dead, has left or is unknown. `phalanx members` shows all members"
-            );
+            eprintln!("error: no live member with id {id}; run `phalanx members` to list members");
             return Ok(ExitStatus::CheckFailed);
         }
     }

@@ -13,7 +13,7 @@ pub(crate) fn run(target: &ClientArgs) -> ExitStatus {
         let text = if is_ready {
             "ready"
         } else {
-            "not ready: the node has not joined yet, or cannot work. Its log has the reason"
+            "not ready: the node has not joined yet or is unhealthy; check its log"
         };
         let json = json!({ "ready": is_ready });
         let printed = print_result(target.format, &json, |_| text.to_owned());

@@ -37,19 +37,19 @@ const OTHER_THREADS: usize = 5;
 /// The note below the help of `phalanx broker`, because the name suggests a broker of Zeebe. The
 /// README says the same.
 pub(crate) const ZEEBE_NOTICE: &str = "\
-Phalanx uses Zeebe's configuration names so that Zeebe operators feel at home. \
-It does not speak Zeebe's protocol, and neither joins nor protects Zeebe brokers.";
+Phalanx borrows Zeebe's setting names but not its protocol, \
+so it can neither join nor protect a Zeebe cluster.";
 
 /// Arguments of `phalanx broker` and `phalanx gateway`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct RunArgs {
     #[command(flatten)]
     settings: SettingArgs,
-    /// The level of the log: error, warn, info, debug or trace, or a list such as
-    /// info,phalanx_node=debug (default: PHALANX_LOG, ZEEBE_LOG_LEVEL, RUST_LOG or info).
+    /// Log level (error, warn, info, debug, trace) or a filter like info,phalanx_node=debug.
+    /// Defaults to PHALANX_LOG, ZEEBE_LOG_LEVEL, RUST_LOG or info.
     #[arg(long, value_name = "LEVEL")]
     log_level: Option<String>,
-    /// The format of the log on standard error.
+    /// Log format.
     #[arg(long, default_value = "human")]
     log_format: LogFormat,
     /// Leave when standard input ends. `phalanx local` uses this, because its nodes must not
@@ -61,7 +61,7 @@ pub(crate) struct RunArgs {
 /// Runs a node of `role` until it has ended.
 pub(crate) fn run(role: Role, args: &RunArgs) -> ExitStatus {
     if let Err(error) = check_task_limit() {
-        let help = "raise the limit on tasks (ulimit -u, TasksMax or pids.max)";
+        let help = "raise the task limit (ulimit -u, TasksMax or pids.max)";
         ErrorReport::new(format!("cannot start threads: {error}"), help).print();
         return ExitStatus::CannotStart;
     }
@@ -87,7 +87,7 @@ pub(crate) fn runtime() -> Result<Runtime, CommandError> {
     let mut builder = Builder::new_multi_thread();
     let runtime = builder.worker_threads(worker_count()).enable_all().build();
     runtime.map_err(|error| {
-        let text = format!("cannot start threads or an event queue: {error}");
+        let text = format!("cannot start the async runtime: {error}");
         CommandError::new(ExitStatus::CannotStart, text)
     })
 }
@@ -123,7 +123,7 @@ async fn run_node(log: &Logger, role: Role, args: &RunArgs) -> Result<ExitStatus
             started = &mut starting => break started,
             received = signals.next() => match received {
                 SignalAction::Shutdown(signal) => {
-                    tracing::info!(signal, "stopping before the node has started");
+                    tracing::info!(signal, "shutting down during startup");
                     return Ok(ExitStatus::Success);
                 }
                 SignalAction::Reload => needs_reload = true,
@@ -213,7 +213,7 @@ async fn start(
         started.map_err(|error| start_failure::from_start_error(&error, role, settings))?;
     let tcp = match &config.tls {
         Some(_) => "TLS 1.3 on every connection",
-        None => "plaintext, because TLS is off",
+        None => "plaintext (TLS is disabled)",
     };
     let gossip = gossip_protection(config.udp, config.tls.is_some());
     tracing::info!(
@@ -225,10 +225,10 @@ async fn start(
     tracing::info!("TCP: {tcp}");
     tracing::info!("gossip: {gossip}");
     if let Some(addr) = admin.as_ref().and_then(AdminServer::addr) {
-        tracing::info!(%addr, "the management port is open");
+        tracing::info!(%addr, "management port listening");
     }
     if let Some(addr) = admin.as_ref().and_then(AdminServer::metrics_addr) {
-        tracing::info!(%addr, "the metrics port is open");
+        tracing::info!(%addr, "metrics port listening");
     }
     Ok(StartedNode {
         node,
@@ -241,11 +241,11 @@ async fn start(
 /// Describes the protection of gossip for the log. Authentication needs the keys of TLS.
 const fn gossip_protection(has_udp: bool, has_tls: bool) -> &'static str {
     if !has_udp {
-        "over TCP, because UDP is off"
+        "over TCP (UDP is disabled)"
     } else if has_tls {
         "authenticated, not encrypted; carries ids, addresses and states only"
     } else {
-        "plaintext and unauthenticated, because TLS is off"
+        "plaintext and unauthenticated (TLS is disabled)"
     }
 }
 
@@ -270,7 +270,7 @@ async fn serve(
                 SignalAction::Reload => reload(&node, configuration).await,
             },
             () = &mut stdin_ended => {
-                tracing::info!("leaving the cluster, because standard input has ended");
+                tracing::info!("leaving the cluster: standard input was closed");
                 break;
             }
         }
@@ -287,12 +287,12 @@ async fn serve(
 async fn reload(node: &Node, configuration: &ReloadableConfig) {
     match configuration.reload(node, TrustOverlap::Keep).await {
         Err(ConfigReloadError::Trust(ReloadError::NoFiles)) => {
-            tracing::info!("SIGHUP: this node has no certificate files to load");
+            tracing::info!("SIGHUP: no certificate files to reload");
         }
         Err(ConfigReloadError::Config(error)) => {
             for report in ErrorReport::from_config(&error) {
                 tracing::error!(
-                    "SIGHUP: the node keeps its settings and certificates, because of an error: {report}"
+                    "SIGHUP: reload failed, keeping the current settings and certificates: {report}"
                 );
             }
         }
@@ -318,14 +318,14 @@ fn exit_status(log: &Logger, reason: &StopReason) -> Result<ExitStatus, CommandE
                 *correlation = None;
             }
             let report = ErrorReport {
-                note: correlation.map(|id| format!("search the log of the other node for {id}")),
+                note: correlation.map(|id| format!("search the peer's log for {id}")),
                 ..ErrorReport::split(&reason.to_string(), Some(code.help().remedy))
             };
             log.refusal(&report, *code, *correlation);
             Ok(ExitStatus::Refused)
         }
         _ => {
-            let text = "the node has stopped by itself. Its log has the reason";
+            let text = "the node stopped unexpectedly; see the log for details";
             Err(CommandError::new(ExitStatus::CheckFailed, text))
         }
     }

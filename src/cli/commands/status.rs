@@ -141,7 +141,7 @@ fn members(topology: &TopologyView) -> StatusCheck {
 /// Returns a warning if the node is alone because none of its contact points works.
 fn contacts(topology: &TopologyView) -> Option<StatusCheck> {
     let failures = &topology.contact_failures;
-    let mut text = "could not join through any contact point".to_owned();
+    let mut text = "cannot reach the cluster through any contact point".to_owned();
     for (addr, cause) in failures.iter().take(IDS_SHOWN) {
         text += &format!("; {addr}: {cause}");
     }
@@ -176,19 +176,19 @@ fn certificate(certificates: Option<&CertificatesView>) -> StatusCheck {
             members,
             ..
         }) => {
-            let text = format!("{subject}, until {not_after}, days left: {days_left}");
+            let text = format!("{subject}, expires {not_after}, days left: {days_left}");
             let renew_by = members
                 .first()
                 .and_then(|own| UtcDateTime::parse(&own.renew_by));
             match renew_by.filter(|at| *at <= wall_clock()) {
                 Some(at) => (
                     false,
-                    format!("{text}; its renewal was due at {}", UtcDateTime(at)),
+                    format!("{text}; renewal overdue since {}", UtcDateTime(at)),
                 ),
                 None => (true, text),
             }
         }
-        None => (true, "none, because TLS is off".to_owned()),
+        None => (true, "none (TLS is disabled)".to_owned()),
     };
     StatusCheck {
         name: "certificate",

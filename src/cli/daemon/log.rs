@@ -30,9 +30,7 @@ use phalanx_time::UtcDateTime;
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum LogFormat {
-    /// Text for people.
     Human,
-    /// One JSON object for each line.
     Json,
 }
 
@@ -223,7 +221,8 @@ pub(crate) fn filter(flag: Option<&str>) -> Result<Targets, String> {
     let default = Targets::new().with_default(LevelFilter::INFO);
     parts.try_fold(default, add).ok_or_else(|| {
         format!(
-            "{variable}: {filter:?} is not a log filter; write a level such as info, or a list such as info,phalanx=debug"
+            "{variable}: invalid log filter {filter:?}; expected a level such as info or a list \
+             such as info,phalanx=debug"
         )
     })
 }

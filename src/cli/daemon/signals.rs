@@ -62,7 +62,7 @@ impl SignalListener {
 }
 
 fn listen_error(error: io::Error) -> CommandError {
-    let text = format!("cannot receive signals: {error}");
+    let text = format!("cannot install signal handlers: {error}");
     CommandError::new(ExitStatus::CannotStart, text)
 }
 

@@ -52,7 +52,7 @@ fn explain(
         ExitStatus::CannotStart
     };
     report.note = effective_setting(settings, keys)
-        .map(|setting| format!("the setting is {}", describe_setting(setting)));
+        .map(|setting| format!("configured by {}", describe_setting(setting)));
     CommandError::new(exit, report)
 }
 

@@ -48,7 +48,8 @@ const fn half(timeout: Duration) -> Duration {
 fn notify(state: NotifyState<'static>) -> JoinHandle<()> {
     spawn_blocking(move || {
         if let Err(error) = sd_notify::notify(&[state]) {
-            tracing::warn!(%error, "cannot notify systemd; does NOTIFY_SOCKET belong to another service?");
+            tracing::warn!(%error, "failed to notify systemd; NOTIFY_SOCKET may belong to another \
+                service");
         }
     })
 }

@@ -53,21 +53,22 @@ impl From<ExitStatus> for ExitCode {
 
 /// The exit codes with their meanings.
 pub(crate) const EXIT_CODES: [(u8, &str); 6] = [
-    (0, "success, or a node has left its cluster"),
+    (0, "success, including a node leaving its cluster"),
     (
         1,
-        "a check or a simulation failed, or the node did not respond",
+        "a check or simulation failed, or the node did not respond",
     ),
-    (2, "wrong usage, configuration or scenario"),
+    (2, "invalid arguments, configuration or scenario"),
     (
         3,
-        "the node could not start, because a file, key, port or name cannot be used, or it needs a restart because its bind address has changed; `simulate --twice`: two runs of one seed differ",
+        "the node could not start (unusable file, key, port or name), it must restart because its \
+         bind address changed, or `simulate --twice` produced different runs",
     ),
     (
         4,
-        "a refusal keeps the node out of its cluster; standard error has the code and the remedy",
+        "the join was refused; see standard error for the code and remedy",
     ),
-    (130, "SIGINT interrupted the node while it was leaving"),
+    (130, "interrupted by SIGINT while leaving"),
 ];
 
 /// Returns the exit codes as the end of the help.
@@ -80,7 +81,7 @@ pub(crate) fn exit_codes_help() -> String {
 pub(crate) fn usage(error: &clap::Error) -> ExitStatus {
     if error.to_string().contains("PRIVATE KEY") {
         // clap would repeat the argument, and the error may end in a log.
-        eprintln!("error: an argument is the text of a private key; give the path of its file");
+        eprintln!("error: an argument contains a private key; pass a file path instead");
         return ExitStatus::Usage;
     }
     // If the terminal is gone, nobody can read the error.

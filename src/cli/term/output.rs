@@ -21,9 +21,7 @@ use phalanx_time::ErrorChain;
 /// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum OutputFormat {
-    /// Text for people.
     Human,
-    /// JSON for programs.
     Json,
 }
 
@@ -70,8 +68,7 @@ pub(crate) fn print_result<T: Serialize + ?Sized>(
 
 /// Prints a result as JSON.
 pub(crate) fn print_json<T: Serialize + ?Sized>(value: &T) -> ExitStatus {
-    let json =
-        serde_json::to_string_pretty(value).expect("answers have text keys and finite numbers");
+    let json = serde_json::to_string_pretty(value).expect("responses should serialize to JSON");
     print(&escape::json(&json))
 }
 

@@ -13,17 +13,16 @@ use phalanx_trust::issue::{Ca, CaRequest, FileBatch};
 /// Arguments of `phalanx certs ca`.
 #[derive(Debug, clap::Args)]
 pub(super) struct CaArgs {
-    /// The directory for ca.pem and ca.key. It is made if it does not exist. No file is
-    /// overwritten.
+    /// Output directory for ca.pem and ca.key.
     #[arg(value_name = "OUT")]
     directory: PathBuf,
-    /// The common name of the CA. The default has the date, so that you can tell CAs apart.
+    /// Common name. The default includes today's date.
     #[arg(long)]
     name: Option<String>,
-    /// The number of days for which it is valid.
+    /// Validity in days.
     #[arg(long, default_value_t = 3_650, value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
-    /// Encrypt the private key with the first line of this file.
+    /// Encrypt the key with the password in this file.
     #[arg(long, value_name = "FILE")]
     key_password_file: Option<PathBuf>,
 }
@@ -48,7 +47,7 @@ fn create_ca(args: &CaArgs, now: Timestamp) -> Result<String, CertsError> {
         .as_ref()
         .is_some_and(|secret| secret.expose().is_empty())
     {
-        let text = "the first line of the file in --key-password-file is empty";
+        let text = "--key-password-file: the first line of the file is empty";
         return Err(CertsError::Usage(text.to_owned()));
     }
     let dated = || format!("Phalanx authority {:.10}", UtcDateTime(now).to_string());
@@ -75,9 +74,11 @@ fn create_ca(args: &CaArgs, now: Timestamp) -> Result<String, CertsError> {
     });
     Ok(format!(
         "{}, valid until {}\n\n\
-         {certificate}   The certificate. Every node needs it. The next command puts it into the files of the nodes\n\
-         {key}   The private key. Anybody who has this key can add members. Keep it off the nodes\n\n\
-         Back both files up, apart from this machine. Without the key, you can neither renew certificates nor add nodes.\n\
+         {certificate}   CA certificate. Every node needs it, so the next command adds it to each \
+         chain file\n\
+         {key}   CA key. Anyone who holds it can add members, so keep it off the nodes\n\n\
+         Back up both files to another machine. Without the key, you can't renew certificates or \
+         add nodes.\n\
          Next: phalanx certs node --ca {certificate}{} --id 0,1,2 --contact HOST:26502 nodes",
         ca.subject(),
         UtcDateTime(ca.not_after()),

@@ -14,13 +14,13 @@ use phalanx_trust::{CertFileInspection, Passphrase, certificates_to_pem};
 /// Arguments of `phalanx certs check`.
 #[derive(Debug, clap::Args)]
 pub(super) struct CertCheckArgs {
-    /// The new chain file. A private key in it is not sent.
+    /// New chain file. Private keys are never sent.
     #[arg(value_name = "NEW.pem")]
     chain: PathBuf,
-    /// Check that this private key belongs to the chain file. It is never sent.
+    /// Check locally that this key matches the chain file.
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
-    /// The file whose first line is the password of the private key.
+    /// Password file for the key.
     #[arg(long, value_name = "FILE", requires = "key")]
     key_password_file: Option<PathBuf>,
     #[command(flatten)]

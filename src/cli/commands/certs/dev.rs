@@ -12,14 +12,14 @@ use phalanx_trust::{DEV_ORGANIZATION, DevCertificates, DevNodeFiles, write_share
 /// Arguments of `phalanx certs dev`.
 #[derive(Debug, clap::Args)]
 pub(super) struct DevCertsArgs {
-    /// The directory for the files. It is made if it does not exist. No file is overwritten.
+    /// Output directory.
     #[arg(value_name = "OUT")]
     directory: PathBuf,
-    /// Make certificates for this many nodes, numbered from 0. The key of their CA is deleted.
-    /// Without this option, all nodes share one certificate.
+    /// Issue N certificates, numbered from 0, and discard the CA key (default: one shared
+    /// certificate).
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=100))]
     nodes: Option<u16>,
-    /// The number of days for which they are valid.
+    /// Validity in days.
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=365))]
     days: u32,
 }
@@ -37,9 +37,12 @@ pub(super) fn run(args: &DevCertsArgs) -> ExitStatus {
     });
     print(&format!(
         "{}\n\
-         Set ZEEBE_BROKER_NETWORK_SECURITY_ENABLED=true on every node, ..._SECURITY_CERTIFICATECHAINPATH to its .pem file, and\n\
-         ..._SECURITY_PRIVATEKEYPATH to its .key file. Nodes accept the certificates at every address, unless you set\n\
-         hostnameVerification. They warn of them, because the organization is `{DEV_ORGANIZATION}`.",
+         On each node, set ZEEBE_BROKER_NETWORK_SECURITY_ENABLED=true, point \
+         ..._SECURITY_CERTIFICATECHAINPATH at its .pem file\n\
+         and ..._SECURITY_PRIVATEKEYPATH at its .key file. The certificates work at any address \
+         unless you set\n\
+         hostnameVerification. Nodes will log a warning because the organization is \
+         `{DEV_ORGANIZATION}`.",
         files.collect::<String>()
     ))
 }

@@ -23,38 +23,37 @@ use phalanx_trust::{
 /// Arguments of `phalanx certs inspect`.
 #[derive(Debug, clap::Args)]
 pub(super) struct InspectArgs {
-    /// The certificate file: PEM or PKCS#12. The node's own certificate comes first.
+    /// PEM or PKCS#12 file, with the node's certificate first.
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// The private key of FILE or, with --chain, of the verifying node.
+    /// Private key for FILE, or for --chain if given.
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
-    /// The file whose first line is the password of the private key or the PKCS#12 file.
+    /// Password file for the key or PKCS#12 file.
     #[arg(long, value_name = "FILE", alias = "key-password-file")]
     password_file: Option<PathBuf>,
-    /// Ask a node with this certificateChainPath whether it accepts FILE. The default is a node
-    /// with FILE itself.
+    /// Verify as a node with this certificateChainPath (default: FILE itself).
     #[arg(long, value_name = "FILE", requires = "key")]
     chain: Option<PathBuf>,
-    /// The trustedCertificatesPath of that node.
+    /// The verifying node's trustedCertificatesPath.
     #[arg(long, value_name = "FILE", requires = "chain")]
     trust: Option<PathBuf>,
-    /// The revokedCertificatesPath of that node.
+    /// The verifying node's revokedCertificatesPath.
     #[arg(long, value_name = "FILE", requires = "chain")]
     revoked: Option<PathBuf>,
-    /// Ask a node with this configuration and this environment whether it accepts FILE.
+    /// Verify as a node with this configuration file and the current environment.
     #[arg(long, value_name = "FILE", conflicts_with = "chain")]
     config: Option<PathBuf>,
-    /// The section of the configuration.
+    /// Configuration section.
     #[arg(long, default_value = "broker")]
     section: ConfigSection,
-    /// A host name at which others reach the node. Its certificate must have this name.
+    /// Host name that the certificate must match.
     #[arg(long, value_name = "HOST")]
     host: Vec<String>,
-    /// The member id of the node, for rules with {memberId}.
+    /// Member id to substitute for {memberId} in rules.
     #[arg(long, value_name = "ID")]
     id: Option<MemberId>,
-    /// The output format.
+    /// Output format.
     #[arg(long, short = 'o', alias = "output", default_value = "human")]
     format: OutputFormat,
 }
@@ -127,8 +126,8 @@ impl InspectArgs {
             if let Ok(peer) = verify(&options)? {
                 verdict = CertVerdict::new(Ok(peer));
                 verdict.detail += &format!(
-                    ", if {} is a contact point of the verifying node. \
-                     To check this, use --host or --config",
+                    ", provided that {} is one of the verifying node's contact points. Use --host \
+                     or --config to check this",
                     hosts.join(" or ")
                 );
             }
@@ -151,7 +150,8 @@ impl InspectArgs {
                 let plaintext = || {
                     let file = file.display();
                     CertsError::Usage(format!(
-                        "{file}: a node with this file accepts no certificate, because TLS is off"
+                        "{file}: cannot verify certificates because TLS is disabled in this \
+                         configuration"
                     ))
                 };
                 loaded.node.tls_config().cloned().ok_or_else(plaintext)?
@@ -182,7 +182,7 @@ impl CertVerdict {
         };
         let anchor = peer.anchor();
         let by = if anchor.is_pinned {
-            format!("it is in the {}", anchor.origin)
+            format!("listed in the {}", anchor.origin)
         } else {
             format!(
                 "signed by {}, which is in the {}",
@@ -198,13 +198,14 @@ impl CertVerdict {
         let own = &inspection.infos[0];
         let mut detail = match inspection.infos.len() {
             1 if own.issuer != own.subject => format!(
-                "{}: the file does not have its CA, {}, so nodes need the CA in trustedCertificatesPath or systemRoots",
+                "{}: the file does not include its CA, {}, so nodes must trust the CA through \
+                 trustedCertificatesPath or systemRoots",
                 own.subject, own.issuer
             ),
-            _ => format!("{}: nodes with this file accept it", own.subject),
+            _ => format!("{}: accepted by nodes that use this file", own.subject),
         };
         if has_key {
-            detail += "; the key belongs to it";
+            detail += "; the key matches";
         }
         Self::accepted(detail)
     }

@@ -29,20 +29,20 @@ pub(crate) struct CertsArgs {
 
 #[derive(Debug, Subcommand)]
 enum CertsCommand {
-    /// Make a certificate authority (CA) for a cluster.
+    /// Create a certificate authority (CA).
     Ca(ca::CaArgs),
-    /// Make certificates for a development cluster.
+    /// Generate development certificates.
     Dev(dev::DevCertsArgs),
-    /// Show the certificates of a file, and whether nodes accept them. Exit with 1 if they do not.
+    /// Show a file's certificates, exiting with 1 if nodes would refuse them.
     #[command(alias = "verify")]
     Inspect(Box<inspect::InspectArgs>),
-    /// Issue certificates for nodes, and write their settings.
+    /// Issue node certificates and write matching settings.
     Node(Box<node::NodeCertArgs>),
-    /// Ask the members of a running cluster whether they would accept a new chain file.
+    /// Check whether a running cluster would accept a new chain file.
     Check(check::CertCheckArgs),
-    /// Make a running node load its certificate files and their settings at once.
+    /// Reload a node's certificates and related settings immediately.
     Reload(reload::ReloadArgs),
-    /// Print the line for a revocation file that makes all nodes refuse a certificate.
+    /// Print a revocation file entry for a certificate.
     Revoke(revoke::RevokeArgs),
 }
 

@@ -20,38 +20,36 @@ use phalanx_trust::{CertLoadError, Passphrase};
 /// Arguments of `phalanx certs node`.
 #[derive(Debug, clap::Args)]
 pub(super) struct NodeCertArgs {
-    /// The directory for the files. It is made if it does not exist. No file is overwritten.
+    /// Output directory.
     #[arg(value_name = "OUT")]
     directory: PathBuf,
-    /// The certificate of the CA. If the file has more certificates, all of them go into the chain
-    /// files.
+    /// CA certificate file, copied in full into each chain file.
     #[arg(long, value_name = "FILE")]
     ca: PathBuf,
-    /// The private key of the CA (default: the file next to --ca that ends in .key).
+    /// CA key (default: the --ca path with a .key extension).
     #[arg(long, value_name = "FILE")]
     ca_key: Option<PathBuf>,
-    /// The file whose first line is the password of the CA's key.
+    /// Password file for the CA key.
     #[arg(long, value_name = "FILE")]
     ca_key_password_file: Option<PathBuf>,
-    /// The member ids. Numbers are for brokers (nodeId), and everything else is for gateways
-    /// (memberId).
+    /// Member ids: numbers for brokers, anything else for gateways.
     #[arg(long, value_name = "ID", required = true, value_delimiter = ',')]
     id: Vec<MemberId>,
     #[command(flatten)]
     subject: SubjectArgs,
-    /// The number of days for which they are valid. They end with the CA at the latest.
+    /// Validity in days, capped at the CA's expiry.
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
-    /// Use the key and the host names of this certificate signing request. For one node.
+    /// Take the key and host names from this certificate signing request (single node only).
     #[arg(long, value_name = "FILE", conflicts_with = "key")]
     request: Option<PathBuf>,
-    /// The form of the settings that are written for each node.
+    /// Format of the generated settings.
     #[arg(long, value_name = "FORM", default_value = "yaml")]
     settings: SettingsFormat,
-    /// A contact point. May be repeated.
+    /// Contact point (repeatable).
     #[arg(long, value_name = "HOST:PORT", value_parser = |text: &str| with_default_host(text).parse::<ContactPoint>())]
     contact: Vec<ContactPoint>,
-    /// The directory of the files on the nodes (default: the present one).
+    /// Where the files will be installed on the nodes (default: their current location).
     #[arg(long, value_name = "DIRECTORY")]
     installed_in: Option<PathBuf>,
 }
@@ -59,17 +57,16 @@ pub(super) struct NodeCertArgs {
 /// The names in the certificate of a node, and its key.
 #[derive(Debug, clap::Args)]
 struct SubjectArgs {
-    /// The common name. {memberId} stands for the member id.
+    /// Common name. {memberId} is expanded here and in --host and --spiffe.
     #[arg(long, value_name = "NAME", default_value = "node-{memberId}")]
     cn: String,
-    /// A host name or address of the node, in addition to localhost. {memberId} stands for the
-    /// member id. May be repeated.
+    /// Host name or IP address besides localhost (repeatable).
     #[arg(long, value_name = "HOST", visible_aliases = ["dns", "ip"])]
     host: Vec<String>,
-    /// A SPIFFE id or another URI. {memberId} stands for the member id.
+    /// SPIFFE id or other URI.
     #[arg(long, value_name = "URI")]
     spiffe: Option<String>,
-    /// Use the private key in this file instead of a new one. For one node.
+    /// Reuse an existing private key (single node only).
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
 }
@@ -77,11 +74,8 @@ struct SubjectArgs {
 /// The format of the generated settings.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum SettingsFormat {
-    /// An environment file.
     Env,
-    /// No settings.
     None,
-    /// A configuration file.
     Yaml,
 }
 
@@ -97,13 +91,13 @@ impl NodeCertArgs {
     /// Issues all certificates before it writes a file.
     fn issue(&self, now: Timestamp) -> Result<String, CertsError> {
         if self.id.len() > 1 && (self.request.is_some() || self.subject.key.is_some()) {
-            let text = "--request and --key are for one node. Give only one --id";
+            let text = "--request and --key can only be used with a single --id";
             return Err(CertsError::Usage(text.to_owned()));
         }
         let mut ids = BTreeSet::new();
         if let Some(id) = self.id.iter().find(|id| !ids.insert(*id)) {
             return Err(CertsError::Usage(format!(
-                "--id has {id} twice. Give each id once"
+                "--id lists {id} twice; ids must be unique"
             )));
         }
         let default_key = self.ca.with_extension("key");
@@ -117,16 +111,17 @@ impl NodeCertArgs {
         }
         files.write()?;
         if self.request.is_some() {
-            text += "\nThe private key is on the machine that made the request. Move it to the path in the settings.";
+            text += "\nThe private key is still on the machine that created the request. Move it \
+                to the path given in the settings.";
         }
         text += &format!(
-            "\nCopy to each node only the files below it. Keep {} off the nodes.",
+            "\nGive each node only its own files. Keep {} off the nodes.",
             ca_key.display()
         );
         if self.contact.is_empty() && !matches!(self.settings, SettingsFormat::None) {
             eprintln!(
-                "warning: the settings have no contact point, so each node forms its own cluster. Use --contact, or set \
-             initialContactPoints in each file"
+                "warning: no contact points given, so each node will form its own cluster. Pass \
+                 --contact or set initialContactPoints in each file"
             );
         }
         Ok(text)
@@ -180,7 +175,7 @@ impl NodeCertArgs {
             hosts => format!(", for {}", hosts.join(", ")),
         };
         let note = if issued.is_capped_by_ca {
-            ", because the CA ends then"
+            " (when the CA expires)"
         } else {
             ""
         };
@@ -266,7 +261,7 @@ fn file_stem(id: &MemberId) -> Result<String, CertsError> {
         Ok(id.to_owned())
     } else {
         Err(CertsError::Usage(format!(
-            "--id {id}: this cannot be the name of a file"
+            "--id {id} cannot be used as a file name"
         )))
     }
 }
@@ -287,7 +282,7 @@ fn as_variables(settings: &[(String, Value)]) -> String {
     };
     let line = |(path, value): &(String, Value)| {
         let key = schema::keys().iter().find(|key| key.path == *path);
-        let variable = &key.expect("the schema has the setting").variable;
+        let variable = &key.expect("the setting should be in the schema").variable;
         let value = match value {
             Value::Array(items) => items.iter().map(plain).collect::<Vec<_>>().join(","),
             value => plain(value),

@@ -13,7 +13,7 @@ use phalanx_admin::{CertificatesView, ReloadView};
 pub(super) struct ReloadArgs {
     #[command(flatten)]
     target: ClientArgs,
-    /// Trust only what the new files list, at once. Use this if the key of a CA has leaked.
+    /// Immediately stop trusting anything the new files omit. Use this after a CA key leaks.
     #[arg(long)]
     no_overlap: bool,
 }
@@ -47,15 +47,15 @@ async fn request_reload(
 
 fn human(reload: &ReloadView) -> String {
     let waits_for = match &reload.waiting_for[..] {
-        [] => "the responses of the members".to_owned(),
+        [] => "members to respond".to_owned(),
         members => members.join(", "),
     };
     let state = match (&reload.activates_by, reload.renewed) {
-        (_, true) => "the node now uses a new certificate".to_owned(),
-        (None, false) => "the node uses the same certificate as before".to_owned(),
+        (_, true) => "new certificate activated".to_owned(),
+        (None, false) => "certificate unchanged".to_owned(),
         (Some(latest), false) => {
             format!(
-                "the node waits for {waits_for}, until {latest} at the latest, and then uses a new certificate"
+                "new certificate pending (waiting for {waits_for} until {latest} at the latest)"
             )
         }
     };
@@ -67,11 +67,12 @@ fn human(reload: &ReloadView) -> String {
         ..
     } = reload;
     let mut text = format!(
-        "{state}: {subject}, valid until {not_after}. It trusts {anchors} certificates, {previous_anchors} of them from the old files"
+        "{state}: {subject}, valid until {not_after}. Trusted certificates: {anchors} \
+         ({previous_anchors} from the old files)"
     );
     for (heading, settings) in [
-        ("the node now uses these new settings", &reload.applied),
-        ("these new settings need a restart", &reload.needs_restart),
+        ("settings applied", &reload.applied),
+        ("settings that need a restart", &reload.needs_restart),
     ] {
         if !settings.is_empty() {
             text += &format!("\n{heading}: {}", settings.join(", "));

@@ -15,13 +15,13 @@ use phalanx_trust::{CertFileInspection, Passphrase};
 /// Arguments of `phalanx certs revoke`.
 #[derive(Debug, clap::Args)]
 pub(super) struct RevokeArgs {
-    /// The certificate file: PEM or PKCS#12. Its first certificate is revoked.
+    /// PEM or PKCS#12 file whose first certificate should be revoked.
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Append the line to this file. revokedCertificatesPath must name it on every node.
+    /// Append the entry to this file, which every node must use as its revokedCertificatesPath.
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
-    /// The file whose first line is the password of a PKCS#12 file.
+    /// Password file for PKCS#12.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
 }
@@ -40,7 +40,7 @@ fn revoke(args: &RevokeArgs) -> Result<String, CertsError> {
     let first = &inspection.infos[0];
     if first.is_ca {
         eprintln!(
-            "warning: {} is a CA, so nodes will refuse all certificates that it has signed",
+            "warning: {} is a CA, so nodes will refuse every certificate it has signed",
             first.subject
         );
     }

@@ -20,8 +20,8 @@ pub(super) async fn run(admin: &Uri, format: OutputFormat) -> Result<ExitStatus,
     let members: Vec<MemberView> = client::get(admin, "/members").await?;
     for (member, voters) in members.iter().flat_map(|own| &own.voter_mismatches) {
         let finding = format!(
-            "problem: member {member} has other voters ({}) than this node, so both sides of a partition may have the \
-             majority. Give all nodes the same clusterSize or voters",
+            "problem: member {member} uses a different voter list ({}), so both sides of a \
+             partition could claim a majority. Set the same clusterSize or voters on every node",
             voters.join(", ")
         );
         match format {
@@ -60,8 +60,10 @@ pub(crate) fn previous_anchor_warning(certificates: &CertificatesView) -> Option
         .map(|one| one.subject.as_str())
         .collect();
     Some(format!(
-        "member {members} still needs old CAs ({}), which this node trusts until {} at the latest. To keep these members, give them new \
-         certificates or list their CA in this node's files again. To expel them now, run `phalanx certs reload --no-overlap` on every node that stays",
+        "some members ({members}) still depend on old CAs ({}), which this node will stop trusting \
+         by {}. To keep these members, issue them new certificates or add their CA back to this \
+         node's files. To expel them now, run `phalanx certs reload --no-overlap` on all \
+         remaining nodes",
         previous.join("; "),
         first.expires_by
     ))
@@ -78,12 +80,12 @@ fn describe_pending(next: &NextCertificateView) -> String {
         "no member has responded yet".to_owned()
     } else {
         format!(
-            "not trusted by member {}. Install the new files there",
+            "it isn't trusted by member {}. Install the new files there",
             distrusting.join(", ")
         )
     };
     format!(
-        "the node does not use its new certificate {} yet, but will from {} at the latest. Reason: {cause}",
+        "new certificate {} is pending and will be activated by {}. So far, {cause}",
         next.subject, next.activates_by
     )
 }
@@ -114,7 +116,8 @@ fn entry(report: &PeerCheckView) -> Value {
 /// was tested. The problems are below it.
 fn human(reports: &[PeerCheckView], verb: &str) -> String {
     if reports.is_empty() {
-        return "there is no other member. To find out why, use `phalanx events`, or `phalanx doctor` with the configuration of the node".to_owned();
+        return "no other members found. To see why, run `phalanx events`, or run `phalanx doctor` \
+            with the node's configuration".to_owned();
     }
     let verdict = |report: &PeerCheckView| report.code.map_or("ok", |code| code.as_str());
     let verdicts: BTreeMap<_, _> = reports
@@ -139,7 +142,7 @@ fn human(reports: &[PeerCheckView], verb: &str) -> String {
                 .unwrap_or_else(|| code.help().meaning);
             let remedy = code.help().remedy_and_command();
             text += &format!(
-                "\n{} of {}: {code}: {detail}\n    help: {remedy}",
+                "\n{} -> {}: {code}: {detail}\n    help: {remedy}",
                 report.from, report.to
             );
         }

@@ -19,7 +19,7 @@ use phalanx_node::transport::tls::parameters::TlsParameters;
 use phalanx_time::UtcDateTime;
 
 const NO_ADDRESS: &str =
-    "correct initialContactPoints or the DNS (`getent hosts NAME` shows what the name resolves to)";
+    "check initialContactPoints and your DNS records (try `getent hosts NAME`)";
 
 /// Loads the configuration, dry-runs the joins, and prints the results.
 pub(super) async fn run(role: Role, settings: &SettingArgs, format: OutputFormat) -> ExitStatus {
@@ -29,7 +29,7 @@ pub(super) async fn run(role: Role, settings: &SettingArgs, format: OutputFormat
     };
     report_warnings(&loaded.warnings);
     let mut progress = ProgressLine::default();
-    progress.update("asking the contact points");
+    progress.update("trying the contact points");
     let result = dry_run_joins(loaded.node).await;
     drop(progress);
     let report = match result {
@@ -127,31 +127,32 @@ fn remedy(failure: &DryRunFailure) -> String {
 
 fn human(report: &DryRunReport) -> String {
     let mut lines = vec![format!(
-        "member {}, bound to {}, advertises {}",
+        "member {}, bound to {}, advertising {}",
         report.id, report.bound, report.advertised
     )];
     lines.push(match &report.certificate {
         Some(own) => format!(
-            "certificate of {}, valid from {} to {}",
+            "certificate {}, valid from {} to {}",
             own.subject,
             UtcDateTime(own.not_before),
             UtcDateTime(own.not_after)
         ),
-        None => "plaintext, as TLS is off".to_owned(),
+        None => "plaintext (TLS is disabled)".to_owned(),
     });
     let ports = match report.udp {
         _ if report.is_running => {
-            "the node is running and uses its ports, so this test uses another port. Nodes that connect back reach the running node"
+            "the node is already running, so this test uses a different port. Peers that dial back \
+             will reach the running node"
         }
         true => {
-            "the ports are free. UDP was not tested, because members respond to UDP from members only"
+            "the ports are free. UDP was not tested because nodes ignore datagrams from non-members"
         }
-        false => "the port is free. UDP is off",
+        false => "the port is free. UDP is disabled",
     };
     lines.push(ports.to_owned());
     if report.contacts.is_empty() {
         lines.push(
-            "there are no contact points, so the node would start its own cluster".to_owned(),
+            "no contact points are configured, so the node would form its own cluster".to_owned(),
         );
     }
     for (contact, attempts) in &report.contacts {
@@ -162,10 +163,11 @@ fn human(report: &DryRunReport) -> String {
     }
     if report.is_tls_mode_mismatch() {
         let text = if report.ready_on_tls_mismatch {
-            "until the other nodes have the same security.enabled, the node would be ready in its own cluster"
+            "the node would run as its own cluster until the other nodes use the same \
+             security.enabled setting"
         } else {
-            "to update one node after the other, set joinRetryRefused. Then the node is ready in its own cluster meanwhile (without TLS, \
-                 only if security.enabled is set to false)"
+            "for a rolling change, set joinRetryRefused so that the node runs as its own cluster \
+             in the meantime (a plaintext node also needs security.enabled explicitly set to false)"
         };
         lines.push(text.to_owned());
     }
@@ -182,7 +184,7 @@ fn describe_attempt(lines: &mut Vec<String>, attempt: &DryRunAttempt) {
         .collect::<Vec<_>>()
         .join(", ");
     let verdict = match &attempt.failure {
-        None if attempt.is_itself => "the node itself".to_owned(),
+        None if attempt.is_itself => "this node's own address".to_owned(),
         None => "ok, the node can join".to_owned(),
         Some(failure) => {
             let code = failure.code;
@@ -200,12 +202,12 @@ fn describe_attempt(lines: &mut Vec<String>, attempt: &DryRunAttempt) {
     });
     let is_accepted = attempt.failure.is_none() && !attempt.is_itself;
     let cluster = match attempt.origin {
-        Some(origin) => Some(format!("its cluster: {}", origin.describe())),
-        None => is_accepted.then(|| "it is the only node of its cluster".to_owned()),
+        Some(origin) => Some(format!("cluster {}", origin.describe())),
+        None => is_accepted.then(|| "currently alone in its cluster".to_owned()),
     };
     let certificate = attempt.certificate.as_ref().map(|peer| {
         format!(
-            "certificate of {}, valid until {}, trusted because of {} in the {}",
+            "certificate {}, valid until {}, trusted via {} in the {}",
             peer.subject(),
             UtcDateTime(peer.not_after()),
             peer.anchor().subject,
@@ -229,16 +231,17 @@ fn describe_attempt(lines: &mut Vec<String>, attempt: &DryRunAttempt) {
 
 fn describe_skew(skew: ClockSkew) -> String {
     let whose = if skew.ours_is_ahead {
-        "the clock of this machine is ahead of that node's"
+        "the local clock is ahead of the peer's"
     } else {
-        "the clock of this machine is behind that node's"
+        "the local clock is behind the peer's"
     };
     let by = skew.amount.as_secs();
     if skew.is_exact {
-        format!("{whose} by {by} s. Correct it (`timedatectl`)")
+        format!("{whose} by {by} s. Check time synchronisation (`timedatectl`)")
     } else {
         format!(
-            "compare the clocks first (`date -u` on both machines). If the dates of the certificate are right, {whose} by at least {by} s"
+            "compare the clocks first (`date -u` on both machines). If the certificate's dates are \
+             correct, {whose} by at least {by} s"
         )
     }
 }
@@ -246,11 +249,11 @@ fn describe_skew(skew: ClockSkew) -> String {
 /// Returns the text for the step at which a join failed. It follows the word "FAILS".
 fn describe_step(step: &str) -> &str {
     match step {
-        "resolve" => "to find an address",
+        "resolve" => "to resolve",
         "connect" => "to connect",
-        "secure" => "in the TLS handshake",
-        "authenticate" => "in the identity check",
-        "dial back" => "when the other node connects back",
+        "secure" => "the TLS handshake",
+        "authenticate" => "the identity check",
+        "dial back" => "the dial-back check",
         _ => "to join",
     }
 }
@@ -264,12 +267,12 @@ fn describe_cause(failure: &DryRunFailure) -> String {
     );
     let who = match failure.by_us {
         _ if is_lost || matches!(failure.step, "resolve" | "connect") => "",
-        true => ". This node refuses the other one",
-        false => ". The other node refuses this one",
+        true => ". This node refused the peer",
+        false => ". The peer refused this node",
     };
     match (failure.cause, failure.dialed_back) {
         (Some(cause), Some(addr)) => format!(" ({cause} at {addr}){who}"),
-        (None, Some(addr)) => format!(" (not at {addr}){who}"),
+        (None, Some(addr)) => format!(" (node not found at {addr}){who}"),
         _ => who.to_owned(),
     }
 }

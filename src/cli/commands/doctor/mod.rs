@@ -24,14 +24,14 @@ use crate::term::output::OutputFormat;
 pub(crate) struct DoctorArgs {
     #[command(flatten)]
     settings: SettingArgs,
-    /// The section of the configuration (default: broker).
+    /// Configuration section (default: broker).
     #[arg(long)]
     section: Option<ConfigSection>,
-    /// Ask the running node at this management port to test the connections between all members.
-    /// Without --section and settings, the default is PHALANX_ADMIN.
+    /// Have the node at this management port test connectivity between all members. Defaults to
+    /// PHALANX_ADMIN unless --section or settings are given.
     #[arg(long, value_name = "URL", value_parser = parse_admin_url, conflicts_with_all = ["SettingArgs", "section"])]
     admin: Option<Uri>,
-    /// The output format.
+    /// Output format.
     #[arg(long, short = 'o', alias = "output", default_value = "human")]
     format: OutputFormat,
 }
@@ -62,7 +62,8 @@ impl DoctorArgs {
             Ok(url) if self.admin.is_none() && !has_settings && !url.is_empty() => {
                 let url = parse_admin_url(&url)?;
                 eprintln!(
-                    "asking the node in PHALANX_ADMIN; to test a join instead, add --section broker"
+                    "querying the node at PHALANX_ADMIN; add --section broker to test a join \
+                     instead"
                 );
                 Ok(Some(url))
             }
@@ -74,7 +75,8 @@ impl DoctorArgs {
 /// Explains what it means that several members have the same key. That may be intended.
 fn shared_key_note(members: &[&str]) -> String {
     format!(
-        "members {} have the same key, so each of them can act as the others. This is expected if they mount one Secret. To separate them, make a CA with `phalanx certs ca new-ca`, and a key for each node with \
+        "members {} share a key and can impersonate each other. This is expected if they mount the \
+         same Secret. To give each node its own key, run `phalanx certs ca new-ca` followed by \
          `phalanx certs node nodes --ca new-ca/ca.pem --id 0,1,2`",
         members.join(" and ")
     )

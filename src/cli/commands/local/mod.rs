@@ -41,7 +41,7 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(8);
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// The interval at which the table is drawn.
 const DRAW_INTERVAL: Duration = Duration::from_millis(500);
-const LEAVING: &str = "the nodes are leaving; press Ctrl-C to kill them";
+const LEAVING: &str = "waiting for the nodes to leave; press Ctrl-C to kill them";
 
 /// Why the nodes are told to leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,22 +60,22 @@ enum RunMode {
 /// Arguments of `phalanx local`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct LocalClusterArgs {
-    /// The number of nodes.
+    /// Number of nodes.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=100))]
     nodes: u16,
-    /// Use TLS, with new certificates.
+    /// Enable TLS with generated certificates.
     #[arg(long)]
     tls: bool,
-    /// Exit with 0 as soon as all nodes have seen each other and left, or with 1 after 30 seconds.
+    /// Form the cluster, shut it down and exit. On failure, exits with 1 within 30 seconds.
     #[arg(long)]
     check: bool,
-    /// Node i uses port N+10i, and its management port is N+10i+5 (default: free ports).
+    /// Give node i port N+10i and management port N+10i+5 (default: free ports).
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     base_port: Option<u16>,
-    /// Keep the logs, even if there was no error.
+    /// Keep logs even on success.
     #[arg(long)]
     keep: bool,
-    /// The output format.
+    /// Output format.
     #[arg(long, short = 'o', alias = "output", default_value = "human")]
     format: OutputFormat,
 }
@@ -172,7 +172,7 @@ impl LocalCluster<'_> {
             }
             if took > FORM_TIMEOUT {
                 let text = format!(
-                    "did not see all nodes as alive within {FORM_TIMEOUT:?} after the last start:\n{}",
+                    "did not see all nodes as alive within {FORM_TIMEOUT:?} of startup:\n{}",
                     views.to_table()
                 );
                 return Err(self.plan.nodes[unconverged].error(&text));
@@ -187,7 +187,10 @@ impl LocalCluster<'_> {
         };
         let left = self.leave(LeaveTrigger::CheckFinished).await?.as_secs_f64();
         Ok(self.print(
-            &format!("formed in {formed:.3} s after the last start, left in {left:.3} s"),
+            &format!(
+                "cluster formed {formed:.3} s after the last node started, shut down in \
+                {left:.3} s"
+            ),
             json!({ "formed_secs": formed, "left_secs": left }),
         ))
     }
@@ -261,9 +264,9 @@ impl LocalCluster<'_> {
             };
             let problem = match left {
                 Ok(Ok(status)) if status.success() => continue,
-                Ok(Ok(status)) => format!("ended with an error ({status}) instead of leaving"),
-                Ok(Err(error)) => format!("cannot be waited for: {error}"),
-                Err(_) => format!("has not left within {LEAVE_TIMEOUT:?}"),
+                Ok(Ok(status)) => format!("failed while leaving ({status})"),
+                Ok(Err(error)) => format!("has an unknown exit status: {error}"),
+                Err(_) => format!("did not leave within {LEAVE_TIMEOUT:?}"),
             };
             return Err(node.error(&problem));
         }
@@ -278,7 +281,7 @@ impl LocalCluster<'_> {
             .zip(&mut self.children)
             .filter_map(|(node, child)| {
                 let status = child.try_wait().ok()??;
-                Some(node.error(&format!("ended by itself ({status})")))
+                Some(node.error(&format!("exited unexpectedly ({status})")))
             })
             .collect()
     }
@@ -311,7 +314,7 @@ impl LocalCluster<'_> {
             let admin = self.plan.nodes[0].admin;
             format!("Open a dashboard in a browser, or run: phalanx members --admin {admin}\n")
         } else {
-            "The logs are kept only after an error, or with --keep.\n".to_owned()
+            "Logs are deleted on success unless you pass --keep.\n".to_owned()
         };
         format!(
             "{}\n\n{}{hint}Logs: {}\n",
@@ -342,6 +345,6 @@ impl LocalCluster<'_> {
 }
 
 fn interrupted(signal: &str) -> CommandError {
-    let text = format!("stopped by {signal} before the end");
+    let text = format!("interrupted by {signal}");
     CommandError::new(ExitStatus::Interrupted, text)
 }

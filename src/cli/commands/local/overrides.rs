@@ -78,11 +78,8 @@ impl fmt::Display for Overrides {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (heading, names) in [
             ("Applied to all nodes", &self.applied),
-            (
-                "Ignored, since they conflict with what `local` chooses itself",
-                &self.conflicting,
-            ),
-            ("Ignored, since brokers have no such setting", &self.unused),
+            ("Ignored (overridden by `local`)", &self.conflicting),
+            ("Ignored (not a broker setting)", &self.unused),
         ] {
             if !names.is_empty() {
                 writeln!(f, "{heading}:\n  {}\n", names.join("\n  "))?;

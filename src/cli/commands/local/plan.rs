@@ -56,7 +56,8 @@ impl LocalClusterPlan {
                 .collect::<io::Result<_>>()
                 .map_err(|error| {
                     cannot_start(format!(
-                        "there is no free port on 127.0.0.1: {error}. Choose ports with --base-port"
+                        "cannot find a free port on 127.0.0.1: {error}. Choose ports with \
+                         --base-port"
                     ))
                 })?,
         };
@@ -139,7 +140,7 @@ impl LocalNodePlan {
         let log = File::create_new(&self.log).and_then(|log| Ok((log.try_clone()?, log)));
         let (out, err) = log.map_err(|error| {
             cannot_start(format!(
-                "cannot write the log {}: {error}",
+                "cannot create log file {}: {error}",
                 self.log.display()
             ))
         })?;
@@ -167,7 +168,11 @@ impl LocalNodePlan {
         if let Ok(log) = fs::read_to_string(&self.log) {
             let lines: Vec<&str> = log.lines().collect();
             let tail = &lines[lines.len().saturating_sub(TAIL_LINES_MAX)..];
-            text += &format!("\nthe end of {}:\n{}", self.log.display(), tail.join("\n"));
+            text += &format!(
+                "\nlast lines of {}:\n{}",
+                self.log.display(),
+                tail.join("\n")
+            );
         }
         CommandError::new(ExitStatus::CheckFailed, text)
     }
@@ -190,7 +195,8 @@ fn numbered_ports(base: u16, nodes: u16) -> Result<Vec<(u16, u16)>, CommandError
     let last = u32::from(base) + 10 * u32::from(nodes - 1) + 5;
     if last > u32::from(u16::MAX) {
         let text = format!(
-            "--base-port {base}: the last of {nodes} nodes would need port {last}, but 65535 is the highest. Choose a lower number"
+            "--base-port {base}: {nodes} nodes would need ports up to {last}, but the maximum is \
+             65535. Choose a lower base port"
         );
         return Err(CommandError::new(ExitStatus::Usage, text));
     }
@@ -222,7 +228,8 @@ fn make_directory() -> Result<PathBuf, CommandError> {
     let made = tempfile::Builder::new().prefix(&prefix).tempdir();
     let made = made.map_err(|error| {
         cannot_start(format!(
-            "cannot make the directory {}: {error}. Set TMPDIR to a directory in which you can write",
+            "cannot create a temporary directory in {}: {error}. Set TMPDIR to a writable \
+             directory",
             env::temp_dir().display()
         ))
     })?;
@@ -236,7 +243,7 @@ fn make_certificates(
 ) -> Result<Vec<[(&'static str, String); 3]>, CommandError> {
     let failed = |error| {
         let error = one_line(&error);
-        cannot_start(format!("cannot make development certificates: {error}"))
+        cannot_start(format!("cannot generate development certificates: {error}"))
     };
     let ca = DevCertificates::new(wall_clock()).map_err(failed)?;
     let make = |id| {

@@ -29,7 +29,7 @@ impl MemberStateMatrix {
     pub(super) async fn fetch(plan: &LocalClusterPlan) -> Self {
         let mut requests = JoinSet::new();
         for (index, node) in plan.nodes.iter().enumerate() {
-            let base = parse_admin_url(&node.admin.to_string()).expect("it is host and port");
+            let base = parse_admin_url(&node.admin.to_string()).expect("should be host:port");
             requests.spawn(async move {
                 let members: Option<Vec<MemberView>> = client::get(&base, "/members").await.ok();
                 let states = |member: MemberView| (member.id, member.state);

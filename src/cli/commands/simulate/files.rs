@@ -43,11 +43,11 @@ fn no_scenarios_message(path: &Path) -> String {
         .map(|entry| entry.path());
     match files.find(|file| has_extension(file, "yml")) {
         Some(file) => format!(
-            "{path_shown} has no .yaml file; rename {} to {}",
+            "no .yaml files in {path_shown}; rename {} to {}",
             file.display(),
             file.with_extension("yaml").display()
         ),
-        None => format!("{path_shown} has no .yaml file"),
+        None => format!("no .yaml files in {path_shown}"),
     }
 }
 

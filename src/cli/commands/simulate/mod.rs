@@ -24,37 +24,37 @@ use report::SeedSweepReporter;
 /// Arguments of `phalanx simulate`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct SimulateArgs {
-    /// Scenario files, or directories that have some.
+    /// Scenario files or directories.
     #[arg(required_unless_present = "schema", value_name = "FILE|DIR")]
     files: Vec<PathBuf>,
-    /// The seeds, such as 1..5 or 7.
+    /// Seeds to run, like 1..5 or 7.
     #[arg(long, value_name = "A..B", default_value = "1")]
     seeds: SeedRange,
-    /// The number of threads (default: the number of processors).
+    /// Number of threads (default: one per CPU).
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
-    /// Run large scenarios with all seeds, not only with the first.
+    /// Run large scenarios with every seed, not just the first.
     #[arg(long)]
     large: bool,
-    /// Run each seed twice. Exit with 3 if the two runs differ.
+    /// Run each seed twice, exiting with 3 if the runs differ.
     #[arg(long)]
     twice: bool,
-    /// The directory for smaller scenarios, which are made from those that fail.
+    /// Where to write minimised versions of failing scenarios.
     #[arg(long, value_name = "DIR", default_value = ".")]
     shrink: PathBuf,
-    /// Do not look for smaller scenarios.
+    /// Don't minimise failing scenarios.
     #[arg(long, conflicts_with = "shrink")]
     no_shrink: bool,
-    /// Check the files, but run nothing.
+    /// Validate scenarios without running them.
     #[arg(long)]
     check: bool,
-    /// Print the JSON Schema of scenario files.
+    /// Print the JSON Schema for scenarios.
     #[arg(long, exclusive = true)]
     schema: bool,
-    /// Write a page for each run into this directory.
+    /// Write an HTML report per run to this directory.
     #[arg(long, value_name = "DIR")]
     report: Option<PathBuf>,
-    /// The output format.
+    /// Output format.
     #[arg(long, short = 'o', alias = "output", default_value = "human")]
     format: OutputFormat,
 }
@@ -73,7 +73,7 @@ impl FromStr for SeedRange {
         let (first, last) = text.split_once("..").unwrap_or((text, text));
         let seed = |text: &str| {
             text.parse()
-                .map_err(|_| format!("{text:?} is not a seed; write 1..5 or 7"))
+                .map_err(|_| format!("invalid seed {text:?}; expected a number or range like 1..5"))
         };
         let first = seed(first)?;
         let last = seed(last)?;
@@ -81,7 +81,7 @@ impl FromStr for SeedRange {
             Ok(Self { first, last })
         } else {
             Err(format!(
-                "{first}..{last} has no seeds; write the smaller number first"
+                "the range {first}..{last} is empty; put the smaller number first"
             ))
         }
     }

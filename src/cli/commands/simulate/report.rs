@@ -76,7 +76,7 @@ impl<'a> SeedSweepReporter<'a> {
         self.seeds.1 += usize::from(failure.is_some() || result.other_hash.is_some());
         if let Some(failure) = failure {
             eprintln!("error: {name}: {failure}");
-            eprintln!("  repeat it: {}", replay_command(&job.loaded.file, seed));
+            eprintln!("  to reproduce: {}", replay_command(&job.loaded.file, seed));
             if self.seeds.1 == 1 && !self.args.no_shrink {
                 write_shrunk(&job.loaded, failure, &self.args.shrink);
             }
@@ -109,7 +109,7 @@ impl<'a> SeedSweepReporter<'a> {
                 what: failure.as_ref().map(ToString::to_string),
                 timeline: &result.impacts,
             };
-            print(&serde_json::to_string(&line).expect("texts and numbers"));
+            print(&serde_json::to_string(&line).expect("run records should serialize"));
         } else if self.is_single_run && !result.impacts.is_empty() {
             print(&format_timeline(&result.impacts));
         }
@@ -179,7 +179,7 @@ fn write_shrunk(scenario: &LoadedScenario, failure: &ScenarioFailure, dir: &Path
     let start = wall_clock();
     let is_terminal = io::stderr().is_terminal();
     if is_terminal {
-        eprint!("  looking for a smaller scenario, for up to {SHRINK_TIMEOUT:?}");
+        eprint!("  minimising the scenario (up to {SHRINK_TIMEOUT:?})");
     }
     let mut run = |case: &ScenarioCase| {
         let has_time = wall_clock().saturating_since(start) < SHRINK_TIMEOUT;
@@ -190,21 +190,19 @@ fn write_shrunk(scenario: &LoadedScenario, failure: &ScenarioFailure, dir: &Path
         eprint!("\r\x1b[K");
     }
     let Some(shrunk) = shrunk else {
-        return eprintln!(
-            "  there is no smaller scenario, because the failure needs random choices"
-        );
+        return eprintln!("  cannot minimise the scenario: the failure depends on random choices");
     };
     let file = dir.join(&shrunk.loaded.file);
     let text = format!("# {}\n{}", shrunk.failure, shrunk.loaded.scenario.to_yaml());
     match fs::write(&file, text) {
         Ok(()) => eprintln!(
-            "  a smaller scenario, found in {} runs: phalanx simulate {} --seeds {}",
+            "  minimised in {} runs: phalanx simulate {} --seeds {}",
             shrunk.runs,
             file.display(),
             failure.seed
         ),
         Err(error) => eprintln!(
-            "  cannot write the smaller scenario {}: {error}",
+            "  cannot write the minimised scenario to {}: {error}",
             file.display()
         ),
     }

@@ -42,7 +42,7 @@ fn browser_dashboard_shows_joins_refusals_and_deaths() {
     page.wait_for("#attention", "2 of 3 brokers are missing.");
     brokers.extend([start(1), start(2)]);
     page.wait_for("#verdict", "All 3 members are alive");
-    page.wait_for("#attention", "There are no problems.");
+    page.wait_for("#attention", "No problems detected.");
     for words in ["1 joined", "2 joined"] {
         page.wait_for("#timeline", words);
     }
@@ -83,7 +83,7 @@ pub(crate) fn visit(page: &BrowserPage, fixture: &BrokerFixture) {
 fn assert_connectivity_check(page: &BrowserPage) {
     assert_eq!(cells(page, "verifies"), [""; 0]);
     page.run("document.getElementById('check-pairs').click()");
-    page.wait_for("#check-result", "All 6 pairs worked");
+    page.wait_for("#check-result", "All 6 pairs passed");
     wait_for_cells(page, "sees", &["0 sees 1", "0 sees 2"]);
     let verified = [
         "1 reaches and trusts 0",
@@ -99,13 +99,13 @@ fn assert_refusal_is_shown(page: &BrowserPage, fixture: &BrokerFixture) {
     let mut plaintext_broker = fixture.start_with(3, &BrokerSecurity::Plain, &[0]);
     assert_eq!(plaintext_broker.wait().code(), Some(4));
     let card = "#refusals article[data-code='SecurityMismatch']";
-    page.wait_for(card, "This node has TLS on and the peer has it off.");
-    page.wait_for(card, "Set security.enabled to the same on every node");
+    page.wait_for(card, "TLS is enabled on this node but disabled on the peer.");
+    page.wait_for(card, "Set security.enabled (tls in Rust) to the same value");
     page.wait_for(
         "#timeline li[data-kind='Refused']",
         "was refused: SecurityMismatch",
     );
-    page.wait_for("#attention", "this node has TLS on");
+    page.wait_for("#attention", "TLS is enabled on this node");
     page.wait_for("#verdict", "All 3 members are alive");
 }
 
@@ -127,7 +127,7 @@ fn assert_death_is_shown(page: &BrowserPage, brokers: &mut [BrokerProcess]) {
     assert!(!attention.contains("forget"), "{attention}");
     page.wait_for(
         "#check-result",
-        "1 member is not alive. Among the others, 2 of 2 pairs",
+        "1 member is not alive. Among the rest, 2 of 2 pairs",
     );
     page.wait_for("#members tbody tr:first-child time", "for ");
     page.wait_for("#members tbody tr:first-child", "dead");
@@ -135,7 +135,7 @@ fn assert_death_is_shown(page: &BrowserPage, brokers: &mut [BrokerProcess]) {
         "#timeline li[data-kind='MemberSuspected']",
         "2 is suspected by ",
     );
-    page.wait_for("#timeline li[data-kind='MemberDied']", "2 is dead, says ");
+    page.wait_for("#timeline li[data-kind='MemberDied']", "2 was declared dead by ");
     wait_for_cells(page, "holds-dead", &["0 sees 2 as dead"]);
     wait_for_cells(page, "verifies", &["1 reaches and trusts 0"]);
     let title = page.run("return document.title");
@@ -170,11 +170,11 @@ fn assert_accessible(page: &BrowserPage) {
         assert_eq!(outline, "solid", "the focus is seen: {focused:?}");
     }
     let expected = [
-        ("link", "Go to the cluster"),
+        ("link", "Skip to main content"),
         ("region", "Members"),
-        ("searchbox", "Show only events with these words"),
+        ("searchbox", "Filter events"),
         ("log", "Events"),
-        ("region", "All pairs"),
+        ("region", "Connectivity"),
         ("button", "Test all pairs"),
     ];
     let expected = expected.map(|(role, name)| (role.to_owned(), name.to_owned()));
@@ -210,7 +210,7 @@ fn assert_no_external_requests(page: &BrowserPage, fixture: &BrokerFixture) {
 fn assert_disconnect_is_shown(page: &BrowserPage, brokers: Vec<BrokerProcess>) {
     drop(brokers);
     page.wait_for("#link", "no response since ");
-    page.wait_for("#link", "the page shows the state of that time");
+    page.wait_for("#link", "showing the last known state");
     page.wait_for("#verdict", "2 of 3 members are alive");
 }
 
@@ -224,15 +224,15 @@ fn browser_dashboard_keeps_token_in_session_storage() {
     variables.push(("MANAGEMENT_SERVER_TOKEN", TOKEN.to_owned()));
     let _broker = fixture.start_with_env(0, &variables);
     visit(&page, &fixture);
-    page.wait_for("#verdict", "This node requires its token");
+    page.wait_for("#verdict", "Token required");
     let shown = page.run("return [panels.hidden, members.childElementCount]");
     assert_eq!(shown, serde_json::json!([true, 0]));
     assert_eq!(page.focused(), ("textbox".to_owned(), "Token".to_owned()));
     page.press(&format!("8d6bff1b2c0e4a7f94{ENTER}"));
-    page.wait_for("#unlock-error", "This token is wrong.");
+    page.wait_for("#unlock-error", "Invalid token.");
     page.press(&format!("{TOKEN}{ENTER}"));
-    page.wait_for("#verdict", "1 of 2 voters respond");
-    page.wait_for("#certificates", "This cluster has no TLS");
+    page.wait_for("#verdict", "1 of 2 voters responding");
+    page.wait_for("#certificates", "TLS is disabled");
     let _other = fixture.start(1, &BrokerSecurity::Plain);
     page.wait_for("#timeline", "1 joined");
     page.navigate(&url(&fixture));
@@ -251,7 +251,7 @@ fn assert_refusals_are_collapsed(page: &BrowserPage, fixture: &BrokerFixture) {
     for _ in 0..30 {
         send_and_close(fixture.port(0), INVALID_FRAME);
     }
-    page.wait_for("#timeline li[data-kind='Refused']", "the last of 10");
+    page.wait_for("#timeline li[data-kind='Refused']", "latest of 10");
     let lines =
         page.run("return document.querySelectorAll('#timeline li[data-kind=Refused]').length");
     assert_eq!(lines, 1);

@@ -223,7 +223,7 @@ fn admin_server_requires_token_over_tls() {
         ),
         (
             "8d6bff1b2c0e4a7f94",
-            "the token in PHALANX_ADMIN_TOKEN is wrong",
+            "the token in PHALANX_ADMIN_TOKEN was rejected",
         ),
     ] {
         let (code, out, err) = list_members(token);

@@ -218,13 +218,13 @@ fn rejected_scraper_is_logged_with_remedy() {
         let log = foreign.broker.process.stderr();
         let lines: Vec<_> = log
             .lines()
-            .filter(|line| line.contains("the management port refuses a request"))
+            .filter(|line| line.contains("management port refused a request"))
             .collect();
         let count = |what: &str| lines.iter().filter(|line| line.contains(what)).count();
         // Of three attempts, the third one is only counted.
         let counts = [
-            count("it has no certificate"),
-            count("its certificate"),
+            count("sent no certificate"),
+            count("the client certificate"),
             count("plain HTTP"),
         ];
         if counts == [2, 1, 1] && lines.iter().all(|line| line.contains("remedy=")) {

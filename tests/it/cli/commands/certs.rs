@@ -89,7 +89,7 @@ fn dev_certificates_form_cluster() {
         let brokers = fixture.start_cluster(&security);
         brokers[0]
             .process
-            .wait_for_stderr("was made for development");
+            .wait_for_stderr("found a development certificate");
     }
 }
 
@@ -248,7 +248,7 @@ fn openssl_verifies_generated_certificates() {
         "x509 -trustout -signkey ca.key -days 9 -req -in ca.csr -out ca.pem",
     );
     let (stdout, _) = assert_succeeds(dir, "node ours --ca ca.pem --id 0");
-    assert!(stdout.contains("because the CA ends then"), "{stdout}");
+    assert!(stdout.contains("(when the CA expires)"), "{stdout}");
     assert_succeeds(dir, "verify ours/node0.pem --key ours/node0.key");
 }
 
@@ -284,9 +284,9 @@ zeebe.broker.network.security: {enabled: true, certificateChainPath: nodes/node0
         (
             "nodes/node0.pem --key nodes/node0.key".to_owned(),
             0,
-            "the key belongs to it",
+            "the key matches",
         ),
-        ("alone.pem".to_owned(), 0, "does not have its CA, CN=ours"),
+        ("alone.pem".to_owned(), 0, "does not include its CA, CN=ours"),
         (
             "mixed.pem".to_owned(),
             1,
@@ -346,17 +346,17 @@ zeebe.broker.network.security: {enabled: true, certificateChainPath: nodes/node0
         assert!(has_facts, "{args}");
     }
     for (args, code, words) in [
-        ("inspect none.pem", 2, "the file does not exist"),
-        ("inspect nodes/node0.key", 2, "it is PEM with PRIVATE KEY"),
+        ("inspect none.pem", 2, "file not found"),
+        ("inspect nodes/node0.key", 2, "the file is PEM containing PRIVATE KEY"),
         (
             "inspect nodes/node0.pem --key nodes/node1.key",
             1,
-            "does not belong to the first certificate",
+            "does not match the first certificate",
         ),
         (
             "verify alone.pem --chain nodes/node0.pem --key ca/ca.key",
             1,
-            "but to certificate 2, CN=ours",
+            "but does match certificate 2 (CN=ours)",
         ),
     ] {
         assert_eq!(certs(dir, args).status.code(), Some(code), "{args}");
@@ -409,7 +409,7 @@ fn public_certificate_must_match_contact_point() {
         (
             "",
             0,
-            "if *.nodes.example is a contact point of the verifying node",
+            "provided that *.nodes.example is one of the verifying node's contact points",
         ),
         (
             " --host a.nodes.example",
@@ -467,7 +467,7 @@ fn failed_certs_command_writes_no_files() {
         ("ca empty/x", &["empty/x", "cannot write"]),
         (
             "ca out --key-password-file none",
-            &["none", "does not exist"],
+            &["none", "file not found"],
         ),
         ("ca out --key-password-file empty", &["first line"]),
         (
@@ -477,7 +477,7 @@ fn failed_certs_command_writes_no_files() {
         ("node out --ca ca/ca.pem --id 0,0", &["--id", "0 twice"]),
         (
             "node out --ca none.pem --id 0",
-            &["none.pem", "does not exist"],
+            &["none.pem", "file not found"],
         ),
         (
             "node out --ca made/node0.pem --id 0",
@@ -485,7 +485,7 @@ fn failed_certs_command_writes_no_files() {
         ),
         (
             "node out --ca ca/ca.pem --ca-key other/ca.key --id 0",
-            &["other/ca.key", "does not belong"],
+            &["other/ca.key", "does not match"],
         ),
         (
             "node out --ca locked/ca.pem --id 0",
@@ -497,7 +497,7 @@ fn failed_certs_command_writes_no_files() {
         ),
         (
             "node out --ca ca/ca.pem --id 0 --host a..b",
-            &["`a..b`", "DNS name or address"],
+            &["`a..b`", "DNS name or IP address"],
         ),
         (
             "node out --ca ca/ca.pem --id 0 --spiffe node1",
@@ -506,7 +506,7 @@ fn failed_certs_command_writes_no_files() {
         ("node out --ca ca/ca.pem --id ../x", &["../x"]),
         (
             "node out --ca ca/ca.pem --id 0,1 --key made/node0.key",
-            &["--key", "one node"],
+            &["--key", "a single --id"],
         ),
         (
             "node out --ca ca/ca.pem --id 0 --request made/node0.key",

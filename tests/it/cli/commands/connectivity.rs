@@ -98,13 +98,13 @@ fn doctor_and_log_report_different_voters() {
     wait_for_view(&brokers.each_ref(), &alive(0..2));
     wait_until("the log warns", TIMEOUT, || {
         let log = brokers[0].process.stderr();
-        log.contains("has other voters").then_some(()).ok_or(log)
+        log.contains("has a different voter list").then_some(()).ok_or(log)
     });
     let admin = format!("http://127.0.0.1:{}", fixture.admin_port(0));
     let output = phalanx(&[]).args(["doctor", "--admin", &admin]).output();
     let output = output.unwrap();
     let report = String::from_utf8_lossy(&output.stdout);
-    let finding = "member 1 has other voters (0, 1, 2) than this node";
+    let finding = "member 1 uses a different voter list (0, 1, 2)";
     assert!(report.contains(finding), "{report}");
     assert_eq!(output.status.code(), Some(1));
 }
@@ -236,5 +236,5 @@ fn certs_check_rejects_mismatched_key_locally() {
         .unwrap();
     assert_eq!(output.status.code(), Some(1));
     let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(errors.contains("does not belong to"), "{errors}");
+    assert!(errors.contains("does not match"), "{errors}");
 }

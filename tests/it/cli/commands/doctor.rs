@@ -238,9 +238,10 @@ fn doctor_detects_plaintext_cluster_from_tls_node() {
     // The report states the cause once, followed by the remedy.
     let output = phalanx(&variables).arg("doctor").output().unwrap();
     let report = String::from_utf8(output.stdout).unwrap();
-    let explanation = "\n    this node has TLS on and the peer has it off\n    help: set security";
+    let explanation = "\n    TLS is enabled on this node but disabled on the peer\n    help: set \
+        security";
     assert!(report.contains(explanation), "{report}");
-    assert_eq!(report.matches("has it off").count(), 1, "{report}");
+    assert_eq!(report.matches("disabled on the peer").count(), 1, "{report}");
 }
 
 /// An error that would prevent the start of the node has the same text and exit code as at the
@@ -329,7 +330,7 @@ fn doctor_notes_shared_keys() {
         .unwrap();
     let stderr = String::from_utf8(output.stderr).unwrap();
     assert!(
-        stderr.contains("members 0 and 1 have the same key"),
+        stderr.contains("members 0 and 1 share a key"),
         "{stderr}"
     );
 }

@@ -41,7 +41,7 @@ fn local_check_reports_join_and_leave_times() {
         for log in logs(&text) {
             let log = std::fs::read_to_string(log).unwrap();
             assert!(log.contains("left the cluster"), "{log}");
-            assert!(!log.contains("do not close in time"), "{log}");
+            assert!(!log.contains("did not close in time"), "{log}");
             // Before that, nodes may warn that they are alone, and that their certificates are for
             // development.
             let (_, end) = log.rsplit_once("member joined").unwrap();
@@ -68,8 +68,8 @@ fn local_applies_variables_and_reports_conflicts() {
     assert_eq!(code, Some(0), "{text}{errors}");
     for expected in [
         format!("Applied to all nodes:\n  {}\n  {}\n\n", name.0, host.0),
-        format!("chooses itself:\n  {}\n  {}\n\n", id.0, offset.0),
-        format!("no such setting:\n  {}\n\n", unknown.0),
+        format!("by `local`):\n  {}\n  {}\n\n", id.0, offset.0),
+        format!("not a broker setting):\n  {}\n\n", unknown.0),
     ] {
         assert!(text.contains(&expected), "{expected}: {text}");
     }
@@ -101,11 +101,11 @@ fn logs(text: &str) -> impl Iterator<Item = PathBuf> {
     (0..nodes).map(|id| log_directory(text).join(format!("node{id}.log")))
 }
 
-/// Returns the two numbers of `formed in 0.1 s after the last start, left in 0.2 s`.
+/// Parses `cluster formed 0.1 s after the last node started, shut down in 0.2 s`.
 fn seconds(figures: &str) -> [f64; 2] {
-    let rest = figures.strip_prefix("formed in ").unwrap();
+    let rest = figures.strip_prefix("cluster formed ").unwrap();
     let (formed, rest) = rest
-        .split_once(" s after the last start, left in ")
+        .split_once(" s after the last node started, shut down in ")
         .unwrap();
     let left = rest.strip_suffix(" s").unwrap();
     [formed, left].map(|number| number.parse().unwrap())
@@ -124,7 +124,7 @@ fn local_cluster_reports_node_startup_failure() {
     assert!(kept.join("node1.log").exists(), "{stdout}");
     std::fs::remove_dir_all(kept).unwrap();
     for words in [
-        "error: node 1 ended",
+        "error: node 1 exited unexpectedly",
         "exit status: 3",
         "node1.log",
         "in use",
@@ -248,7 +248,7 @@ fn members_command_waits_for_expected_states() {
     // The command waits only for a moment until the voters have responded.
     wait_until("it shows the quorum", TIMEOUT, || {
         let (_, out, _) = run(&mut members(&[]));
-        out.contains(" of 2 voters respond\n")
+        out.contains(" of 2 voters responding\n")
             .then_some(())
             .ok_or(out)
     });
@@ -280,7 +280,7 @@ fn members_command_waits_for_expected_states() {
     wait_until("the error has the state", TIMEOUT, || {
         let (code, out, err) = run(&mut members(&["--until", "1=alive", "--within", "1"]));
         assert_eq!((code, out.contains("left")), (Some(1), true), "{out}");
-        let has_state = err == "error: after 1 s, member 1 is left, not alive\n";
+        let has_state = err == "error: timed out after 1 s: member 1 is left, not alive\n";
         has_state.then_some(()).ok_or(err)
     });
 }

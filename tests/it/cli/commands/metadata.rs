@@ -64,11 +64,11 @@ fn metadata_set_by_cli_reaches_other_members() {
     assert!(code == Some(0) && !out.contains("Zürich"), "{out}");
     let (code, _, err) = run_admin(&fixture, &["metadata", "set", &"k".repeat(129), "x"]);
     assert_eq!(code, Some(1));
-    assert!(err.contains("1 to 128 bytes, not 129"), "{err}");
+    assert!(err.contains("1 to 128 bytes, got 129"), "{err}");
 
     // Options may come before the command, and a value may come from another program.
     let admin = format!("127.0.0.1:{}", fixture.admin_port(0));
-    for (len, exit, words) in [(3, 0, "AP8A (Base64)"), (65_537, 1, "65536 is the most")] {
+    for (len, exit, words) in [(3, 0, "AP8A (Base64)"), (65_537, 1, "at most 65536 bytes")] {
         let mut command = phalanx(&[]);
         command.args(["metadata", "--admin", &admin, "set", "blob", "-"]);
         let streams = command.stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -82,7 +82,7 @@ fn metadata_set_by_cli_reaches_other_members() {
     }
     let (code, _, err) = run_admin(&fixture, &["metadata", "remove", "zoen"]);
     assert!(
-        code == Some(1) && err.contains("no value for the key"),
+        code == Some(1) && err.contains("is not set on this node"),
         "{err}"
     );
     let (code, _, err) = run_admin(&fixture, &["metadata", "--of", "1", "set", "zone", "x"]);

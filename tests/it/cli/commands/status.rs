@@ -53,7 +53,7 @@ fn status_fails_while_member_is_dead() {
 fn status_counts_broker_that_never_joined() {
     let fixture = BrokerFixture::new(2);
     let _broker = fixture.start(0, &BrokerSecurity::Plain);
-    let out = wait_for_status(&fixture, 1, "without a majority: 1 of 2 voters respond");
+    let out = wait_for_status(&fixture, 1, "in the minority: 1 of 2 voters responding");
     assert!(
         out.contains("FAIL  1 of 2 alive; 1 broker is missing"),
         "{out}"
@@ -70,7 +70,7 @@ fn status_warns_until_contact_point_responds() {
     };
     let broker = start(0, &[0, 1]);
     let contact = format!("127.0.0.1:{}", fixture.port(1));
-    let warning = format!("WARN  could not join through any contact point; {contact}: ");
+    let warning = format!("WARN  cannot reach the cluster through any contact point; {contact}: ");
     let out = wait_for_status(&fixture, 1, &warning);
     assert!(out.contains("refused") && !out.contains("FAIL"), "{out}");
     assert_eq!(out.lines().last().unwrap().matches(';').count(), 1, "{out}");
@@ -108,7 +108,7 @@ fn metadata_change_keeps_own_since() {
 #[test]
 fn status_fails_only_after_renew_by_time() {
     let hour = Duration::from_secs(3_600);
-    for (age, code, words) in [(0, 0, "certificate  ok"), (20, 1, "its renewal was due")] {
+    for (age, code, words) in [(0, 0, "certificate  ok"), (20, 1, "renewal overdue")] {
         let fixture = BrokerFixture::new(1);
         let ca = DevCertificates::with_lifetime(24 * hour, now() - age * hour).unwrap();
         let files = ca.write_node(fixture.directory(), "node").unwrap();
@@ -126,7 +126,7 @@ fn status_fails_only_after_renew_by_time() {
 fn status_and_doctor_use_admin_variable() {
     let fixture = BrokerFixture::new(2);
     let _brokers = fixture.start_cluster(&[BrokerSecurity::Plain, BrokerSecurity::Plain]);
-    wait_for_status(&fixture, 0, "none, because TLS is off");
+    wait_for_status(&fixture, 0, "none (TLS is disabled)");
     let by_flag = format!("doctor -o json --admin 127.0.0.1:{}", fixture.admin_port(0));
     assert_eq!(
         ask(&fixture, 0, "doctor -o json"),

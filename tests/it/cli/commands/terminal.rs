@@ -58,5 +58,5 @@ fn terminal_output_has_color_and_progress() {
         is_shown.then_some(()).ok_or(text)
     });
     let text = run_in_terminal("doctor --admin $PHALANX_ADMIN", &plain);
-    assert!(text.contains("asking all members, for at most"), "{text:?}");
+    assert!(text.contains("querying all members (up to"), "{text:?}");
 }

@@ -74,13 +74,13 @@ fn joiner_refused_by_alert_exits_with_remedy_and_correlation_id() {
         (
             ours.issue("stranger.test"),
             "CertificateRejected",
-            "read the log of the node that refused",
+            "check the refusing node's log",
             "matches no identity rule",
         ),
     ] {
         let security = write_files(&fixture, 1, [&own.chain, &own.key, &ours.pem()]);
         let report = doctor(&fixture, &security);
-        for words in [code, "in the TLS handshake", "The other node refuses", hint] {
+        for words in [code, "FAILS the TLS handshake", "The peer refused", hint] {
             assert!(report.contains(words), "{words}: {report}");
         }
 
@@ -91,7 +91,7 @@ fn joiner_refused_by_alert_exits_with_remedy_and_correlation_id() {
         for words in ["refused this node", code, hint] {
             assert!(last.contains(words), "{words}: {log}");
         }
-        let (_, id) = last.split_once("log of the other node for ").expect(last);
+        let (_, id) = last.split_once("search the peer's log for ").expect(last);
         wait_for_log_line(&contact, &[&id[..8], exact_reason]);
     }
 }
@@ -116,9 +116,9 @@ fn doctor_does_not_guess_clock_direction_from_an_alert() {
     let contact = start_contact_point(&fixture, &ours, &future_ca);
     let security = write_files(&fixture, 1, [&chain, &key.serialize_pem(), &ours.pem()]);
     let report = doctor(&fixture, &security);
-    for words in ["CertificateExpired", "compare the clocks of both nodes"] {
+    for words in ["CertificateExpired", "compare the clocks"] {
         assert!(report.contains(words), "{words}: {report}");
     }
-    assert!(!report.contains("the clock of this machine is"), "{report}");
+    assert!(!report.contains("the local clock is"), "{report}");
     wait_for_log_line(&contact, &["CertificateNotYetValid"]);
 }

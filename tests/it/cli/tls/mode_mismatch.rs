@@ -44,9 +44,9 @@ fn tls_mode_mismatch_exits_with_4() {
 /// Returns how a node with or without TLS should describe the mismatch.
 const fn mismatch(has_tls: bool) -> &'static str {
     if has_tls {
-        "this node has TLS on and the peer has it off"
+        "TLS is enabled on this node but disabled on the peer"
     } else {
-        "this node has TLS off and the peer has it on"
+        "TLS is disabled on this node but enabled on the peer"
     }
 }
 
@@ -82,12 +82,12 @@ fn refusal_is_reported_once_on_each_side() {
     let log = joiner.process.stderr();
     let error = final_error(&log);
     let (_, correlation) = error.rsplit_once(' ').unwrap();
-    assert!(error.contains("because it refuses"), "{log}");
+    assert!(error.contains("because it refused"), "{log}");
     assert_eq!(log.matches(correlation).count(), 1, "{log}");
 
     let log = contact.process.wait_for_stderr(correlation);
     let lines: Vec<_> = log.lines().filter(|it| it.contains(correlation)).collect();
-    let words = "a peer refuses this node";
+    let words = "a peer refused this node";
     assert!(matches!(lines[..], [line] if line.contains(words)), "{log}");
 }
 
@@ -99,7 +99,9 @@ fn doctor_does_not_call_timeout_a_refusal() {
     command.env("ZEEBE_BROKER_NETWORK_SECURITY_HANDSHAKETIMEOUT", "500ms");
     let stdout = String::from_utf8(command.arg("doctor").output().unwrap().stdout).unwrap();
     assert!(
-        stdout.contains("HandshakeTimeout") && !stdout.contains("refuses"),
+        stdout.contains("HandshakeTimeout")
+            && !stdout.contains("refused the peer")
+            && !stdout.contains("refused this node"),
         "{stdout}"
     );
 }
@@ -116,7 +118,7 @@ fn retrying_joiner_logs_remedy_once() {
     let lines = || {
         let log = outside.process.stderr();
         log.lines()
-            .filter(|line| line.contains("refused the join of this node"))
+            .filter(|line| line.contains("refused to let this node join"))
             .map(str::to_owned)
             .collect::<Vec<_>>()
     };
@@ -127,7 +129,7 @@ fn retrying_joiner_logs_remedy_once() {
     });
     let lines = lines();
     assert!(
-        lines[0].contains("set security.enabled to the same"),
+        lines[0].contains("set security.enabled (tls in Rust) to the same"),
         "{lines:?}"
     );
     assert!(!lines[1].contains("remedy"), "{lines:?}");
@@ -136,7 +138,7 @@ fn retrying_joiner_logs_remedy_once() {
     assert!(
         mismatches
             .clone()
-            .all(|line| line.contains("refused the join of this node")),
+            .all(|line| line.contains("refused to let this node join")),
         "one refusal is one line: {log}"
     );
 }
@@ -187,12 +189,12 @@ fn missing_ca_is_reported_at_both_ends() {
     for (security, by, words) in [
         (
             security(1),
-            "This node refuses the other one",
+            "This node refused the peer",
             "was signed by C=AU, O=Widgits, which is not among the",
         ),
         (
             trusting,
-            "The other node refuses this one",
+            "The peer refused this node",
             "the other node does not trust C=AU, O=Widgits",
         ),
     ] {
@@ -211,7 +213,7 @@ fn missing_ca_is_reported_at_both_ends() {
     let log = joiner.process.stderr();
     let last = final_error(&log);
     for words in [
-        "because it refuses 127.0.0.1:",
+        "because it refused 127.0.0.1:",
         "UnknownIssuer",
         "signed by C=AU, O=Widgits, which is not among the",
     ] {
@@ -224,7 +226,7 @@ fn missing_ca_is_reported_at_both_ends() {
         is_logged.then_some(()).ok_or(log)
     });
     for log in [log, contact.process.stderr()] {
-        let warning = "this node does not trust C=AU, O=Widgits, which signed its own certificate";
+        let warning = "this node does not trust its own issuer, C=AU, O=Widgits";
         assert!(log.contains(warning), "{log}");
     }
 }
@@ -270,7 +272,8 @@ fn certificate_without_advertised_name_warns() {
     wait_for_view(&[&broker], &alive([0]));
     let log = broker
         .process
-        .wait_for_stderr("set advertisedHost (Rust: advertised_host) to a name");
-    let words = "nodes with the same settings refuse this one: CN=node-0 is reached as 127.0.0.9";
+        .wait_for_stderr("set advertisedHost (advertised_host in Rust) to a name");
+    let words = "nodes with the same settings will refuse this node: CN=node-0 is reached as \
+        127.0.0.9";
     assert!(log.contains(words), "{log}");
 }
