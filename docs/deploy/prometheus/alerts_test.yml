@@ -1,4 +1,4 @@
-# Tests that each alert fires only if its fault is present. Run `promtool test rules alerts_test.yml`.
+# Checks that each alert fires when it should and stays quiet otherwise. Run with `promtool test rules alerts_test.yml`.
 rule_files:
   - alerts.yml
 evaluation_interval: 1m
@@ -21,8 +21,8 @@ tests:
               job: "phalanx"
             exp_annotations:
               summary: "a:9600 cannot join its cluster"
-              description: "The node has run for five minutes, and no contact point has accepted it."
-              action: "phalanx events --admin URL shows the reason that each contact point gives. On the node's own machine, phalanx doctor with its configuration tests each step."
+              description: "The node has been up for five minutes, but none of its contact points has accepted it."
+              action: "Run phalanx events --admin URL to see why each contact point failed. To test the join step by step, run phalanx doctor on the node's host with the same configuration."
   - name: PhalanxNobodyReports
     interval: 1m
     input_series:
@@ -38,9 +38,9 @@ tests:
           - exp_labels:
               severity: critical
             exp_annotations:
-              summary: "no node responds to Prometheus"
-              description: "No node of the cluster has responded to a scrape for five minutes."
-              action: "Check whether the nodes run. Then check whether Prometheus has the token (or metricsPublic is set), and whether the certificate of the management port names the target."
+              summary: "no Phalanx node is reporting metrics"
+              description: "Prometheus has been unable to scrape any node for five minutes."
+              action: "Check that the nodes are running, that Prometheus has the token (or metricsPublic is set), and that the management port's certificate covers the target's name."
   - name: PhalanxMemberDead
     interval: 1m
     input_series:
@@ -60,8 +60,8 @@ tests:
               job: "phalanx"
             exp_annotations:
               summary: "2 members of phalanx are dead"
-              description: "They do not respond, and they have not left."
-              action: "phalanx members shows which. Start them again. If a member will not come back, run phalanx forget ID."
+              description: "These members stopped responding without leaving the cluster."
+              action: "Find them with phalanx members and restart them. If a member is gone for good, run phalanx forget ID."
   - name: PhalanxMembersMissing
     interval: 1m
     input_series:
@@ -87,8 +87,8 @@ tests:
               job: "phalanx"
             exp_annotations:
               summary: "phalanx has fewer live brokers than clusterSize (3)"
-              description: "For ten minutes, no node has seen that many live brokers. The others have died or never joined."
-              action: "Run phalanx members on each node. Start the brokers that do not run. If a broker runs alone, check whether its contact points resolve and lead to the others. If the cluster should be smaller, lower clusterSize on all nodes."
+              description: "No node has seen the expected number of live brokers for ten minutes. The missing brokers have died or never joined."
+              action: "Run phalanx members on each node and start any brokers that are down. If a broker is running alone, check that its contact points resolve to other members. If you have scaled down, lower clusterSize on all nodes."
   - name: PhalanxClustersApart
     interval: 1m
     input_series:
@@ -109,9 +109,9 @@ tests:
               severity: critical
               job: "phalanx"
             exp_annotations:
-              summary: "phalanx is 2 separate clusters"
-              description: "Its nodes have formed clusters that do not see each other. Clusters merge only through contact points."
-              action: "The first line of phalanx members shows the cluster of each node. Add brokers of both clusters to the contact points of one node, and restart it. If the clusters should stay apart, scrape them under different jobs."
+              summary: "phalanx has formed 2 separate clusters"
+              description: "The nodes in this job belong to clusters that don't know about each other. Clusters can only merge through contact points."
+              action: "The first line of phalanx members identifies a node's cluster. To merge, list brokers from both clusters as one node's contact points and restart it. If the clusters are meant to be separate, scrape them under different jobs."
   - name: PhalanxViewsDiffer
     interval: 1m
     input_series:
@@ -135,9 +135,9 @@ tests:
               severity: critical
               job: "phalanx"
             exp_annotations:
-              summary: "the members of phalanx do not agree on who is alive"
-              description: "For five minutes, some nodes have seen fewer live members than others. The network may be split."
-              action: "Compare phalanx members on several nodes. Allow TCP and UDP on the cluster port between all nodes. Both sides then find each other again."
+              summary: "members of phalanx disagree about who is alive"
+              description: "Some nodes have seen fewer live members than the rest for five minutes, which suggests a network partition."
+              action: "Compare phalanx members across several nodes, and make sure that TCP and UDP can reach the cluster port on every node. The two sides will reconnect automatically."
   - name: PhalanxMemberUntrusted
     interval: 1m
     input_series:
@@ -155,9 +155,9 @@ tests:
               job: "phalanx"
               instance: "a:9600"
             exp_annotations:
-              summary: "a:9600 does not trust 1 members that others see"
-              description: "Other members accept their certificates, and this node does not."
-              action: "phalanx doctor --admin URL shows which members do not trust each other, and why. The usual cause is a node that does not have the new CA."
+              summary: "a:9600 does not trust 1 members that its peers accept"
+              description: "This node rejects certificates that other members have accepted."
+              action: "Run phalanx doctor --admin URL to see which members distrust each other and why. Usually a node is missing a new CA."
   - name: PhalanxPairsWithoutUdp
     interval: 1m
     input_series:
@@ -178,9 +178,9 @@ tests:
               instance: "a:9600"
               reason: "lost"
             exp_annotations:
-              summary: "datagrams between a:9600 and 2 members are lost"
-              description: "The members respond over TCP but not over UDP, so gossip has moved to TCP connections."
-              action: "Allow UDP on the cluster port in both directions. phalanx members shows which members are affected."
+              summary: "UDP is not getting through between a:9600 and 2 members"
+              description: "These members respond over TCP but not UDP, so gossip has fallen back to TCP."
+              action: "Allow UDP on the cluster port in both directions. Run phalanx members to see which members are affected."
   - name: PhalanxProbesFail
     interval: 1m
     input_series:
@@ -200,9 +200,9 @@ tests:
               job: "phalanx"
               instance: "a:9600"
             exp_annotations:
-              summary: "10% of the probes of a:9600 get no ack"
-              description: "The members responded neither directly, nor through other members, nor over TCP."
-              action: "phalanx members shows round trip and loss for each member. If all are bad, check this node and its network. If one is bad, check that member."
+              summary: "10% of probes from a:9600 are failing"
+              description: "The probed members did not answer direct pings, relayed pings or pings over TCP."
+              action: "Run phalanx members to see the round-trip time and loss for each member. If they all look bad, check this node and its network. If only one does, check that member."
   - name: PhalanxFalseAlarms
     interval: 1m
     input_series:
@@ -220,9 +220,9 @@ tests:
               job: "phalanx"
               instance: "a:9600"
             exp_annotations:
-              summary: "a:9600 has suspected members that were alive"
-              description: "More than three suspicions were refuted within half an hour, because acks were late or lost."
-              action: "Look for packet loss and overloaded processors. If the network is always slow, raise probeTimeout and failureTimeout on all nodes."
+              summary: "a:9600 keeps suspecting healthy members"
+              description: "More than three suspicions were refuted in the last 30 minutes, which points to late or lost acks."
+              action: "Look for packet loss and CPU overload. If the network is always this slow, raise probeTimeout and failureTimeout on all nodes."
   - name: PhalanxNodeStarved
     interval: 1m
     input_series:
@@ -242,9 +242,9 @@ tests:
               job: "phalanx"
               instance: "a:9600"
             exp_annotations:
-              summary: "a:9600 does not get enough processor time"
-              description: "The node has noticed that it is slow. It gives other members more time, so that it does not suspect them wrongly."
-              action: "Check the processor limits of its container, and the other programs on the machine."
+              summary: "a:9600 is starved of CPU"
+              description: "The node has detected that it is running slowly, and has extended its timeouts to avoid suspecting healthy members."
+              action: "Check the container's CPU limits and look for other busy processes on the host."
   - name: PhalanxRefusals
     interval: 1m
     input_series:
@@ -265,9 +265,9 @@ tests:
               instance: "a:9600"
               code: "SecurityMismatch"
             exp_annotations:
-              summary: "a:9600 refused a node or was refused: SecurityMismatch"
-              description: "This has happened in the last ten minutes."
-              action: "The dashboard and GET /refusals show the other node, the reason and the remedy. One of your nodes has a wrong configuration, or an unknown peer tried to connect."
+              summary: "a:9600 refused a peer or was refused: SecurityMismatch"
+              description: "A connection was refused in the last ten minutes."
+              action: "See the dashboard or GET /refusals for the peer, the reason and the remedy. Either one of your nodes is misconfigured or an unknown peer tried to connect."
   - name: PhalanxCertificateExpires
     interval: 1m
     input_series:
@@ -275,7 +275,7 @@ tests:
         values: '1296000x10000'
       - series: 'phalanx_certificate_renew_by_seconds{job="phalanx", instance="a:9600", certificate="own"}'
         values: '86400x10000'
-      # A certificate that lives for a day, and is always fresh.
+      # A one-day certificate that is always renewed on time.
       - series: 'phalanx_certificate_expiry_seconds{job="phalanx", instance="b:9600", certificate="own"}'
         values: '86400+60x10000'
       - series: 'phalanx_certificate_renew_by_seconds{job="phalanx", instance="b:9600", certificate="own"}'
@@ -293,9 +293,9 @@ tests:
               instance: "a:9600"
               certificate: "own"
             exp_annotations:
-              summary: "the certificate of a:9600 expires in 13d 18h 0m 0s"
-              description: "After that, the other members refuse every connection with this node."
-              action: "Issue a new certificate and replace the node's file. The node uses it without a restart. phalanx certs check tests beforehand whether all members would trust it."
+              summary: "the certificate for a:9600 expires in 13d 18h 0m 0s"
+              description: "Once the certificate expires, other members will refuse all connections with this node."
+              action: "Issue a new certificate, confirm with phalanx certs check that all members would trust it, and replace the node's file. No restart is needed."
   - name: PhalanxCertificateExpiresNow
     interval: 1m
     input_series:
@@ -307,7 +307,7 @@ tests:
         values: '648000x10000'
       - series: 'phalanx_certificate_renew_by_seconds{job="phalanx", instance="a:9600", certificate="soonest"}'
         values: '-691200x10000'
-      # A certificate that lives for a day, and is always fresh.
+      # A one-day certificate that is always renewed on time.
       - series: 'phalanx_certificate_expiry_seconds{job="phalanx", instance="b:9600", certificate="own"}'
         values: '86400+60x10000'
       - series: 'phalanx_certificate_renew_by_seconds{job="phalanx", instance="b:9600", certificate="own"}'
@@ -324,8 +324,8 @@ tests:
               job: "phalanx"
             exp_annotations:
               summary: "a certificate in phalanx expires in 2d 18h 0m 0s"
-              description: "Three quarters of the time between its renew-by time and its expiry have passed."
-              action: "The dashboard lists all certificates by date. Issue a new one and replace the node's file. The node uses it without a restart."
+              description: "Renewal is overdue, and less than a quarter of the time between the renew-by time and expiry remains."
+              action: "Find the certificate on the dashboard, which sorts them by expiry. Issue a new one and replace the node's file. No restart is needed."
   - name: PhalanxForgeries
     interval: 1m
     input_series:
@@ -343,9 +343,9 @@ tests:
               job: "phalanx"
               instance: "a:9600"
             exp_annotations:
-              summary: "a:9600 receives forged messages"
-              description: "A record had a wrong signature, or many datagrams had a wrong tag or arrived twice. The node dropped them."
-              action: "Somebody who reaches the cluster port pretends to be a member, or a fault of the network or the memory changes data. To find the sender, capture the traffic on the cluster's UDP port."
+              summary: "a:9600 is receiving forged messages"
+              description: "The node dropped a record with an invalid signature, or many datagrams that failed authentication or were replayed."
+              action: "Either someone with access to the cluster port is impersonating a member, or faulty network hardware or memory is corrupting data. Capture traffic on the cluster's UDP port to find the sender."
   - name: PhalanxManagementDenied
     interval: 1m
     input_series:
@@ -363,9 +363,9 @@ tests:
               job: "phalanx"
               instance: "a:9600"
             exp_annotations:
-              summary: "the management port of a:9600 refuses many requests"
-              description: "More than 20 requests within ten minutes had a wrong token, a wrong host name or a foreign origin."
-              action: "The usual cause is a scraper with an old token. If the requests are not yours, block access to the management port."
+              summary: "the management port on a:9600 is refusing many requests"
+              description: "More than 20 requests in the last ten minutes had a missing or invalid token, an unrecognised host name or a foreign origin."
+              action: "This is usually a scraper with an outdated token. If the requests aren't yours, block access to the management port."
   - name: PhalanxNodeCutOff
     interval: 30s
     input_series:
@@ -386,8 +386,8 @@ tests:
               instance: "a:9600"
             exp_annotations:
               summary: "a:9600 is cut off from the majority"
-              description: "For a minute, this node has had no quorum. Programs that need a quorum have stopped there."
-              action: "phalanx members --admin URL shows how many voters respond, and which members are dead. Start those that do not run. Allow TCP and UDP on the cluster port between all nodes."
+              description: "The node has been without quorum for a minute, so any work that requires quorum has stopped on it."
+              action: "Run phalanx members --admin URL to see how many voters are responding and which members are dead. Restart any that are down, and make sure that TCP and UDP can reach the cluster port on every node."
   - name: PhalanxVotersDiffer
     interval: 1m
     input_series:
@@ -405,6 +405,6 @@ tests:
               job: "phalanx"
               instance: "a:9600"
             exp_annotations:
-              summary: "a:9600 has other voters than some members"
-              description: "In a partition, both sides may have quorum."
-              action: "phalanx doctor --admin URL names the members. Give all nodes the same clusterSize or voters."
+              summary: "a:9600 disagrees with other members about the voter list"
+              description: "Both sides of a partition could claim quorum."
+              action: "Run phalanx doctor --admin URL to find the mismatched members, then set the same clusterSize or voters on every node."

@@ -1,12 +1,12 @@
-# Scrapes one cluster whose management ports need a token or a certificate (docs/SECURITY.md, "The management port").
-# If the nodes have management.server.metrics.port, use that port in the targets. With metricsPublic and without
-# management.server.ssl.certificate, remove tls_config and write `scheme: http`.
+# Scrapes a cluster whose management ports require a token or client certificate (see docs/SECURITY.md).
+# If the nodes set management.server.metrics.port, use that port in the targets. If they set metricsPublic and have no
+# management.server.ssl.certificate, remove tls_config and use `scheme: http`.
 global:
   scrape_interval: 15s
 rule_files:
   - /etc/prometheus/alerts.yml
 scrape_configs:
-  # Each cluster needs its own job, because the alerts and the dashboard count the nodes of a job.
+  # Give each cluster its own job, since the alerts and the dashboard aggregate by job.
   - job_name: phalanx
     scheme: https
     metrics_path: /metrics
@@ -14,9 +14,9 @@ scrape_configs:
     # authorization:
     #   credentials_file: /etc/prometheus/phalanx.token
     tls_config:
-      # The CA of management.server.ssl.certificate. That certificate must name the targets below.
+      # The CA that signed management.server.ssl.certificate, which must be valid for the targets below.
       ca_file: /etc/prometheus/phalanx-ca.pem
-      # A certificate of the CA in management.server.ssl.trustCertificate.
+      # A client certificate signed by the CA in management.server.ssl.trustCertificate.
       cert_file: /etc/prometheus/scraper.pem
       key_file: /etc/prometheus/scraper.key
     static_configs:
