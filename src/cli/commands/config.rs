@@ -62,7 +62,7 @@ struct ConfigInputArgs {
 struct ConfigCheckArgs {
     #[command(flatten)]
     input: ConfigInputArgs,
-    /// Skip the file and host checks. Useful if the node will run on another machine.
+    /// Don't load files or resolve hosts. Useful if the node will run on another machine.
     #[arg(long)]
     settings_only: bool,
 }
