@@ -48,8 +48,9 @@ use phalanx_node::wall_clock;
 use phalanx_trust::DevCertificates;
 
 /// The CA that issues all certificates of this module, in this process.
-static CERTIFICATES: LazyLock<DevCertificates> =
-    LazyLock::new(|| DevCertificates::new(wall_clock()).expect("keys can be generated"));
+static CERTIFICATES: LazyLock<DevCertificates> = LazyLock::new(|| {
+    DevCertificates::new(wall_clock()).expect("failed to generate test certificates")
+});
 
 /// The timeout for the views of all nodes to converge. Only a fault or a stopped node takes so
 /// long.
@@ -68,7 +69,7 @@ pub async fn cluster(count: usize) -> Vec<Node> {
         if let Some(first) = nodes.first() {
             builder = builder.contact_point(first.addr());
         }
-        nodes.push(builder.start().await.expect("the node starts"));
+        nodes.push(builder.start().await.expect("failed to start a test node"));
     }
     wait_converged(&nodes).await;
     nodes
@@ -87,7 +88,7 @@ pub fn node(id: impl ToString) -> NodeBuilder {
         .member_id(&id)
         .bind("127.0.0.1:0")
         .membership(SwimConfig::local())
-        .tls(certificate.expect("the id can stand in a certificate"))
+        .tls(certificate.expect("the member id must be valid in a certificate"))
 }
 
 /// Waits until each of these nodes sees all others alive.
@@ -108,13 +109,13 @@ pub async fn wait_converged(nodes: &[impl Borrow<Node>]) {
             let known = async {
                 while !is_alive() {
                     let event = events.next().await;
-                    assert!(event.is_some(), "member {id} has ended");
+                    assert!(event.is_some(), "member {id} stopped unexpectedly");
                 }
             };
             let known = timeout(CONVERGE_TIMEOUT, known).await;
             assert!(
                 known.is_ok(),
-                "member {id} does not see member {other} alive"
+                "timed out waiting for member {id} to see member {other} alive"
             );
         }
     }

@@ -203,11 +203,8 @@ impl Setting {
 
     fn default_of(key: &'static SettingKey) -> Self {
         let spec = key.spec;
-        let value = (!spec.default.is_empty()).then(|| {
-            spec.kind
-                .parse(spec.default)
-                .expect("defaults are valid")
-        });
+        let value = (!spec.default.is_empty())
+            .then(|| spec.kind.parse(spec.default).expect("defaults are valid"));
         Self {
             key,
             values: value
@@ -270,7 +267,10 @@ fn check_lost_token(
     let has_token = in_file.key.spec.kind == ValueKind::ContactPoint
         && in_file.texts().iter().any(|(text, _)| text.contains('@'));
     if has_token && !variable.has_value() {
-        let text = format!("is empty and would discard the join token at {}", in_file.source);
+        let text = format!(
+            "is empty and would discard the join token at {}",
+            in_file.source
+        );
         let remedy = "set a value or unset the variable";
         let error = Diagnostic::new(Some(variable.key), &variable.source, text, remedy);
         diagnostics.errors.push(error);

@@ -354,7 +354,11 @@ impl<'a> ConfigValidator<'a> {
         if !switch.bool() {
             if node.transport == Transport::Quic {
                 let text = format!("quic requires TLS, but {} is false", switch.key);
-                self.error(self.setting(suffix!(".transport")), text, "enable TLS or use tcp");
+                self.error(
+                    self.setting(suffix!(".transport")),
+                    text,
+                    "enable TLS or use tcp",
+                );
             }
             for setting in self.settings.iter() {
                 let key = setting.key;
@@ -417,7 +421,10 @@ impl<'a> ConfigValidator<'a> {
         let client_auth = self.setting(suffix!(".ssl.clientAuth"));
         let authorities = self.setting(suffix!(".ssl.trustCertificate"));
         if client_auth.text() == "need" && !authorities.is_set() {
-            let text = format!("requires client certificates, but {} is not set", authorities.key);
+            let text = format!(
+                "requires client certificates, but {} is not set",
+                authorities.key
+            );
             let remedy = "point it to a PEM file containing the client CAs, or remove clientAuth";
             self.error(client_auth, text, remedy);
         }
@@ -480,7 +487,11 @@ impl<'a> ConfigValidator<'a> {
         let port = node.bind_port;
         if has_both && port != 0 && node.quic_port == Some(port) {
             let text = format!("UDP port {port} is already used for gossip");
-            self.error(self.setting(suffix!(".quic.port")), text, "choose a different port");
+            self.error(
+                self.setting(suffix!(".quic.port")),
+                text,
+                "choose a different port",
+            );
         }
     }
 
@@ -511,7 +522,10 @@ impl<'a> ConfigValidator<'a> {
                 *port != 0 && port == other_port && is_shared
             };
             if let Some((other, ..)) = listeners[..index].iter().find(is_same) {
-                let text = format!("port {port} is already used by {}", self.setting(*other).key);
+                let text = format!(
+                    "port {port} is already used by {}",
+                    self.setting(*other).key
+                );
                 self.error(self.setting(*suffix), text, "choose a different port");
             }
         }

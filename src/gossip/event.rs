@@ -80,8 +80,7 @@ macro_rules! events {
 }
 
 events! {
-    /// A node of another cluster responds at the address of a member. This node no longer looks for
-    /// the member there.
+    /// A node from another cluster answers at a member's address, so this node stops dialing it.
     #[non_exhaustive]
     AddressTaken => address_taken {
         /// The address at which the other node has responded.
@@ -92,11 +91,11 @@ events! {
         #[doc(hidden)]
         by: Option<ClusterOrigin>,
     },
-    /// No contact point responds. The node is alone in its cluster for now, and keeps trying.
+    /// No contact point is responding. The node runs alone and keeps trying.
     Alone,
-    /// A member's certificate has expired. The member gets no connection until it has a new one.
+    /// A member's certificate expired. Its connections are refused until it is renewed.
     CertificateExpired(MemberRecord),
-    /// This node's cluster and another one have merged, because a contact point connects them.
+    /// This cluster merged with another because a contact point connected them.
     #[non_exhaustive]
     ClustersMerged => clusters_merged {
         /// The older cluster, whose identity stays.
@@ -124,13 +123,13 @@ events! {
         /// The id of the connection in the logs of both ends, if it is known.
         correlation: Option<CorrelationId>,
     },
-    /// This node has left the cluster.
+    /// This node left the cluster.
     #[non_exhaustive]
     LeaveFinished => leave_finished {
         /// The number of members that acknowledged the leave.
         acknowledged: usize,
     },
-    /// A member did not refute a suspicion in time, or a later generation has replaced it.
+    /// A member failed to refute a suspicion in time, or was replaced by a newer generation.
     #[non_exhaustive]
     MemberDied => member_died {
         /// Its last record.
@@ -139,16 +138,16 @@ events! {
         /// later generation replaced it.
         by: MemberId,
     },
-    /// The tombstone of a member was removed, because its time was over or an operator removed it.
+    /// A member's tombstone expired or was removed by an operator.
     MemberForgotten(MemberId),
-    /// A member joined, or this node learned of it for the first time. If it has metadata, it is in
-    /// the live view only after `MetadataChanged`.
+    /// A member joined or was first discovered. If it has metadata, it enters the live view only
+    /// after `MetadataChanged`.
     MemberJoined(MemberRecord),
     /// A member left the cluster.
     MemberLeft(MemberRecord),
-    /// A suspected member responded. It is alive.
+    /// A suspected member proved that it is alive.
     MemberRefuted(MemberRecord),
-    /// A member missed a probe. It is declared dead unless it refutes the suspicion in time.
+    /// A member missed a probe and will be declared dead unless it refutes the suspicion.
     #[non_exhaustive]
     MemberSuspected => member_suspected {
         /// Its record.
@@ -156,12 +155,12 @@ events! {
         /// The member whose probe it missed.
         by: MemberId,
     },
-    /// The record of a member changed, for example because it drains or has a new certificate. New
-    /// metadata causes only `MetadataChanged`. A quick restart causes `MemberDied` and
+    /// A member's record changed, for example by draining or renewing its certificate. Metadata
+    /// changes only cause `MetadataChanged`, and quick restarts cause `MemberDied` and
     /// `MemberJoined`.
     MemberUpdated(MemberRecord),
-    /// This node has new metadata of a member. Of several quick changes, only the last one is
-    /// certain to be reported.
+    /// A member's metadata changed. Rapid changes may be coalesced, but the last is always
+    /// reported.
     #[non_exhaustive]
     MetadataChanged => metadata_changed {
         /// The member whose metadata has changed.
@@ -172,10 +171,10 @@ events! {
         /// restart of the member, these are all its previous and present keys.
         keys: Vec<String>,
     },
-    /// This node is ready, because it has joined its cluster or found that it is alone.
+    /// This node joined its cluster or found itself alone.
     Ready,
-    /// This node refused a connection, or the other end did. A node reports ten with the same code
-    /// in a minute; `/refusals` counts all.
+    /// This node or a peer refused a connection. Limited to ten events per code per minute, though
+    /// `/refusals` counts them all.
     #[non_exhaustive]
     Refused => refused {
         /// The address of the other end.
@@ -189,7 +188,7 @@ events! {
         /// The id of the connection in the logs of both ends, if it is known.
         correlation: Option<CorrelationId>,
     },
-    /// This node ends, because its cluster refused it or a later generation has replaced it.
+    /// This node is stopping because the cluster refused it or a newer generation replaced it.
     #[non_exhaustive]
     Stopped => stopped {
         /// Why the node cannot be a member.
@@ -199,8 +198,8 @@ events! {
         /// The id of that connection in the logs of both ends, if it is known.
         correlation: Option<CorrelationId>,
     },
-    /// Either this node or a contact point has TLS, but not both. They are in separate clusters
-    /// until all nodes have the same setting.
+    /// This node and a contact point disagree on TLS, and will stay in separate clusters until all
+    /// nodes agree.
     #[non_exhaustive]
     TlsModeMismatch => tls_mode_mismatch {
         /// The address of the contact point.
@@ -208,9 +207,9 @@ events! {
         /// True if this node has TLS.
         has_tls: bool,
     },
-    /// A member responds over UDP again.
+    /// A member is reachable over UDP again.
     UdpReachable(MemberId),
-    /// A member responds over TCP but not over UDP.
+    /// A member is reachable over TCP but not UDP.
     UdpUnreachable(MemberId),
 }
 
@@ -287,21 +286,24 @@ impl Event {
                 cluster: *by,
                 ..texts(
                     Warning,
-                    "another cluster has the address of a member; this node no longer connects to it",
-                    format!("another cluster has {addr}, the address of member {member}"),
+                    "a member's address now belongs to another cluster; no longer dialing it",
+                    format!("member {member}'s address {addr} now belongs to another cluster"),
                 )
                 .with_member(member)
             },
             // One of the nodes that start together is the first. The node warns if this lasts.
             Self::Alone => texts(
                 Info,
-                "no contact point responds; this node is alone and keeps trying",
-                "this node reaches no contact point",
+                "no contact point is responding; running alone and retrying",
+                "this node cannot reach any contact point",
             ),
             Self::CertificateExpired(record) => texts(
                 Warning,
                 "a member's certificate has expired; refusing its connections until it is renewed",
-                format!("member {} has an expired certificate; it gets no connection", record.id),
+                format!(
+                    "member {} has an expired certificate; refusing its connections",
+                    record.id
+                ),
             )
             .with_record(record),
             Self::ClustersMerged {
@@ -316,7 +318,7 @@ impl Event {
                     Warning,
                     "two clusters merged",
                     format!(
-                        "two clusters merged, {} and {}",
+                        "two clusters merged: one {}, the other {}",
                         older.describe(),
                         newer.describe()
                     ),
@@ -337,28 +339,38 @@ impl Event {
                 correlation: *correlation,
                 ..texts(
                     Warning,
-                    "a contact point refused the join of this node",
+                    "a contact point refused to let this node join",
                     match dialed_back {
-                        Some(at) => format!("contact point {addr} does not reach this node at {at}"),
-                        None => format!("contact point {addr} refused the join of this node"),
+                        Some(at) => format!("contact point {addr} cannot reach this node at {at}"),
+                        None => format!("contact point {addr} refused to let this node join"),
                     },
                 )
             },
             Self::LeaveFinished { acknowledged } => EventDetails {
                 acknowledged: Some(*acknowledged),
-                ..texts(Info, "left the cluster", "this node has left")
+                ..texts(Info, "left the cluster", "this node left the cluster")
             },
             Self::MemberDied { record, by } => EventDetails {
                 by: Some(by),
-                ..texts(Warning, "member died", format!("member {} is dead, says member {by}", record.id))
-                    .with_record(record)
+                ..texts(
+                    Warning,
+                    "member died",
+                    format!("member {} was declared dead by member {by}", record.id),
+                )
+                .with_record(record)
             },
-            Self::MemberForgotten(id) => {
-                texts(Info, "member forgotten", format!("member {id} is forgotten")).with_member(id)
-            }
-            Self::MemberJoined(record) => {
-                texts(Info, "member joined", format!("member {} joined", record.id)).with_record(record)
-            }
+            Self::MemberForgotten(id) => texts(
+                Info,
+                "member forgotten",
+                format!("member {id} was forgotten"),
+            )
+            .with_member(id),
+            Self::MemberJoined(record) => texts(
+                Info,
+                "member joined",
+                format!("member {} joined", record.id),
+            )
+            .with_record(record),
             Self::MemberLeft(record) => {
                 texts(Info, "member left", format!("member {} left", record.id)).with_record(record)
             }
@@ -388,8 +400,8 @@ impl Event {
                 keys: Some(keys),
                 ..texts(
                     Debug,
-                    "a member's metadata has changed",
-                    format!("member {id} changed its metadata to version {version}"),
+                    "member metadata changed",
+                    format!("member {id} updated its metadata to version {version}"),
                 )
                 .with_member(id)
             },
@@ -408,17 +420,17 @@ impl Event {
                 let base = match (by_us, code.is_permanent()) {
                     (true, _) => texts(
                         if is_noise(*code) { Debug } else { Warning },
-                        "a peer is refused",
+                        "refused a peer",
                         format!("{remote} was refused"),
                     ),
                     (false, true) => texts(
                         Warning,
-                        "a peer refuses this node",
+                        "a peer refused this node",
                         format!("{remote} refused this node"),
                     ),
                     (false, false) => texts(
                         Info,
-                        "a peer refuses this node for now",
+                        "a peer temporarily refused this node",
                         format!("{remote} refused this node"),
                     ),
                 };
@@ -439,34 +451,48 @@ impl Event {
                 addr: *addr,
                 code: Some(*code),
                 correlation: *correlation,
-                ..texts(Error, "this node ends, because its cluster refused it", "this node stops permanently")
+                ..texts(
+                    Error,
+                    "stopping: the cluster refused this node",
+                    "this node stopped permanently",
+                )
             },
             Self::TlsModeMismatch { addr, has_tls } => EventDetails {
                 addr: Some(*addr),
                 ..if *has_tls {
-texts(
+                    texts(
                         Warning,
-                        "contact points have no TLS; the nodes with TLS are in a separate cluster until all have it",
-                        format!("contact point {addr} speaks plaintext, and this node has TLS: they are in two clusters until it has TLS too"),
+                        "contact points have TLS disabled; TLS nodes will form a separate cluster \
+                         until it is enabled everywhere",
+                        format!(
+                            "contact point {addr} has TLS disabled but this node has it \
+                            enabled, so they will stay in separate clusters until the settings \
+                            match"
+                        ),
                     )
-} else {
-texts(
+                } else {
+                    texts(
                         Warning,
-                        "contact points have TLS; the nodes without it are in a separate cluster until all have the same setting",
-                        format!("contact point {addr} has TLS, and this node speaks plaintext: they are in two clusters until it does so too"),
+                        "contact points have TLS enabled; plaintext nodes will form a separate \
+                         cluster until all nodes use the same setting",
+                        format!(
+                            "contact point {addr} has TLS enabled but this node has it \
+                            disabled, so they will stay in separate clusters until the settings \
+                            match"
+                        ),
                     )
-}
+                }
             },
             Self::UdpReachable(id) => texts(
                 Info,
-                "a member responds over UDP again",
-                format!("member {id} responds over UDP again"),
+                "member is reachable over UDP again",
+                format!("member {id} is reachable over UDP again"),
             )
             .with_member(id),
             Self::UdpUnreachable(id) => texts(
                 Warning,
-                "a member responds over TCP but not over UDP; check for a firewall",
-                format!("member {id} responds over TCP but not over UDP"),
+                "member is reachable over TCP but not UDP; check for a firewall",
+                format!("member {id} is reachable over TCP but not UDP"),
             )
             .with_member(id),
         }

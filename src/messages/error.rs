@@ -17,7 +17,7 @@ pub enum DeliveryStatus {
 impl fmt::Display for DeliveryStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::NotSent => "no handler has received it",
+            Self::NotSent => "no handler received it",
             Self::Unknown => "a handler may have received it",
         })
     }
@@ -30,7 +30,7 @@ impl fmt::Display for DeliveryStatus {
 pub enum MessageError {
     /// The connection ended in the meantime. The member died or left, the connection was lost, or
     /// the member broke the protocol.
-    #[error("the connection was closed ({delivery}): {code}: {}", code.help().line())]
+    #[error("connection closed ({delivery}): {code}: {}", code.help().line())]
     #[non_exhaustive]
     Closed {
         /// Why the connection has ended.
@@ -46,7 +46,7 @@ pub enum MessageError {
         message: String,
     },
     /// A subject has 1 to 255 bytes. Nothing was sent.
-    #[error("a subject of {len} bytes; it has 1 to {SUBJECT_LEN_MAX}")]
+    #[error("subject must be 1 to {SUBJECT_LEN_MAX} bytes, got {len}")]
     #[non_exhaustive]
     InvalidSubject {
         /// The number of bytes of the subject.
@@ -54,7 +54,8 @@ pub enum MessageError {
     },
     /// The member has no handler for the subject.
     #[error(
-        "the member has no handler for the subject; register one there, and keep its `HandlerGuard`"
+        "the member has no handler for this subject; register one there and keep its \
+         `HandlerGuard` alive"
     )]
     NoHandler,
     /// This node has stopped, or is about to.
@@ -78,7 +79,7 @@ pub enum MessageError {
         code: RefusalCode,
     },
     /// The handler's reply is longer than a message may be.
-    #[error("a reply of {len} bytes, above the maximum of {max}")]
+    #[error("reply must be at most {max} bytes, got {len}")]
     #[non_exhaustive]
     ReplyTooLarge {
         /// Its length, in bytes.
@@ -87,14 +88,14 @@ pub enum MessageError {
         max: usize,
     },
     /// The timeout has expired.
-    #[error("timed out ({delivery}); `Messenger::request_with_timeout` allows more time")]
+    #[error("timed out ({delivery}); use `Messenger::request_with_timeout` to allow more time")]
     #[non_exhaustive]
     TimedOut {
         /// States whether a handler may have received it.
         delivery: DeliveryStatus,
     },
     /// The payload is longer than this node or the member permits. Nothing was sent.
-    #[error("a message of {len} bytes, above the maximum of {max}")]
+    #[error("message must be at most {max} bytes, got {len}")]
     #[non_exhaustive]
     TooLarge {
         /// Its length, in bytes.
@@ -103,7 +104,7 @@ pub enum MessageError {
         max: usize,
     },
     /// The member is unreachable at its address.
-    #[error("the member cannot be reached: {code}: {}", code.help().line())]
+    #[error("the member is unreachable: {code}: {}", code.help().line())]
     #[non_exhaustive]
     Unreachable {
         /// Why the connection has failed.
@@ -243,9 +244,11 @@ impl MessageError {
 fn refusal_text(code: RefusalCode) -> String {
     match code {
         // The help for this code is about joins, which the node itself repeats.
-        RefusalCode::Busy => "too many messages or connections are pending for the member, so \
-            this message was not sent; wait for earlier ones, and send it again"
-            .to_owned(),
+        RefusalCode::Busy => {
+            "too many messages or connections are pending for this member, so the \
+            message was not sent; retry once earlier messages have completed"
+                .to_owned()
+        }
         code => code.help().line(),
     }
 }
@@ -255,16 +258,16 @@ fn refusal_text(code: RefusalCode) -> String {
 #[non_exhaustive]
 pub enum StreamError {
     /// The connection ended before the stream did.
-    #[error("the connection was closed: {}: {}", .0, .0.help().line())]
+    #[error("connection closed: {}: {}", .0, .0.help().line())]
     Closed(RefusalCode),
     /// This end has finished or reset the stream.
-    #[error("the stream is finished")]
+    #[error("the stream is already finished")]
     Finished,
     /// The other end has reset the stream. Its last bytes may be lost.
-    #[error("the stream was reset by the other end ({0})")]
+    #[error("the peer reset the stream (code {0})")]
     Reset(u32),
     /// The other end has stopped reading.
-    #[error("the other end has stopped reading ({0})")]
+    #[error("the peer stopped reading (code {0})")]
     Stopped(u32),
 }
 
@@ -276,10 +279,10 @@ phalanx_time::debug_as_text! { MessageError; StreamError; }
 #[non_exhaustive]
 pub enum ProtocolViolationError {
     /// The peer opened more calls or streams than it may.
-    #[error("more than the allowed number of {0}")]
+    #[error("too many {0}")]
     TooMany(&'static str),
     /// The peer sent a longer message than it may.
-    #[error("a message of {len} bytes, above {max}")]
+    #[error("message must be at most {max} bytes, got {len}")]
     TooLarge {
         /// Its length, in bytes.
         len: u32,
@@ -296,7 +299,7 @@ pub enum ProtocolViolationError {
     #[error("malformed frame")]
     Malformed(#[from] WireError),
     /// The peer sent a message that cannot be decompressed.
-    #[error("a message does not decompress to its announced length")]
+    #[error("message did not decompress to its declared length")]
     Decompress,
 }
 

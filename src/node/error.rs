@@ -78,12 +78,12 @@ impl ConfigField {
             Self::MemberId => "member id",
             Self::Membership => "membership",
             Self::Metadata => "metadata",
-            Self::MessageLenMax => "longest message",
+            Self::MessageLenMax => "maximum message size",
             Self::RequestTimeout => "request timeout",
             Self::QuicPort => "QUIC port",
             Self::Token => "join token",
             Self::Transport => "transport",
-            Self::Voters => "list of voters",
+            Self::Voters => "voter list",
         }
     }
 
@@ -109,10 +109,10 @@ pub enum ConfigFieldError {
     #[error(transparent)]
     ContactPoint(#[from] ContactPointError),
     /// The text is empty.
-    #[error("it is empty")]
+    #[error("must not be empty")]
     Empty,
     /// The heartbeat timeout is not longer than the heartbeat interval.
-    #[error("it must be longer than the heartbeat interval")]
+    #[error("must be longer than the heartbeat interval")]
     HeartbeatTimeoutTooShort,
     /// The text is not a member id.
     #[error(transparent)]
@@ -121,11 +121,12 @@ pub enum ConfigFieldError {
     #[error(transparent)]
     Metadata(#[from] MetadataError),
     /// The setting is missing, and has no default.
-    #[error("it is not set, and has no default")]
+    #[error("a value is required")]
     Missing,
     /// The text is neither `host:port` nor `[IPv6]:port`.
     #[error(
-        "`{text}` is not host:port (an IPv6 address is written in brackets, as in [::1]:26502)"
+        "expected host:port, got `{text}` (IPv6 addresses must be enclosed in brackets, as in \
+         [::1]:26502)"
     )]
     NotHostAndPort {
         /// The text as it was configured.
@@ -133,7 +134,8 @@ pub enum ConfigFieldError {
     },
     /// The address is IPv4 and the node listens only on IPv6, or the reverse.
     #[error(
-        "others cannot reach {ip}, because the node listens on {bound}. Set host to `::` (Rust: bind_host), which is for both IPv4 and IPv6"
+        "other nodes cannot reach {ip} because this node listens on {bound}. Set host to `::` \
+         (bind_host in Rust) to accept both IPv4 and IPv6"
     )]
     AddressFamilyMismatch {
         /// The address on whose family the node does not listen.
@@ -145,10 +147,10 @@ pub enum ConfigFieldError {
     #[error(transparent)]
     Swim(#[from] SwimConfigError),
     /// The node uses QUIC without TLS.
-    #[error("QUIC requires TLS. Set certificates, or use tcp")]
+    #[error("QUIC requires TLS; configure certificates or use tcp")]
     QuicWithoutTls,
     /// The value is too long.
-    #[error("{len} bytes, more than {max}")]
+    #[error("must be at most {max} bytes, got {len}")]
     TooLong {
         /// The number of bytes.
         len: usize,
@@ -156,7 +158,7 @@ pub enum ConfigFieldError {
         max: usize,
     },
     /// The value is too large.
-    #[error("{value}, more than {max}")]
+    #[error("must be at most {max}, got {value}")]
     TooLarge {
         /// The configured number, or the length of the configured list.
         value: u64,
@@ -164,10 +166,10 @@ pub enum ConfigFieldError {
         max: u64,
     },
     /// The address is a wildcard, which means all addresses of the machine.
-    #[error("others cannot reach a wildcard address")]
+    #[error("other nodes cannot connect to a wildcard address")]
     Wildcard,
     /// The value is zero, which has no meaning here.
-    #[error("it must not be zero")]
+    #[error("must not be zero")]
     Zero,
 }
 
@@ -214,11 +216,11 @@ impl fmt::Display for StartError {
         let cause: &dyn Error = match self {
             Self::Bind(error) | Self::BindQuic(error) => error,
             Self::Entropy(error) => {
-                f.write_str("the system has no random bytes: ")?;
+                f.write_str("failed to get random bytes from the operating system: ")?;
                 error
             }
             Self::Invalid { field, source } => {
-                write!(f, "the {field} cannot be used: ")?;
+                write!(f, "invalid {field}: ")?;
                 source
             }
             Self::Resolve {
@@ -226,7 +228,7 @@ impl fmt::Display for StartError {
                 host,
                 source,
             } => {
-                write!(f, "the {field} `{host}` cannot be resolved: ")?;
+                write!(f, "failed to resolve {field} `{host}`: ")?;
                 source
             }
             Self::Token(error) => error,
@@ -278,25 +280,26 @@ impl StartError {
         match self {
             Self::Bind(error) | Self::BindQuic(error) => match error.source.kind() {
                 io::ErrorKind::AddrInUse => {
-                    Some("another process uses this port. Stop it, or use another port")
+                    Some("another process is using this port. Stop it or choose another port")
                 }
                 io::ErrorKind::AddrNotAvailable => {
-                    Some("this machine does not have that address. Use one that it has, or 0.0.0.0")
+                    Some("use an address that belongs to this machine, or 0.0.0.0")
                 }
                 io::ErrorKind::PermissionDenied => {
-                    Some("ports below 1024 need privileges. Use a higher one")
+                    Some("ports below 1024 require privileges, so choose a higher port")
                 }
                 _ => None,
             },
-            Self::Resolve { .. } => Some("use an IP address, or correct the DNS"),
+            Self::Resolve { .. } => Some("check DNS, or use an IP address"),
             Self::Token(TokenLoadError::Read { .. }) => Some(
-                "set the path of a file that this process may read. A relative one starts from the working directory",
+                "check that this process can read the file. Relative paths are resolved against \
+                 the working directory",
             ),
-            Self::Token(_) => Some("make one with `openssl rand -hex 32`"),
+            Self::Token(_) => Some("generate one with `openssl rand -hex 32`"),
             Self::Invalid {
                 field: ConfigField::MemberId,
                 source: ConfigFieldError::Missing,
-            } => Some("set it with `NodeBuilder::member_id`. No other member may have it"),
+            } => Some("set a unique id with `NodeBuilder::member_id`"),
             // The text of an error in the files has the remedy.
             Self::Tls(_) | Self::Entropy(_) | Self::Invalid { .. } => None,
         }
@@ -362,24 +365,27 @@ impl fmt::Display for StopReason {
             return match self {
                 Self::BindAddrChanged { ip } => write!(
                     f,
-                    "the host name on which the node listens has the new address {ip}. Restart the node, or set host to 0.0.0.0 and advertisedHost to the name (Rust: bind_host, advertised_host)"
+                    "the host name this node listens on now resolves to {ip}. Restart the node, or \
+                     set host (bind_host in Rust) to 0.0.0.0 and advertisedHost (advertised_host \
+                     in Rust) to the name"
                 ),
                 Self::LeaveTimedOut { .. } => f.write_str(
-                    "it has left the cluster, but the leave timed out and cut unfinished work off",
+                    "it left the cluster, but the leave timed out and unfinished work was \
+                     abandoned",
                 ),
-                Self::Left { .. } => f.write_str("it has left the cluster"),
+                Self::Left { .. } => f.write_str("it left the cluster"),
                 _ => f.write_str("it stopped without leaving the cluster"),
             };
         };
         match (addr, by_us) {
-            (Some(addr), true) => write!(f, "this node cannot join, because it refuses {addr}")?,
+            (Some(addr), true) => write!(f, "this node cannot join because it refused {addr}")?,
             (Some(addr), false) => write!(f, "{addr} refused this node")?,
             (None, _) => f.write_str("the cluster refused this node")?,
         }
         let cause = code.describe(*by_us, detail.as_deref());
         write!(f, ": {code}: {cause}; {}", code.help().remedy)?;
         if let Some(id) = correlation {
-            write!(f, ". Search the log of the other node for {id}")?;
+            write!(f, ". Search the peer's log for {id}")?;
         }
         Ok(())
     }
@@ -400,13 +406,15 @@ pub struct NodeStopped(pub StopReason);
 #[non_exhaustive]
 pub enum ReloadError {
     /// The files cannot be used.
-    #[error("the new certificates cannot be loaded, so the node keeps its old ones")]
+    #[error("failed to reload certificates; keeping the current ones")]
     Load(#[from] CertLoadError),
     /// The node would no longer trust any member, because of the new files or rules. They are
     /// probably wrong, or the other nodes do not have theirs yet. To use them anyway, restart the
     /// node.
     #[error(
-        "the node would no longer trust any of the {members} members, so nothing has changed. Until all nodes have the new files, keep the old peerIdentity (Rust: peer_identity) rules alongside the new ones, and avoid --no-overlap (Rust: reload_tls_without_overlap)"
+        "reload rejected because this node would no longer trust any of the {members} members. \
+         Until all nodes have the new files, keep the old peerIdentity (peer_identity in Rust) \
+         rules alongside the new ones, and avoid --no-overlap (reload_tls_without_overlap in Rust)"
     )]
     #[non_exhaustive]
     WouldDistrustAllMembers {
@@ -432,7 +440,7 @@ pub enum CertCheckError {
     #[error(transparent)]
     Load(#[from] CertLoadError),
     /// The node uses plaintext.
-    #[error("this node has no certificates, because it has no TLS")]
+    #[error("this node has no certificates because TLS is disabled")]
     Plaintext,
 }
 
@@ -461,7 +469,7 @@ mod tests {
     #[tokio::test]
     async fn start_error_prints_cause_once() {
         let error = Node::builder().start().await.unwrap_err();
-        let text = "the member id cannot be used: it is not set, and has no default";
+        let text = "invalid member id: a value is required";
         assert_eq!(error.to_string(), text);
         assert!(error.remedy().unwrap().contains("member_id"));
 
@@ -500,7 +508,7 @@ mod tests {
         );
         assert!(line.contains(" (a detail); "), "{line}");
         let line = refused(true).to_string();
-        let prefix = "this node cannot join, because it refuses 127.0.0.1:1: TokenMismatch: ";
+        let prefix = "this node cannot join because it refused 127.0.0.1:1: TokenMismatch: ";
         assert!(line.starts_with(&format!("{prefix}a detail; ")), "{line}");
     }
 }

@@ -67,7 +67,9 @@ impl ExtendedStream {
         let frame = Frame::decode(header, &bytes[FRAME_HEADER_LEN..]).expect("a valid frame");
         if !frame.is_handshake() {
             let (kind, len) = (FRAME_KIND, FIELD.len());
-            let reserved = Frame::Unknown { kind, len }.encode().expect("it is short");
+            let reserved = Frame::Unknown { kind, len }
+                .encode()
+                .expect("the frame is within the size limit");
             self.extended.extend(reserved);
         }
         // A body ends with its updates, so it grows by new ones.

@@ -206,7 +206,8 @@ impl Setting {
     }
 
     pub(crate) fn port(&self) -> u16 {
-        self.port_unless_off().expect("the schema only allows valid ports")
+        self.port_unless_off()
+            .expect("the schema only allows valid ports")
     }
 
     /// Returns the port, or `None` for -1.

@@ -350,7 +350,11 @@ mod tests {
         let depth = DEPTH_MAX + 2;
         let deep = "[".repeat(depth) + &"]".repeat(depth);
         for (text, line, message) in [
-            ("a: 1\na: 2\n", 2, "duplicate key a, first defined on line 1"),
+            (
+                "a: 1\na: 2\n",
+                2,
+                "duplicate key a, first defined on line 1",
+            ),
             ("a: b: c\n", 1, "mapping"),
             ("a: [1\n", 1, ""),
             ("a: 1\n---\nb: 2\n", 3, "second document"),

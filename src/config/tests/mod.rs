@@ -150,7 +150,10 @@ fn conflicting_settings_are_rejected() {
             format!("{tls} {contacts}=b:2,tcp://a:1").as_str(),
             "conflicts with",
         ),
-        (format!("{contacts}=http://a:1").as_str(), "without the http:// prefix"),
+        (
+            format!("{contacts}=http://a:1").as_str(),
+            "without the http:// prefix",
+        ),
         // A cluster has only one token.
         (format!("{contacts}=12345678@a:1,12345678@b:1").as_str(), ""),
         (

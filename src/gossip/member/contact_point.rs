@@ -24,7 +24,7 @@ pub enum ContactPointError {
     #[error(transparent)]
     Host(#[doc(hidden)] HostError),
     /// There is no port.
-    #[error("no port; write {host}:26502")]
+    #[error("missing port; use {host}:26502")]
     #[non_exhaustive]
     NoPort {
         /// The host from the text.
@@ -33,11 +33,12 @@ pub enum ContactPointError {
     /// There is a part of a URL after the port, such as `?token=`. The error does not repeat it,
     /// because it may be a secret.
     #[error(
-        "a contact point ends with its port; a join token is a setting of its own, or stands before the host: token@host:port"
+        "expected nothing after the port; to pass a join token, use the token setting or write \
+         token@host:port"
     )]
     Parameters,
     /// The port is not a number from 1 to 65535.
-    #[error("port {port:?} is not a number from 1 to 65535")]
+    #[error("port must be a number from 1 to 65535, got {port:?}")]
     #[non_exhaustive]
     Port {
         /// The port from the text.
@@ -45,25 +46,26 @@ pub enum ContactPointError {
     },
     /// There is a join token before the host, or something similar.
     #[error(
-        "what stands before @ is not a join token that can be read here; give it as the node's token"
+        "cannot use the part before @ as a join token here; use the node's token setting instead"
     )]
     Token,
     /// There is more than one contact point, or there are quotes or brackets around it.
     #[error(
-        "contact points are separated by commas alone, without brackets, quotes, spaces or semicolons: a:26502,b:26502"
+        "expected a comma-separated list without brackets, quotes, spaces or semicolons, as in \
+         a:26502,b:26502"
     )]
     Separator,
     /// There is more than one colon.
-    #[error("more than one colon; write host:port, and commas between contact points")]
+    #[error("too many colons; expected host:port, with commas between contact points")]
     Colons,
     /// The text is a URL.
-    #[error("{scheme}:// is no scheme of a contact point; write host:port alone")]
+    #[error("expected host:port without the {scheme}:// prefix")]
     Scheme {
         /// The scheme from the text.
         scheme: String,
     },
     /// There is an IPv6 address without brackets.
-    #[error("an IPv6 address stands in brackets before the port, as in [::1]:26502")]
+    #[error("IPv6 addresses must be enclosed in brackets, as in [::1]:26502")]
     Unbracketed,
 }
 
@@ -72,19 +74,19 @@ pub enum ContactPointError {
 #[non_exhaustive]
 pub enum HostError {
     /// There is a character that is not allowed in names and addresses.
-    #[error("character {0:?} does not belong in a host")]
+    #[error("invalid character {0:?} in host")]
     Character(char),
     /// The text is a URL, or has a port after the host.
-    #[error("write the host alone, without scheme and port; the port has a setting of its own")]
+    #[error("expected a host without a scheme or port; the port is a separate setting")]
     HasSchemeOrPort,
     /// The text is empty.
-    #[error("the host is empty")]
+    #[error("host must not be empty")]
     Empty,
     /// There are brackets or colons, but the text is not an IPv6 address.
-    #[error("not an IPv6 address, and nothing else has brackets or colons")]
+    #[error("brackets and colons are only allowed in a valid IPv6 address")]
     NotIpv6,
     /// The address is `0.0.0.0` or `::`, which other nodes cannot reach.
-    #[error("a wildcard address is good for binding only")]
+    #[error("a wildcard address can only be used for binding")]
     Wildcard,
 }
 
@@ -237,31 +239,31 @@ mod tests {
     #[test]
     fn invalid_contact_point_error_explains_cause() {
         for (text, expected) in [
-            ("broker-0", "no port; write broker-0:26502"),
-            ("[::1]", "no port"),
-            ("::1", "stands in brackets"),
-            ("2001:db8::1:26502", "stands in brackets"),
-            ("broker-0:0", "\"0\" is not a number from 1 to 65535"),
-            ("broker-0:65536", "\"65536\" is not a number from 1"),
-            ("broker-0:+1", "\"+1\" is not a number from 1"),
-            ("broker-0:", "\"\" is not a number from 1"),
-            (":26502", "the host is empty"),
-            ("bro ker:26502", "separated by commas"),
-            ("[a:1", "separated by commas"),
-            ("b:2]", "separated by commas"),
-            ("[a:1]", "separated by commas"),
-            ("[]", "separated by commas"),
-            ("a:1;b:2", "separated by commas"),
-            ("a:1 b:2", "separated by commas"),
-            ("\"a:1", "separated by commas"),
-            ("a:b:1", "more than one colon"),
-            ("a:1:2", "more than one colon"),
-            ("a:1\nb:2", "separated by commas"),
-            ("a:1?token=x", "ends with its port"),
-            ("a:1/?token=x", "ends with its port"),
-            ("[broker]:1", "not an IPv6 address"),
-            ("tls://broker-0:26502", "tls:// is no scheme"),
-            ("t0k3n@broker-0:26502", "before @ is not a join token"),
+            ("broker-0", "missing port; use broker-0:26502"),
+            ("[::1]", "missing port"),
+            ("::1", "enclosed in brackets"),
+            ("2001:db8::1:26502", "enclosed in brackets"),
+            ("broker-0:0", "from 1 to 65535, got \"0\""),
+            ("broker-0:65536", "got \"65536\""),
+            ("broker-0:+1", "got \"+1\""),
+            ("broker-0:", "got \"\""),
+            (":26502", "host must not be empty"),
+            ("bro ker:26502", "comma-separated list"),
+            ("[a:1", "comma-separated list"),
+            ("b:2]", "comma-separated list"),
+            ("[a:1]", "comma-separated list"),
+            ("[]", "comma-separated list"),
+            ("a:1;b:2", "comma-separated list"),
+            ("a:1 b:2", "comma-separated list"),
+            ("\"a:1", "comma-separated list"),
+            ("a:b:1", "too many colons"),
+            ("a:1:2", "too many colons"),
+            ("a:1\nb:2", "comma-separated list"),
+            ("a:1?token=x", "nothing after the port"),
+            ("a:1/?token=x", "nothing after the port"),
+            ("[broker]:1", "valid IPv6 address"),
+            ("tls://broker-0:26502", "without the tls:// prefix"),
+            ("t0k3n@broker-0:26502", "before @ as a join token"),
         ] {
             let error = text.parse::<ContactPoint>().unwrap_err().to_string();
             assert!(error.contains(expected), "{text:?}: {error}");

@@ -34,7 +34,10 @@ pub struct MemberId(Arc<str>);
 #[non_exhaustive]
 pub enum MemberIdError {
     /// There is a space, or a character that is not printable ASCII.
-    #[error("character {found:?} at byte {at} is not printable ASCII")]
+    #[error(
+        "invalid character {found:?} at byte {at}; member ids must be printable ASCII without \
+        spaces"
+    )]
     #[non_exhaustive]
     Character {
         /// The invalid character.
@@ -43,10 +46,10 @@ pub enum MemberIdError {
         at: usize,
     },
     /// The text is empty.
-    #[error("a member id must not be empty")]
+    #[error("member id must not be empty")]
     Empty,
     /// The text has more than 64 bytes.
-    #[error("{len} bytes, more than {MEMBER_ID_LEN_MAX}")]
+    #[error("member id must be at most {MEMBER_ID_LEN_MAX} bytes, got {len}")]
     #[non_exhaustive]
     TooLong {
         /// The length of the text in bytes.

@@ -18,18 +18,19 @@ pub const METADATA_LEN_MAX: usize = 64 * 1024;
 #[non_exhaustive]
 pub enum MetadataError {
     /// The length of a key is not between 1 and 128 bytes.
-    #[error("a metadata key has 1 to {METADATA_KEY_LEN_MAX} bytes, not {len}")]
+    #[error("metadata key must be 1 to {METADATA_KEY_LEN_MAX} bytes, got {len}")]
     #[non_exhaustive]
     Key {
         /// The length of the key in bytes.
         len: usize,
     },
     /// There would be more than 256 entries.
-    #[error("more than {METADATA_ENTRIES_MAX} entries of metadata")]
+    #[error("metadata is limited to {METADATA_ENTRIES_MAX} entries")]
     Entries,
     /// Keys and values would have more than 65,536 bytes together.
     #[error(
-        "{len} bytes of metadata; {METADATA_LEN_MAX} is the most, as every member holds them: replicate larger things by a stream"
+        "metadata must be at most {METADATA_LEN_MAX} bytes because every member stores a copy, got \
+         {len}; send larger data over a stream"
     )]
     #[non_exhaustive]
     Len {
@@ -37,7 +38,7 @@ pub enum MetadataError {
         len: usize,
     },
     /// The node is leaving, or has ended.
-    #[error("the node is not running; `Node::stopped` says why")]
+    #[error("the node is not running; see `Node::stopped` for the reason")]
     NotRunning,
 }
 

@@ -28,7 +28,7 @@ impl ClusterOrigin {
     /// Returns when the cluster formed, by the clock of the node that admitted the first other one.
     #[must_use]
     pub fn formed_at(&self) -> Timestamp {
-        let millis = self.0.first_chunk().expect("16 bytes hold 8");
+        let millis = self.0.first_chunk().expect("an origin is at least 8 bytes");
         Timestamp::from_millis(u64::from_be_bytes(*millis))
     }
 

@@ -72,13 +72,13 @@ pub struct SwimConfig {
 #[non_exhaustive]
 pub enum SwimConfigError {
     /// The limit for datagrams is too low for one record.
-    #[error("datagram_len_max is {len}, less than {DATAGRAM_LEN_MIN}")]
+    #[error("datagram_len_max must be at least {DATAGRAM_LEN_MIN}, got {len}")]
     DatagramTooShort {
         /// The configured length in bytes.
         len: usize,
     },
     /// `suspicion_floor` is longer than `failure_timeout`.
-    #[error("suspicion_floor ({floor:?}) is longer than failure_timeout ({ceiling:?})")]
+    #[error("suspicion_floor ({floor:?}) must not exceed failure_timeout ({ceiling:?})")]
     FloorAboveCeiling {
         /// The configured `suspicion_floor`.
         floor: Duration,
@@ -86,13 +86,13 @@ pub enum SwimConfigError {
         ceiling: Duration,
     },
     /// `suspicion_confirmations` is too high.
-    #[error("suspicion_confirmations is {count}, more than {CONFIRMATIONS_MAX}")]
+    #[error("suspicion_confirmations must be at most {CONFIRMATIONS_MAX}, got {count}")]
     TooManyConfirmations {
         /// The configured number.
         count: u32,
     },
     /// A duration is zero.
-    #[error("{what} is zero")]
+    #[error("{what} must not be zero")]
     Zero {
         /// The name of the field.
         what: &'static str,
@@ -111,14 +111,14 @@ impl SwimConfig {
             broadcast_updates: false,
             datagram_len_max: 1_400,
             failure_timeout: Duration::from_secs(10),
-            gossip_fanout: NonZeroUsize::new(2).expect("2 is not 0"),
+            gossip_fanout: NonZeroUsize::new(2).expect("2 is nonzero"),
             gossip_interval: Duration::from_millis(250),
             notify_suspect: false,
             probe_interval: Duration::from_secs(1),
             probe_timeout: Duration::from_millis(100),
             suspicion_confirmations: 3,
             suspicion_floor: Duration::from_secs(3),
-            suspect_probes: NonZeroUsize::new(3).expect("3 is not 0"),
+            suspect_probes: NonZeroUsize::new(3).expect("3 is nonzero"),
             sync_interval: Duration::from_secs(10),
             tombstone_ttl: Duration::from_secs(3_600),
         }
@@ -130,7 +130,7 @@ impl SwimConfig {
     pub const fn wan() -> Self {
         Self {
             failure_timeout: Duration::from_secs(30),
-            gossip_fanout: NonZeroUsize::new(3).expect("3 is not 0"),
+            gossip_fanout: NonZeroUsize::new(3).expect("3 is nonzero"),
             gossip_interval: Duration::from_millis(500),
             probe_interval: Duration::from_secs(3),
             probe_timeout: Duration::from_secs(1),

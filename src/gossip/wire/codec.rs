@@ -35,7 +35,7 @@ pub enum DecodeError {
         what: &'static str,
     },
     /// There are more bytes after the value than its place allows.
-    #[error("{left} bytes behind {what}")]
+    #[error("{left} trailing bytes after {what}")]
     Trailing {
         /// The type of the expected value.
         what: &'static str,
@@ -47,7 +47,7 @@ pub enum DecodeError {
 /// Appends `value` to `out`.
 pub(crate) fn encode_into<T: Encode>(value: &T, out: &mut Vec<u8>) {
     bincode::encode_into_std_write(value, out, bincode::config::standard())
-        .expect("wire types have no unsized or fallible parts, and a Vec takes every byte");
+        .expect("encoding a wire type into a Vec cannot fail");
 }
 
 /// Returns the encoding of `value`.

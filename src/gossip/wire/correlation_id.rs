@@ -39,7 +39,11 @@ impl CorrelationId {
     #[must_use]
     pub fn from_random(random: &[u8]) -> Self {
         let hash = sha256(&[b"Phalanx correlation v1", random].concat());
-        Self(*hash.first_chunk().expect("32 bytes hold 4"))
+        Self(
+            *hash
+                .first_chunk()
+                .expect("a SHA-256 hash is at least 4 bytes"),
+        )
     }
 
     /// Returns the id of a connection without TLS on which the dialer has sent this hello.

@@ -24,7 +24,11 @@ pub const DELTA_CHANGES_MAX: usize = 2 * METADATA_ENTRIES_MAX;
 pub fn metadata_digest(salt: [u8; 32], metadata: &Metadata) -> MetadataDigest {
     let mut covered = [b"Phalanx metadata v1".as_slice(), &salt].concat();
     codec::encode_into(&metadata.iter().collect::<Vec<_>>(), &mut covered);
-    MetadataDigest(*sha256(&covered).first_chunk().expect("32 bytes hold 16"))
+    MetadataDigest(
+        *sha256(&covered)
+            .first_chunk()
+            .expect("a SHA-256 hash is at least 16 bytes"),
+    )
 }
 
 /// A request for the newest metadata of one member that the receiver has.

@@ -51,8 +51,10 @@ impl RefusalCode {
     #[must_use]
     pub const fn local_meaning(self, has_tls: bool) -> &'static str {
         match self {
-            Self::SecurityMismatch if has_tls => "this node has TLS on and the peer has it off",
-            Self::SecurityMismatch => "this node has TLS off and the peer has it on",
+            Self::SecurityMismatch if has_tls => {
+                "TLS is enabled on this node but disabled on the peer"
+            }
+            Self::SecurityMismatch => "TLS is disabled on this node but enabled on the peer",
             _ => self.help().meaning,
         }
     }
@@ -82,226 +84,240 @@ const CHAIN: Option<&str> = Some("phalanx certs inspect CHAIN.pem");
 const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static str>) {
     match code {
         RefusalCode::Unspecified => (
-            "this version does not know the reason",
-            "run the same version on both nodes, or read the log of the node that refused",
+            "the reason is unknown to this version",
+            "check the refusing node's log, or run matching versions",
             None,
         ),
         RefusalCode::SecurityMismatch => (
-            "one of the two nodes has TLS on and the other has it off",
-            "set security.enabled to the same on every node (ZEEBE_BROKER_NETWORK_SECURITY_ENABLED, ZEEBE_GATEWAY_CLUSTER_SECURITY_ENABLED; Rust: tls)",
+            "only one side has TLS enabled",
+            "set security.enabled (tls in Rust) to the same value on every node, using \
+             ZEEBE_BROKER_NETWORK_SECURITY_ENABLED or ZEEBE_GATEWAY_CLUSTER_SECURITY_ENABLED",
             CONFIG,
         ),
         RefusalCode::ProtocolMismatch => (
-            "the two nodes have no common version of the protocol",
-            "run versions that are closer to each other",
+            "the nodes have no protocol version in common",
+            "run releases that are closer to each other",
             None,
         ),
         RefusalCode::ClusterNameMismatch => (
-            "the two nodes belong to clusters of different names",
-            "set the same clusterName (Rust: cluster_name) on every node, or the contact points of the right cluster",
+            "the nodes have different cluster names",
+            "check clusterName (cluster_name in Rust) and the contact points on both nodes",
             CONFIG,
         ),
         RefusalCode::ClusterIdMismatch => (
-            "the two nodes are configured with different cluster ids",
-            "set the same clusterId (Rust: cluster_id) on every node, or the contact points of the right cluster",
+            "the nodes have different cluster ids",
+            "check clusterId (cluster_id in Rust) and the contact points on both nodes",
             CONFIG,
         ),
         RefusalCode::MemberIdInUse => (
-            "another node with this member id is alive at another address, or has another key",
-            "give each node its own id (member_id in a program, nodeId or memberId in the settings of the daemon), or stop the other node",
+            "the member id is in use at another address or with another key",
+            "give each node a unique nodeId or memberId (member_id in Rust), or stop the other \
+             node",
             None,
         ),
         RefusalCode::DialBackFailed => (
-            "the contact point cannot reach the joining node at its advertised address",
-            "set the joining node's advertisedHost (Rust: advertised_host) to an address that the contact point can reach. If a service mesh prevents \
-             the dial-back, set security.dialBack (Rust: dial_back) to off on every node",
+            "the contact point cannot reach the joining node's advertised address",
+            "correct the joining node's advertisedHost (advertised_host in Rust). If a service \
+             mesh blocks the dial-back, set security.dialBack (dial_back in Rust) to off \
+             everywhere",
             CONFIG,
         ),
         RefusalCode::ConnectionNotBound => (
-            "a proxy or a service mesh between the two nodes ends TLS",
-            "let the nodes connect directly, or pass their TLS through",
+            "a proxy or service mesh terminates TLS between the nodes",
+            "connect the nodes directly, or enable TLS passthrough",
             None,
         ),
         RefusalCode::CertificateExpired => (
-            "a certificate has expired by the clock of the node that refuses it",
-            "renew the certificate that the log names. If it is still valid, compare the clocks of both nodes, since a TLS \
-             handshake also reports a certificate that is not valid yet as expired",
+            "a certificate has expired according to the refusing node's clock",
+            "renew the certificate named in the log. If it hasn't expired, compare the clocks, \
+             since TLS also reports not-yet-valid certificates as expired",
             DATES,
         ),
         RefusalCode::CertificateNotYetValid => (
-            "a certificate is not valid yet by the clock of the node that refuses it",
-            "correct the clock of that node. The other node then tries again by itself",
+            "a certificate is not yet valid according to the refusing node's clock",
+            "correct the refusing node's clock and wait for the retry",
             Some("phalanx doctor; date -u"),
         ),
         RefusalCode::UnknownIssuer => (
-            "one of the two nodes does not trust the certificate of the other",
-            "if you have just replaced the CA, install the new files on all nodes. Otherwise, list the CA in the certificateChainPath (Rust: certificate_chain) \
-             file of both nodes. For a public CA, set systemRoots to true (Rust: SystemRoots::On) on both",
+            "one node doesn't trust the other's certificate",
+            "if you just replaced the CA, update every node's files. Otherwise, add the CA to \
+             certificateChainPath (certificate_chain in Rust) on both nodes or, for a public CA, \
+             enable systemRoots (SystemRoots::On in Rust)",
             CHAIN,
         ),
         RefusalCode::BadSignature => (
-            "the signature of a certificate is wrong, perhaps because two CAs have the same name but different keys",
-            "if you have just replaced the CA, install the new files on all nodes. Otherwise, issue the certificates of all nodes \
-             from one CA, and list this CA in their files",
+            "a certificate's signature is invalid, possibly because two CAs share a name",
+            "if you just replaced the CA, update every node's files. Otherwise, issue all \
+             certificates from one CA and list it in every chain file",
             CHAIN,
         ),
         RefusalCode::WeakSignature => (
-            "a certificate is signed with a weak or unsupported algorithm",
-            "issue it again with SHA-256, and with RSA of 2048 bits or an elliptic curve",
+            "a certificate's signature algorithm is weak or unsupported",
+            "reissue it using SHA-256 with a 2048-bit RSA or elliptic-curve key",
             CHAIN,
         ),
         RefusalCode::WrongUsage => (
-            "the key usage of a certificate does not allow nodes to use it",
-            "issue it with the key usage digitalSignature, and with the extended key usages serverAuth and clientAuth or none",
+            "a certificate has the wrong key usage",
+            "reissue it with digitalSignature. Extended key usage, if present, must include \
+             serverAuth and clientAuth",
             CHAIN,
         ),
         RefusalCode::NotACa => (
-            "a certificate was signed by one that is not a CA",
-            "let a CA sign it. A certificate does not become a CA because a chain file lists it",
+            "a certificate's issuer is not a CA",
+            "have a CA sign it; listing the issuer in a chain file is not enough",
             CHAIN,
         ),
         RefusalCode::NameMismatch => (
-            "a certificate does not have the name that the other node expects",
-            "if a public CA has issued it, list the names of all nodes in peerIdentity.dns (Rust: peer_identity.dns). Otherwise, issue it with the host that \
-             the other node connects to, or set advertisedHost (Rust: advertised_host) to a name that it has",
+            "a certificate lacks the expected name",
+            "with a public CA, list all node names in peerIdentity.dns (peer_identity.dns in \
+             Rust). Otherwise, reissue it for the dialed host, or set advertisedHost \
+             (advertised_host in Rust) to one of its names",
             CHAIN,
         ),
         RefusalCode::CertificateRejected => (
-            "one of the two nodes does not accept the other's certificate",
-            "read the log of the node that refused, which gives the exact reason. A common one is a name that matches no peerIdentity (Rust: peer_identity) rule",
+            "one node rejected the other's certificate",
+            "check the refusing node's log. Often the certificate matches no peerIdentity \
+             (peer_identity in Rust) rule",
             CHAIN,
         ),
         RefusalCode::HandshakeFailed => (
-            "the TLS handshake failed, or one end is not a node",
-            "read the logs of both nodes. If the connection came from a port scan or a health check, ignore this",
+            "the TLS handshake failed, or the peer is not a node",
+            "check both nodes' logs, unless this was a port scan or health check",
             None,
         ),
         RefusalCode::HandshakeTimeout => (
-            "one end did not respond during the handshake",
-            "check whether its process is stopped (`kill -CONT PID`) or overloaded, and check the network between the two",
+            "one side did not respond during the handshake",
+            "check the network, and whether the process is overloaded or paused (`kill -CONT PID` \
+             resumes it)",
             None,
         ),
         RefusalCode::Unreachable => (
-            "nothing responds at the address, or a firewall drops the packets",
-            "start the node, or correct the address or the firewall. `nc -vz HOST PORT` tests the port",
+            "nothing is responding at the address",
+            "start the node, or check the address and firewall with `nc -vz HOST PORT`",
             None,
         ),
         RefusalCode::Busy => (
-            "the node that was asked has too much to do",
-            "the other node tries again by itself",
+            "the refusing node is overloaded",
+            "wait for the automatic retry",
             None,
         ),
         RefusalCode::JoinFirst => (
-            "one of the two nodes is no longer a member for the other",
-            "the node joins again by itself. `phalanx members` shows the view of each node",
+            "one node no longer considers the other a member",
+            "wait for it to rejoin; `phalanx members` shows each node's view",
             None,
         ),
         RefusalCode::Leaving => (
-            "the node that was asked is leaving",
-            "ask another node",
+            "the refusing node is leaving the cluster",
+            "try another node",
             None,
         ),
         RefusalCode::OwnAddress => (
             "a node connected to itself",
-            "ignore this. A node may be its own contact point",
+            "no action is needed; a node may be its own contact point",
             None,
         ),
         RefusalCode::GenerationTooFar => (
-            "the joining node has the highest possible generation",
-            "correct its clock, and start it again",
+            "the joining node's generation is at the maximum",
+            "correct its clock and restart it",
             CLOCK,
         ),
         RefusalCode::ProtocolViolation => (
-            "the other end is not a node, or its data does not follow the protocol",
-            "check that the address is the cluster port of a node, and not a web server or a proxy that ends TLS. If the connection came \
-             from a port scan or a health check, ignore this",
+            "the peer is not a node, or violated the protocol",
+            "check that the address is a cluster port, not a web server or TLS-terminating proxy. \
+             Port scans and health checks also cause this",
             None,
         ),
         RefusalCode::NotPending => (
-            "the join has already ended",
-            "the node tries again by itself",
+            "the join is no longer pending",
+            "wait for the automatic retry",
             None,
         ),
         RefusalCode::WrongMember => (
-            "another member responds at this address",
-            "give each node its own address. `phalanx members` shows the addresses",
+            "a different member answered at this address",
+            "give each node a unique address; `phalanx members` lists them",
             None,
         ),
         RefusalCode::TooManyRetries => (
-            "the members always know a later generation of the joining node",
-            "correct the clocks, and check that no other node has its member id",
+            "members keep reporting a newer generation of the joining node",
+            "check the clocks, and that its member id is unique",
             CLOCK,
         ),
         RefusalCode::Overflow => (
-            "one end reads too slowly, or not at all",
-            "check whether its process is stopped or overloaded, and check the network between the two",
+            "one side is reading too slowly or not at all",
+            "check the network, and whether the process is overloaded or paused",
             None,
         ),
-        RefusalCode::BadCertificate => ("a certificate cannot be read", "issue it again", CHAIN),
+        RefusalCode::BadCertificate => ("a certificate could not be parsed", "reissue it", CHAIN),
         RefusalCode::CertificateRequired => (
             "a node connected without a certificate",
-            "check the certificateChainPath (Rust: certificate_chain) file of that node",
+            "check that node's certificateChainPath (certificate_chain in Rust)",
             None,
         ),
         RefusalCode::NameConstraint => (
-            "a CA may not issue certificates with the names of this one",
-            "issue it with names that the constraints of the CA allow",
+            "a certificate violates its CA's name constraints",
+            "reissue it with permitted names",
             CHAIN,
         ),
         RefusalCode::PathTooLong => (
-            "there are more CAs above a certificate than one of them allows",
-            "issue it from a CA that is closer to the root",
+            "a certificate chain exceeds a CA's path length limit",
+            "issue the certificate from a CA closer to the root",
             CHAIN,
         ),
         RefusalCode::UnknownExtension => (
             "a certificate has an unknown critical extension",
-            "issue it without the extension, or make the extension non-critical. The log of the node that refused has its name",
+            "reissue it without the extension named in the refusing node's log, or mark it \
+             non-critical",
             CHAIN,
         ),
         RefusalCode::WeakKey => (
-            "the key of a certificate is too weak, or cannot sign a handshake",
-            "issue it for RSA of 2048 bits, P-256, P-384, P-521 or Ed25519",
+            "a certificate's key is too weak or cannot sign handshakes",
+            "use a 2048-bit RSA, P-256, P-384, P-521 or Ed25519 key",
             CHAIN,
         ),
         RefusalCode::ChainTooComplex => (
-            "a node sends too many certificates, or more than five intermediates that the other does not list",
-            "list its issuing CA in the chain file of every node",
+            "a node sent too many certificates, or more than five unlisted intermediates",
+            "add its issuing CA to every node's chain file",
             None,
         ),
         RefusalCode::IdentityMismatch => (
-            "a certificate fits no rule of peerIdentity (Rust: peer_identity)",
-            "add a rule for it, or issue it with a name that fits a rule. The log of the node that refused has both",
+            "a certificate matches no peerIdentity (peer_identity in Rust) rule",
+            "add a rule, or reissue it with a matching name. The refusing node logs the names and \
+             rules",
             CHAIN,
         ),
         RefusalCode::TokenMismatch => (
-            "the two nodes have different join tokens",
-            "set the same cluster.token or cluster.tokenFile (Rust: token) on every node (ZEEBE_BROKER_CLUSTER_TOKENFILE, ZEEBE_GATEWAY_CLUSTER_TOKENFILE)",
+            "the nodes have different join tokens",
+            "set the same cluster.token or cluster.tokenFile (token in Rust) on every node, e.g. \
+             via ZEEBE_BROKER_CLUSTER_TOKENFILE or ZEEBE_GATEWAY_CLUSTER_TOKENFILE",
             None,
         ),
         RefusalCode::TokenRequired => (
-            "one of the two nodes has a join token and the other has none",
-            "set the same cluster.token or cluster.tokenFile (Rust: token) on every node, or on none (ZEEBE_BROKER_CLUSTER_TOKENFILE, ZEEBE_GATEWAY_CLUSTER_TOKENFILE)",
+            "only one side has a join token",
+            "set the same cluster.token or cluster.tokenFile (token in Rust) on all nodes or none, \
+             e.g. via ZEEBE_BROKER_CLUSTER_TOKENFILE or ZEEBE_GATEWAY_CLUSTER_TOKENFILE",
             None,
         ),
         RefusalCode::PostQuantumRequired => (
-            "one of the two nodes requires a post-quantum key exchange (requirePostQuantum), and the other does not support it",
-            "let every node offer X25519MLKEM768, or set security.requirePostQuantum (Rust: require_post_quantum) to false",
+            "one node requires post-quantum key exchange, which the other doesn't support",
+            "enable X25519MLKEM768 on every node, or disable security.requirePostQuantum \
+             (require_post_quantum in Rust)",
             None,
         ),
         RefusalCode::IdNotFreeYet => (
-            "the member id is held by a member with another key that is still considered live",
-            "the node will retry, and can join once that member is declared dead. To avoid the wait, stop nodes gracefully, keep \
-             the private key across restarts, or add a peerIdentity (Rust: peer_identity) rule with {memberId}",
+            "a member with another key holds this id and is still considered live",
+            "the node will join once that member is declared dead. To avoid the wait, stop nodes \
+             gracefully, keep private keys across restarts, or add a peerIdentity (peer_identity \
+             in Rust) rule with {memberId}",
             None,
         ),
         RefusalCode::CertificateRevoked => (
-            "the key of a certificate, or of a CA above it, is in the revocation file of one of the two nodes",
-            "issue a certificate for a new key. A renewed certificate with the old key is refused too",
+            "a certificate's key, or its CA's key, is in either node's revocation file",
+            "issue a certificate with a new key; renewal alone won't help",
             CHAIN,
         ),
         RefusalCode::CertificateOutdated => (
-            "a node still uses its old certificate, which the other one does not trust any more",
-            "the node tries again by itself, and joins when all nodes use their new certificates",
+            "a node is still presenting its old, untrusted certificate",
+            "the node will join once all nodes use their new certificates",
             None,
         ),
         RefusalCode::MessagingDisabled => (
@@ -310,8 +326,8 @@ const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static 
             None,
         ),
         RefusalCode::ConnectionClosed => (
-            "the connection was closed, because it was idle or another one replaced it",
-            "ignore this",
+            "the connection was idle or has been replaced",
+            "no action is needed",
             None,
         ),
     }

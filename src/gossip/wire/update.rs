@@ -98,7 +98,9 @@ impl RecordRef<'_> {
     /// Copies the record.
     #[must_use]
     pub fn to_record(&self) -> MemberRecord {
-        self.to_record_with_id(MemberId::new(self.id).expect("checked when decoded"))
+        self.to_record_with_id(
+            MemberId::new(self.id).expect("the id was validated during decoding"),
+        )
     }
 
     /// Copies the record, but takes `id` instead of a new copy of the id.

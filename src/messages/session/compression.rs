@@ -38,7 +38,7 @@ pub struct EncodedPayload {
 /// A compressed payload differs from the announced one. This is the sender's fault, and the
 /// connection ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a message does not decompress to its announced length")]
+#[error("message did not decompress to its declared length")]
 pub struct DecompressError;
 
 impl EncodedPayload {

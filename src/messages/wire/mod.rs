@@ -44,7 +44,7 @@ pub enum WireError {
     #[error("malformed {0}")]
     Frame(&'static str),
     /// The payload is longer than permitted.
-    #[error("a frame of {0} bytes, above {PAYLOAD_LEN_MAX}")]
+    #[error("frame must be at most {PAYLOAD_LEN_MAX} bytes, got {0}")]
     TooLong(usize),
 }
 

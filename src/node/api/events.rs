@@ -126,7 +126,7 @@ impl Stream for EventStream {
         if let Some(mut reader) = this.reader.take() {
             this.next = Some(Box::pin(async move { (reader.next().await, reader) }));
         }
-        let next = this.next.as_mut().expect("it has the reader");
+        let next = this.next.as_mut().expect("the future was set above");
         let (event, reader) = ready!(next.as_mut().poll(context));
         this.next = None;
         (this.position, this.at) = (reader.position, reader.at);

@@ -19,7 +19,7 @@ use phalanx_protocol::membership::{LiveView, Membership, PropagationBarrier};
 /// The error of [`Node::wait_metadata_propagated`].
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "these members did not confirm the metadata in time: {}",
+    "timed out waiting for these members to confirm the metadata: {}",
     unconfirmed.iter().map(MemberId::as_str).collect::<Vec<_>>().join(", ")
 )]
 #[non_exhaustive]

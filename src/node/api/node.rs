@@ -137,7 +137,7 @@ impl Node {
             let progress = progress
                 .wait_for(|progress| progress.is_ready || progress.stop_reason.is_some())
                 .await
-                .expect("the sender is in `shared`");
+                .expect("`shared` keeps the sender alive");
             match (progress.is_ready, progress.stop_reason.clone()) {
                 (false, Some(reason)) => Err(NodeStopped(reason)),
                 _ => Ok(()),

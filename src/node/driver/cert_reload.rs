@@ -76,7 +76,8 @@ impl CertReloader {
                     if hash == self.loaded {
                         changing = None;
                         if !std::mem::take(&mut last_error).is_empty() {
-                            tracing::info!("the certificate files have no error any more, and are those in use");
+                            tracing::info!("certificate files are valid again and match the \
+                                certificates in use");
                         }
                         let started = self.clock.now();
                         if started >= review_at {
@@ -117,7 +118,10 @@ impl CertReloader {
                     // valid without a change.
                     let error = ErrorChain(error).to_string();
                     if reply.is_some() || error != last_error {
-                        tracing::error!(%error, "keeping the old certificates, because the new ones have an error");
+                        tracing::error!(
+                            %error,
+                            "failed to reload certificates; keeping the current ones"
+                        );
                     }
                     // If the current files are refused, the cause is not in these files.
                     if hash != self.loaded {
@@ -145,7 +149,7 @@ impl CertReloader {
         let clock = self.clock.clone();
         let now = self.clock.wall();
         let load = move || {
-            let current = shared.tls().expect("only a TLS node has files");
+            let current = shared.tls().expect("only TLS nodes have certificate files");
             let (files, warnings) = load_files(&options, &current, now)?;
             let files = clock.with_runtime(&files);
             for warning in warnings {
@@ -158,19 +162,21 @@ impl CertReloader {
             let mut next = shared
                 .rotation()
                 .clone()
-                .expect("only a TLS node has files");
+                .expect("only TLS nodes have certificate files");
             replace(&mut next);
             if !(overlap.is_zero() && has_peer_with_same_files(&shared, &files)) {
                 ensure_some_member_trusted(&shared, next.current(), now)?;
             }
             let mut guard = shared.rotation();
-            let rotation = guard.as_mut().expect("only a TLS node has files");
+            let rotation = guard
+                .as_mut()
+                .expect("only TLS nodes have certificate files");
             replace(rotation);
             match rotation.offered() {
                 None => log_presented(rotation.current(), false),
                 Some(_) => {
                     let (anchors, previous) = anchor_counts(rotation.current());
-                    tracing::info!(anchors, previous, "the node trusts new certificates");
+                    tracing::info!(anchors, previous, "now trusting the new certificates");
                 }
             }
             Ok(())
@@ -199,7 +205,10 @@ impl CertReloader {
                 let authorities = authorities.join("; ");
                 tracing::warn!(
                     %members, %authorities, %ends,
-                    "members still need old CAs. To keep these members, give them new certificates or list their CA in {file} again. To expel them now, run `phalanx certs reload --no-overlap` on every node that stays (Rust: reload_tls_without_overlap)"
+                    "some members still depend on old CAs. To keep them, issue them new \
+                     certificates or add their CA back to {file}. To expel them now, run `phalanx \
+                     certs reload --no-overlap` (reload_tls_without_overlap in Rust) on every \
+                     remaining node"
                 );
             }
             let has_changed = shared.rotation().as_mut()?.apply_review(review, now);
@@ -217,7 +226,7 @@ impl CertReloader {
             // After an ordinary renewal, only the node's own previous certificate is dropped.
             if !subjects.is_empty() {
                 let subjects = subjects.join("; ");
-                tracing::info!("the node no longer trusts these old CAs: {subjects}");
+                tracing::info!("stopped trusting old CAs: {subjects}");
             }
             let _ = results.send(TaskResult::TlsReloaded(Ok(()), None)).await;
         }
@@ -288,7 +297,7 @@ fn ensure_some_member_trusted(
         let core = shared.core();
         core.certificates().live().cloned().collect()
     };
-    let current = shared.tls().expect("only a TLS node has files");
+    let current = shared.tls().expect("only TLS nodes have certificate files");
     let is_trusted = |tls: &TlsContext, member: &Arc<VerifiedIdentity>| {
         signed_identity::verify(tls, member.signed(), now).is_ok()
     };

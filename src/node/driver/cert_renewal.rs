@@ -58,12 +58,11 @@ impl Driver {
         let secs = step.as_secs();
         let is_valid = |tls: TlsContext| (tls.not_before()..=tls.not_after()).contains(&wall_time);
         if self.shared.tls().is_none_or(is_valid) {
-            tracing::info!(
-                "the clock was changed by {secs} s, so all certificates are verified again"
-            );
+            tracing::info!("system clock jumped by {secs} s; verifying all certificates again");
         } else {
             tracing::warn!(
-                "the clock of this machine was changed by {secs} s and is probably wrong, because this node's certificate is not valid at the new time"
+                "system clock jumped by {secs} s and is probably wrong, since this node's \
+                 certificate is not valid at the new time"
             );
         }
         self.feed(|core, now| {
@@ -113,7 +112,9 @@ impl Driver {
         let retry_interval = self.renewal.retry_interval;
         let (tls, offer) = {
             let guard = self.shared.rotation();
-            let rotation = guard.as_ref().expect("only a TLS node has files");
+            let rotation = guard
+                .as_ref()
+                .expect("only TLS nodes have certificate files");
             (
                 rotation.current().clone(),
                 rotation.offer(self.clock.wall(), retry_interval),
@@ -144,7 +145,7 @@ impl Driver {
         self.renewal.reported = state;
         let text = waiting.as_ref().map(waiting_reason).unwrap_or_default();
         if text != self.renewal.last_warning && !text.is_empty() {
-            tracing::warn!("the node still uses its old certificate: {text}");
+            tracing::warn!("still presenting the old certificate: {text}");
         }
         self.renewal.last_warning = text;
         if is_checked {
@@ -160,7 +161,9 @@ impl Driver {
         before: [u8; 32],
     ) -> ReloadOutcome {
         let guard = self.shared.rotation();
-        let rotation = guard.as_ref().expect("only a TLS node has files");
+        let rotation = guard
+            .as_ref()
+            .expect("only TLS nodes have certificate files");
         let files = rotation.files();
         ReloadOutcome {
             is_renewed: waiting.is_none() && *files.leaf_sha256().as_bytes() != before,
@@ -189,10 +192,13 @@ fn waiting_reason(waiting: &PendingCertificate) -> String {
     let cause = if distrusting.is_empty() {
         "no member has responded".to_owned()
     } else {
-        format!("not trusted by member {}", distrusting.join(", "))
+        format!(
+            "the new one is not trusted by member {}",
+            distrusting.join(", ")
+        )
     };
     format!(
-        "{cause}. It uses the new one from {} at the latest",
+        "{cause}; switching by {} at the latest",
         UtcDateTime(waiting.latest)
     )
 }

@@ -107,7 +107,7 @@ impl Driver {
                 calls,
                 streams = open.streams,
                 unconfirmed_metadata,
-                "the leave timed out, so this node gives up its unfinished work"
+                "leave timed out; abandoning unfinished work"
             );
             // Work that went on during the announcement would make the warning inaccurate.
             shared.messaging.notify(LayerEvent::LeaveTimedOut);

@@ -59,7 +59,7 @@ impl Driver {
             LinkEvent::Frame(frame) => self.handle_frame(id, frame),
             LinkEvent::PartialFrame => self.feed(|core, now| core.handle_partial_frame(now, id)),
             LinkEvent::Closed(error) => {
-                tracing::debug!(link = %id, error = %ErrorChain(&error), "a link has ended");
+                tracing::debug!(link = %id, error = %ErrorChain(&error), "connection closed");
                 if error.is_peer_alert() && error.code.is_permanent() {
                     self.handle_late_alert(id, &error);
                 }
@@ -88,7 +88,10 @@ impl Driver {
         if let Some(quic) = quic
             && !is_allowed_over_quic(&frame)
         {
-            tracing::debug!(link = %id, frame = name, "QUIC carries only messages");
+            tracing::debug!(
+                link = %id, frame = name,
+                "closing connection: QUIC may only carry messages"
+            );
             quic.close(RefusalCode::ProtocolViolation);
             return self.close_link(id, LinkChange::Closed(RefusalCode::ProtocolViolation));
         }
@@ -105,7 +108,10 @@ impl Driver {
             }
             (Ok(()), _) => {}
             (Err(error), _) => {
-                tracing::debug!(link = %id, frame = name, error = %ErrorChain(&error), "a frame violates the protocol");
+                tracing::debug!(
+                    link = %id, frame = name, error = %ErrorChain(&error),
+                    "frame violated the protocol"
+                );
                 self.close_link(id, LinkChange::Closed(error.code));
             }
         }
@@ -134,7 +140,10 @@ impl Driver {
         };
         if let Some(session) = &session {
             let is_post_quantum = session.is_post_quantum();
-            tracing::debug!(link = %id, %peer, %transport, %session, is_post_quantum, "a connection is secured");
+            tracing::debug!(
+                link = %id, %peer, %transport, %session, is_post_quantum,
+                "connection secured"
+            );
         }
         self.shared
             .handshakes
@@ -255,10 +264,11 @@ impl Driver {
         match link.handle.send(frame) {
             Ok(()) => return,
             Err(LinkSendError::Encode(error)) => {
-                tracing::warn!(link = %id, %error, "closing a connection, because a frame is too long");
+                tracing::warn!(link = %id, %error, "closing connection: frame is too long");
             }
             Err(overflow @ LinkSendError::Overflow) => {
-                tracing::warn!(link = %id, %overflow, "closing a connection, because the other end does not read");
+                tracing::warn!(link = %id, %overflow, "closing connection: send queue is full \
+                    because the peer does not read fast enough");
                 let overflows = &self.shared.counters.overflows;
                 overflows.fetch_add(1, Ordering::Relaxed);
             }

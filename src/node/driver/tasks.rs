@@ -183,7 +183,7 @@ pub(crate) async fn accept_quic(
         };
         let peer = incoming.peer;
         let TransportSecurity::Tls(tls) = security.borrow().clone() else {
-            unreachable!("there is no QUIC without TLS");
+            unreachable!("QUIC requires TLS");
         };
         let results = results.clone();
         handshakes.spawn(async move {
@@ -289,7 +289,10 @@ pub(crate) async fn sign(
                 return;
             }
             Some(Err(error)) => {
-                tracing::error!(error = %ErrorChain(&error), "cannot sign the identity; trying again");
+                tracing::error!(
+                    error = %ErrorChain(&error),
+                    "failed to sign the identity; retrying"
+                );
                 sleep(SIGN_RETRY_DELAY).await;
             }
             // The panic has already reported itself.
@@ -338,7 +341,7 @@ pub(crate) async fn verify_chain(
         signed_identity::check_chain(&tls, &id, &advertised, &chain, now)
     };
     let failed = || {
-        let detail = "the node could not verify the chain";
+        let detail = "failed to verify the certificate chain";
         Some(PeerCheckFailure::new(
             RefusalCode::CertificateRejected,
             detail,

@@ -23,7 +23,8 @@ pub(super) async fn warn_if_blocking<T>(subject: &str, handler: impl Future<Outp
             tracing::warn!(
                 subject,
                 seconds = elapsed.as_secs(),
-                "a handler blocked its thread, so other members may declare this node dead; move blocking work to `tokio::task::spawn_blocking`"
+                "a handler blocked its thread, which may cause other members to declare this node \
+                 dead; move blocking work to `tokio::task::spawn_blocking`"
             );
         }
         poll

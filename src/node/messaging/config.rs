@@ -79,15 +79,15 @@ impl Default for MessagingConfig {
         let session = SessionOptions::default();
         Self {
             message_len_max: session.message_len_max.into(),
-            stream_window: NonZeroU32::new(session.stream_window).expect("not zero"),
-            streams_max: NonZeroU32::new(session.streams_max).expect("not zero"),
+            stream_window: NonZeroU32::new(session.stream_window).expect("the default is nonzero"),
+            streams_max: NonZeroU32::new(session.streams_max).expect("the default is nonzero"),
             compression: session.compression,
             heartbeat_interval: session.heartbeat_interval,
             heartbeat_timeout: session.heartbeat_timeout,
             request_timeout: Duration::from_secs(15),
             idle_timeout: Duration::from_secs(60),
-            handlers_max: NonZeroUsize::new(256).expect("not zero"),
-            queue_len_max: NonZeroUsize::new(1_024).expect("not zero"),
+            handlers_max: NonZeroUsize::new(256).expect("256 is nonzero"),
+            queue_len_max: NonZeroUsize::new(1_024).expect("1024 is nonzero"),
         }
     }
 }
@@ -138,7 +138,7 @@ impl From<&MessagingConfig> for SessionOptions {
     fn from(options: &MessagingConfig) -> Self {
         let message_len_max = options.message_len_max.min(MESSAGE_LEN_MAX);
         Self {
-            message_len_max: u32::try_from(message_len_max).expect("it fits"),
+            message_len_max: u32::try_from(message_len_max).expect("MESSAGE_LEN_MAX fits in a u32"),
             stream_window: options.stream_window.get(),
             streams_max: options.streams_max.get(),
             compression: options.compression,

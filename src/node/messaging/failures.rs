@@ -37,7 +37,8 @@ impl FailureLog {
                 member = %sender,
                 subject = self.subject,
                 error,
-                "handler failed on a one-way message; further failures on this subject are only counted for a minute"
+                "handler failed on a one-way message; further failures on this subject will be \
+                 counted but not logged for a minute"
             );
         }
     }

@@ -204,7 +204,8 @@ impl MessagingState {
                 %member,
                 subject,
                 %error,
-                "a broadcast failed for a member; further such errors in this minute are only counted"
+                "failed to broadcast to a member; further errors of this kind will be counted but \
+                 not logged for a minute"
             );
         }
     }

@@ -282,7 +282,7 @@ impl HandlerQueueState {
             .waiting
             .iter()
             .position(QueuedCall::awaits_acceptance)
-            .expect("there is one, as counted");
+            .expect("the count implies such a call is queued");
         let len = self.waiting[first].call.payload_len();
         if !self.can_accept(len, limits) {
             return false;

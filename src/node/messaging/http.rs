@@ -77,7 +77,7 @@ impl Messenger {
         let guard = self.handle_streams_with(subject, sender, async |sender, stream| {
             let (open, closed) = oneshot::channel();
             let sent = sender.send((stream, open)).await;
-            sent.map_err(|_| HandlerError::new("the server accepts no more connections"))?;
+            sent.map_err(|_| HandlerError::new("the server is no longer accepting connections"))?;
             // The handler counts as active while the connection is open.
             let _ = closed.await;
             Ok(())
@@ -141,7 +141,7 @@ pub fn host(member: &MemberId) -> String {
     for byte in member.as_str().bytes() {
         match byte {
             b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' => host.push(byte.into()),
-            _ => write!(host, "~{byte:02x}").expect("a string takes all text"),
+            _ => write!(host, "~{byte:02x}").expect("writing to a String cannot fail"),
         }
     }
     host

@@ -290,7 +290,7 @@ impl Messenger {
     /// # Panics
     ///
     /// If it is called outside of a tokio runtime.
-    #[must_use = "dropping it cancels the requests"]
+    #[must_use = "dropping this cancels the requests"]
     pub fn request_each(
         &self,
         to: impl IntoIterator<Item = impl AsRef<MemberId>>,

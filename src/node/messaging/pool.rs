@@ -257,7 +257,10 @@ impl ChannelPool {
 
     /// Records that a connection has stalled, or has resumed.
     pub(super) fn set_stalled(&self, to: &MemberId, id: PoolConnectionId, is_stalled: bool) {
-        tracing::debug!(member = %to, connection = ?id, is_stalled, "a message connection has stalled or resumed");
+        tracing::debug!(
+            member = %to, connection = ?id, is_stalled,
+            "message connection stalled or resumed"
+        );
         self.with(|state, _| {
             state.remove_route(to, id);
             state.pool.set_stalled(to, id, is_stalled);

@@ -65,7 +65,7 @@ enum HandlerKind {
 /// work. Messages that still wait are refused with
 /// [`MessageError::NoHandler`](phalanx_messages::MessageError::NoHandler). `let _ = …` drops it at
 /// once, and `let _name = …` keeps it until the end of the block.
-#[must_use = "dropping it removes the handler. Keep it, or call `forever`"]
+#[must_use = "dropping the guard removes the handler; keep it or call `forever`"]
 pub struct HandlerGuard {
     registry: Weak<HandlerRegistry>,
     kind: HandlerKind,
@@ -176,7 +176,7 @@ impl HandlerRegistry {
                 _ = stop.wait_for(|stop| *stop) => return,
             };
             let Err(error) = result else { return };
-            tracing::debug!(member = %sender.id, subject, "a handler of streams failed: {error}");
+            tracing::debug!(member = %sender.id, subject, "stream handler failed: {error}");
             if let Ok(stream) = { unanswered }.try_recv() {
                 stream.refuse(error.into());
             }
@@ -216,7 +216,7 @@ impl HandlerRegistry {
         {
             let previous = table.remove(subject);
             drop(tables);
-            previous.expect("just seen").1.close();
+            previous.expect("the entry was found above").1.close();
         }
     }
 

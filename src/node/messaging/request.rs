@@ -136,9 +136,11 @@ impl From<HandlerError> for RemoteFailure {
 #[diagnostic::on_unimplemented(
     message = "a handler cannot return `{Self}`",
     label = "this handler returns `{Self}`",
-    note = "a handler returns bytes, text, `()`, or a `Result` of these with a `HandlerError`",
-    note = "in a handler, `?` converts other errors, so that `Ok(…)` needs no type",
-    note = "a function with another error: `async |request| Ok(your_function(request).await?)`"
+    note = "handlers must return bytes, text, `()`, or a `Result` of one of these with a \
+        `HandlerError`",
+    note = "inside a handler, `?` converts other errors, so `Ok(…)` needs no type annotation",
+    note = "to use a function with a different error type, wrap it: `async |request| \
+        Ok(your_function(request).await?)`"
 )]
 pub trait IntoReply {
     /// Returns the payload of the reply.
@@ -253,7 +255,7 @@ impl IncomingStream {
 
     fn take(&mut self) -> connection::OfferedStream {
         let offer = self.offer.take();
-        offer.expect("it is accepted or refused once").0
+        offer.expect("an offer is answered only once").0
     }
 }
 

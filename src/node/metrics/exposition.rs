@@ -38,7 +38,7 @@ impl PrometheusCollector {
             let labels = row.labels.iter().map(|&label| label.to_owned()).collect();
             let member = HashMap::from([(MEMBER.to_owned(), member.clone())]);
             Desc::new(row.name.to_owned(), row.help.to_owned(), labels, member)
-                .expect("the table has valid names and texts")
+                .expect("metric names and help texts are valid")
         });
         Self {
             descs: descs.collect(),

@@ -71,16 +71,18 @@ impl ExpiryWarnings {
         let subject = tls.subject();
         if now >= not_after {
             let which = if not_after < tls.not_after() {
-                "a CA above this node's certificate"
+                "a CA in this node's certificate chain"
             } else {
                 "this node's certificate"
             };
             let since = UtcDateTime(not_after);
-            tracing::error!(%subject, %since, "{which} has expired by the clock of this machine, so other nodes refuse it; replace it");
+            tracing::error!(%subject, %since, "{which} has expired according to the local clock; \
+                other nodes will refuse it until it is replaced");
         } else {
             let until = UtcDateTime(not_after);
             let renew_by = UtcDateTime(tls.renew_by());
-            tracing::warn!(%subject, %until, %renew_by, "this node's certificate or a CA above it expires soon; renew it");
+            tracing::warn!(%subject, %until, %renew_by, "this node's certificate or one of its CAs \
+                expires soon; renew it");
         }
     }
 

@@ -55,7 +55,7 @@ pub enum JoinTokenSource {
 #[non_exhaustive]
 pub enum TokenLoadError {
     /// The file cannot be read.
-    #[error("cannot read the token's file {}", file.display())]
+    #[error("cannot read token file {}", file.display())]
     #[non_exhaustive]
     Read {
         /// The path of the file.
@@ -64,7 +64,7 @@ pub enum TokenLoadError {
         source: io::Error,
     },
     /// The text is not a valid token.
-    #[error("the token cannot be used")]
+    #[error("invalid token")]
     #[non_exhaustive]
     Unusable {
         /// The file, if the token comes from one.
@@ -84,7 +84,7 @@ impl JoinTokenSource {
         let token = self.read()?;
         if let Some(weakness) = token.expose().find_map(weakness) {
             tracing::warn!(
-                "{name} is easy to guess: {weakness}; make one with `openssl rand -hex 32`"
+                "{name} is easy to guess: {weakness}; generate one with `openssl rand -hex 32`"
             );
         }
         Ok(token)
@@ -130,12 +130,11 @@ impl JoinTokenSource {
             match &read {
                 Ok(token) => {
                     apply(token.clone());
-                    tracing::info!("{name} has changed and was loaded");
+                    tracing::info!("reloaded {name}");
                 }
-                Err(error) => tracing::error!(
-                    error,
-                    "the new value of {name} cannot be used, so the old one stays"
-                ),
+                Err(error) => {
+                    tracing::error!(error, "failed to reload {name}; keeping the current value")
+                }
             }
             last = read;
         }
@@ -165,15 +164,15 @@ fn read(file: &PathBuf) -> Result<Zeroizing<String>, TokenLoadError> {
 
 /// Returns why a token is easy to guess, or `None`.
 fn weakness(token: &[u8]) -> Option<&'static str> {
-    let token = std::str::from_utf8(token).expect("it was a text");
+    let token = std::str::from_utf8(token).expect("tokens are read from UTF-8 text");
     let lower = Zeroizing::new(token.to_lowercase());
     let characters: BTreeSet<char> = token.chars().collect();
     if WEAK_WORDS.iter().any(|word| lower.contains(word)) {
-        Some("it has a word that is often in examples")
+        Some("it contains a common placeholder word")
     } else if token.len() < STRONG_LEN {
-        Some("it has fewer than 16 characters")
+        Some("it is shorter than 16 characters")
     } else if characters.len() < STRONG_CHARACTERS {
-        Some("it has fewer than 8 different characters")
+        Some("it has fewer than 8 distinct characters")
     } else {
         None
     }

@@ -207,7 +207,7 @@ fn random_id(runtime: &dyn NodeRuntime, role: Role) -> Result<MemberId, StartErr
         .take(8)
         .map(|byte| char::from(b'a' + byte % 26));
     let id = format!("{role}-{}", letters.collect::<String>());
-    Ok(MemberId::new(&id).expect("it is short and printable"))
+    Ok(MemberId::new(&id).expect("generated ids are valid"))
 }
 
 /// Starts a node. `first` runs before the node does anything.
@@ -262,7 +262,10 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundSockets) -> (Node, D
     let choice = address.choice();
     tracing::info!(node = %id, %bound, %advertised, tls = tls.is_some(), udp = udp.is_some(), quic = options.local.quic, "listening");
     if choice.rule != Rule::Literal {
-        tracing::info!(node = %id, addr = %advertised, rule = %choice.rule, "chose the advertised address");
+        tracing::info!(
+            node = %id, addr = %advertised, rule = %choice.rule,
+            "selected the advertised address"
+        );
     }
     let mut core = Membership::new(clock.now(), options, seed);
     if choice.status != AddressStatus::Known {
@@ -375,7 +378,8 @@ async fn load_tls(
     }
     if !files.peer_identity.binds_ids() {
         tracing::info!(
-            "any trusted peer can take any free id; see peerIdentity (Rust: peer_identity)"
+            "any trusted peer can claim any unused member id; restrict this with peerIdentity \
+             (peer_identity in Rust)"
         );
     }
     Ok((Some(clock.with_runtime(&tls)), Some(contents)))
@@ -394,15 +398,17 @@ fn warn_if_identity_mismatch(tls: &TlsContext, config: &NodeConfig, advertised: 
         Ok(()) => return,
         Err(error @ VerifyError::HostMismatch { .. }) => (
             error,
-            "set advertisedHost (Rust: advertised_host) to a name in the certificate, or issue a new certificate",
+            "set advertisedHost (advertised_host in Rust) to a name in the certificate, or issue a \
+             new certificate",
         ),
         Err(error) => (
             error,
-            "add a rule for it to peerIdentity (Rust: peer_identity), or issue a new certificate",
+            "add a matching rule to peerIdentity (peer_identity in Rust), or issue a new \
+             certificate",
         ),
     };
     let (error, remedy) = remedy;
-    tracing::warn!("nodes with the same settings refuse this one: {error}; {remedy}");
+    tracing::warn!("nodes with the same settings will refuse this node: {error}; {remedy}");
 }
 
 async fn resolve_bind(

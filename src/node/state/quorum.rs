@@ -58,10 +58,11 @@ impl QuorumPublisher {
     /// Logs once that no voters are configured.
     pub(crate) fn warn_without_voters(&self) {
         self.warned.get_or_init(|| {
-                tracing::warn!(
-                    "this node cannot know whether it is with the majority, because it has no voters. Set clusterSize or voters, or call NodeBuilder::voters"
-                );
-            });
+            tracing::warn!(
+                "cannot determine quorum because no voters are configured; set clusterSize or \
+                     voters (NodeBuilder::voters in Rust)"
+            );
+        });
     }
 
     /// Warns if a member has other voters, unless the last warning is recent.
@@ -78,7 +79,8 @@ impl QuorumPublisher {
             member = %mismatch.member,
             ours = %ours.join(","),
             theirs = %theirs.join(","),
-            "a member has other voters than this node, so both sides of a partition may have the majority. Give all nodes the same clusterSize or voters"
+            "a member has a different voter list, so both sides of a partition could claim a \
+             majority; use the same clusterSize or voters on all nodes"
         );
     }
 

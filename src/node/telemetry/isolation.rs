@@ -72,13 +72,13 @@ impl IsolationWarning {
             return;
         };
         let (since, _) = *self.unresolved.entry(contact.clone()).or_insert_with(|| {
-            tracing::info!(%contact, %error, "waiting for the address of a contact point");
+            tracing::info!(%contact, %error, "waiting for a contact point to resolve");
             (now, error.to_string())
         });
         if since + DNS_GRACE_PERIOD <= now
             && self.unresolved_warnings.is_first(now, contact.clone())
         {
-            tracing::warn!(%contact, %error, "a contact point cannot be resolved");
+            tracing::warn!(%contact, %error, "cannot resolve a contact point");
         }
     }
 
@@ -163,7 +163,7 @@ impl IsolationWarning {
             expected_members = (self.expected > 1).then_some(self.expected),
             contact_points = (!listed.is_empty()).then(|| listed.join("; ")),
             remedy = self.remedy(),
-            "this node has found no other member"
+            "no other members found"
         );
     }
 
@@ -171,7 +171,7 @@ impl IsolationWarning {
         match self.refusal {
             Some(code) => code.help().remedy_and_command(),
             None if self.failures.is_empty() => {
-                "start the other members, and check their contact points".to_owned()
+                "start the other members and check their contact points".to_owned()
             }
             None => "start one of the contact points, or correct their addresses".to_owned(),
         }
@@ -260,7 +260,7 @@ mod tests {
             ("127.0.0.1:2", "no response"),
             (
                 "127.0.0.1:3",
-                "this node has TLS on and the peer has it off",
+                "TLS is enabled on this node but disabled on the peer",
             ),
             ("a.invalid:1", "unknown host"),
         ];

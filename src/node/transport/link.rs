@@ -63,7 +63,7 @@ pub enum LinkSendError {
     #[error(transparent)]
     Encode(#[from] EncodeError),
     /// Too many bytes wait, because the peer does not read.
-    #[error("more than {QUEUE_LEN_MAX} bytes wait to be sent")]
+    #[error("send queue exceeded {QUEUE_LEN_MAX} bytes")]
     Overflow,
 }
 

@@ -116,7 +116,7 @@ impl QuicDialer {
         match dialed.await {
             Ok(secured) => {
                 if self.lock().remove(&member).is_some() {
-                    tracing::info!(peer = %member, port, "QUIC works again with this member");
+                    tracing::info!(peer = %member, port, "QUIC to this member is working again");
                 }
                 Some(secured)
             }
@@ -144,19 +144,20 @@ impl QuicDialer {
         drop(blocked);
         match (port, error) {
             _ if is_known => {
-                tracing::debug!(peer = %member, "messages to this member still use TCP")
+                tracing::debug!(peer = %member, "still using TCP for messages to this member")
             }
             (Some(port), Some(error)) => {
                 let error = ErrorChain(error);
                 tracing::warn!(
                     peer = %member, port, %error,
-                    "cannot reach this member over QUIC, perhaps because a firewall blocks UDP; falling back to TCP. Connections opened after {} s will try QUIC again",
+                    "cannot reach this member over QUIC, possibly because a firewall is blocking \
+                     UDP; falling back to TCP. New connections will try QUIC again after {} s",
                     delay.as_secs()
                 );
             }
             _ => tracing::warn!(
                 peer = %member,
-                "this member has no QUIC, so messages to it use TCP"
+                "this member does not offer QUIC; using TCP for messages"
             ),
         }
     }

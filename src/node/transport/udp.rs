@@ -95,7 +95,7 @@ impl GossipSocket {
 
     fn count(&self, error: &io::Error) {
         self.errors.fetch_add(1, Ordering::Relaxed);
-        tracing::debug!(%error, "a datagram is lost");
+        tracing::debug!(%error, "datagram lost");
     }
 }
 

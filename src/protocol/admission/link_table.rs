@@ -84,7 +84,7 @@ impl LinkTable {
         addr: SocketAddr,
         task: LinkOwner,
     ) -> LinkId {
-        let purpose = task.purpose().expect("only work with a purpose dials");
+        let purpose = task.purpose().expect("every dial has a purpose");
         let link = LinkId::dialed(self.dialed);
         self.dialed += 1;
         // A driver limits the TCP connection and the TLS handshake to one handshake timeout each.
@@ -121,10 +121,7 @@ impl LinkTable {
             LinkOwner::Member(_) | LinkOwner::Messages(_) => opened,
             _ => opened.without_our_leaf(),
         };
-        let purpose = entry
-            .task
-            .purpose()
-            .expect("only work with a purpose dials");
+        let purpose = entry.task.purpose().expect("every dial has a purpose");
         let nonce = context.secrets.nonce();
         let hello = context.local.hello(&opened.channel, purpose, nonce, echo);
         let Some(hello) = hello else {
@@ -411,7 +408,7 @@ impl LinkTable {
         let hello = context
             .local
             .hello(channel, purpose, nonce, echo)
-            .expect("a node without an identity answers nobody");
+            .expect("answering requires an identity");
         let frame = handshake.create_hello(context.local, hello);
         context.send(link, frame);
     }
@@ -441,7 +438,7 @@ impl LinkTable {
         let purpose = handshake.purpose();
         context.actions.push_back(AdmissionAction::Authenticated {
             link: authenticated.expect("the handshake is complete"),
-            peer: handshake.peer().expect("authenticated by its hello"),
+            peer: handshake.peer().expect("the peer is authenticated"),
             side: handshake.side(),
             purpose: purpose.expect("the dialer has sent its hello"),
         });
@@ -460,7 +457,7 @@ impl LinkTable {
         let authenticated = handshake.authenticated();
         context.actions.push_back(AdmissionAction::HandOver {
             link: authenticated.expect("the handshake is complete"),
-            peer: handshake.peer().expect("authenticated by its hello"),
+            peer: handshake.peer().expect("the peer is authenticated"),
             side: handshake.side(),
             first,
         });

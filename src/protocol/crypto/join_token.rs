@@ -28,13 +28,13 @@ pub struct JoinToken(Arc<[Zeroizing<Vec<u8>>]>);
 #[non_exhaustive]
 pub enum TokenError {
     /// A secret is too long.
-    #[error("it is too long; a token has at most {TOKEN_LEN_MAX} bytes")]
+    #[error("token must be at most {TOKEN_LEN_MAX} bytes")]
     TooLong {
         /// The number of bytes.
         len: usize,
     },
     /// A secret is too short.
-    #[error("it has {len} bytes, but a token has at least {TOKEN_LEN_MIN}")]
+    #[error("token must be at least {TOKEN_LEN_MIN} bytes, got {len}")]
     TooShort {
         /// The number of bytes.
         len: usize,

@@ -75,9 +75,7 @@ impl HostCredentials {
     /// Signs the claims of an identity.
     pub(crate) fn sign(&mut self, claims: Vec<u8>) -> SignedIdentity {
         let signer = self.rotation.signer(&claims);
-        let signature = signer
-            .sign_identity(&claims)
-            .expect("signing cannot fail");
+        let signature = signer.sign_identity(&claims).expect("signing cannot fail");
         let chain = signer.chain().iter();
         SignedIdentity {
             claims,

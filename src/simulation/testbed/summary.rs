@@ -93,10 +93,7 @@ impl FailedRun {
             .find(|entry| others.next() != Some(*entry));
         let at = match differing {
             _ if second.is_none() => "passed".to_owned(),
-            Some(entry) => format!(
-                "diverged at: {}",
-                self.transcript.format_entry(entry)
-            ),
+            Some(entry) => format!("diverged at: {}", self.transcript.format_entry(entry)),
             None => others.next().map(|_| "took longer".to_owned())?,
         };
         Some(format!(

@@ -237,7 +237,7 @@ pub(crate) fn self_signed(
 }
 
 fn parse_issued(der: &CertificateDer<'_>) -> ParsedCertificate {
-    ParsedCertificate::from_der(der).expect("what was just encoded can be read")
+    ParsedCertificate::from_der(der).expect("a freshly encoded certificate should parse")
 }
 
 fn set_validity(params: &mut CertificateParams, not_before: Timestamp, not_after: Timestamp) {
@@ -250,7 +250,7 @@ fn set_validity(params: &mut CertificateParams, not_before: Timestamp, not_after
 /// number, even if they have the same key (RFC 5280 §4.1.2.2).
 fn serial() -> SerialNumber {
     let mut bytes = [0; 16];
-    rand::fill(&mut bytes).expect("the system has randomness");
+    rand::fill(&mut bytes).expect("failed to get random bytes");
     bytes[0] = bytes[0] & 0x7f | 0x40;
     SerialNumber::from_slice(&bytes)
 }

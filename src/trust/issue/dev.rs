@@ -82,7 +82,7 @@ impl DevCertificates {
     /// [`IssueError`]. Existing files stay unchanged.
     pub fn write_node(&self, directory: &Path, name: &str) -> Result<DevNodeFiles, IssueError> {
         let mut nodes = self.write_nodes(directory, &[name.to_owned()])?;
-        Ok(nodes.pop().expect("one was asked for"))
+        Ok(nodes.pop().expect("one certificate was requested"))
     }
 
     /// Like [`DevCertificates::write_node`], but for several nodes. Either all files are written,
@@ -149,7 +149,7 @@ fn add(
         certificate_chain: directory.join(format!("{name}.pem")),
         private_key: directory.join(format!("{name}.key")),
     };
-    let key = issued.key_pem.expect("the key is new");
+    let key = issued.key_pem.expect("the key was just generated");
     files.add_secret(node.private_key.clone(), key);
     files.add(node.certificate_chain.clone(), issued.chain_pem);
     node

@@ -51,7 +51,7 @@ pub(super) fn read_key_pair(
     let found = key::read(input, passphrase)?;
     // A key that can sign a handshake can also sign a certificate. This check has better errors.
     key::parse(input, &found)?;
-    KeyPair::try_from(&*found).map_err(|_| key::unsupported(input, "a damaged key".to_owned()))
+    KeyPair::try_from(&*found).map_err(|_| key::unsupported(input, "corrupt key".to_owned()))
 }
 
 /// Returns a key as PEM. If there is a passphrase, it is encrypted with PBES2, scrypt and
@@ -73,6 +73,6 @@ pub(super) fn to_pem(
             key.encrypt_with_rng(&mut SysRng, secret.expose()),
         ),
     };
-    let encoded = encoded.map_err(|_| refused("the key cannot be encoded"))?;
+    let encoded = encoded.map_err(|_| refused("failed to encode the key"))?;
     Ok(pem::encode(label, encoded.as_bytes()))
 }

@@ -33,7 +33,7 @@ use crate::verify::error::{NotCaReason, VerifyError};
 #[non_exhaustive]
 pub enum IssueError {
     /// A file is not a usable certificate signing request.
-    #[error("{} cannot be signed: {detail}", .file.display())]
+    #[error("cannot sign {}: {detail}", .file.display())]
     BadRequest {
         /// The path of the file.
         file: PathBuf,
@@ -41,19 +41,19 @@ pub enum IssueError {
         detail: String,
     },
     /// A file already exists where a new one should be written.
-    #[error("{} already exists and is not overwritten", .file.display())]
+    #[error("{} already exists and will not be overwritten", .file.display())]
     Exists {
         /// The path of the file.
         file: PathBuf,
     },
     /// The cryptography library returned an error.
-    #[error("the cryptography library could not make the certificate")]
+    #[error("failed to generate the certificate")]
     Generate(#[from] rcgen::Error),
     /// A file of the CA, or a key, could not be loaded.
     #[error(transparent)]
     Load(#[from] CertLoadError),
     /// A name is not possible in a certificate.
-    #[error("a certificate cannot have `{name}` as its {kind}")]
+    #[error("`{name}` is not a valid {kind} for a certificate")]
     Name {
         /// The name as it was given.
         name: String,
@@ -61,7 +61,7 @@ pub enum IssueError {
         kind: &'static str,
     },
     /// The certificate is not that of a CA.
-    #[error("{file} cannot issue certificates, because {subject} is not a CA: {cause}")]
+    #[error("cannot issue certificates with {file} because {subject} is not a CA: {cause}")]
     NotCa {
         /// The file that has the certificate.
         file: String,
@@ -72,7 +72,7 @@ pub enum IssueError {
     },
     /// A certificate signing request asks for the identity of another member.
     #[error(
-        "{} asks for the name `{asked}`, but the certificate would have `{granted}`",
+        "{} requests the name `{asked}`, but the certificate would be issued to `{granted}`",
         .file.display()
     )]
     IdentityMismatch {
@@ -86,7 +86,7 @@ pub enum IssueError {
         granted: String,
     },
     /// Every node would refuse the certificate.
-    #[error("every node would refuse a certificate of {authority} with these names: {cause}")]
+    #[error("nodes would refuse a certificate issued by {authority} with these names: {cause}")]
     Refused {
         /// The subject of the CA.
         authority: String,
@@ -109,14 +109,14 @@ impl IssueError {
     pub fn remedy(&self) -> Option<String> {
         let remedy = match self {
             Self::BadRequest { .. } => "create a new request",
-            Self::Exists { .. } => "move it, or use another directory",
+            Self::Exists { .. } => "move it or use another directory",
             Self::IdentityMismatch { option, asked, .. } => {
                 &format!("correct the id, or confirm the name with {option} '{asked}'")
             }
             Self::NotCa { .. } | Self::Refused { .. } => {
                 "use another CA, or create one with `phalanx certs ca new-ca`"
             }
-            Self::Write { .. } => "use a directory that this user can write to",
+            Self::Write { .. } => "choose a directory that this user can write to",
             _ => return None,
         };
         Some(remedy.to_owned())

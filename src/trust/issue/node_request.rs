@@ -62,7 +62,7 @@ impl NodeCertRequest {
         let hosts: BTreeSet<&String> = self.hosts.iter().chain(&own).collect();
         let mut names = hosts
             .into_iter()
-            .map(|host| host_name(host).ok_or_else(|| invalid_name(host, "DNS name or address")))
+            .map(|host| host_name(host).ok_or_else(|| invalid_name(host, "DNS name or IP address")))
             .collect::<Result<Vec<_>, _>>()?;
         if let Some(uri) = &self.uri {
             let name = uri_name(uri);

@@ -43,7 +43,7 @@ impl SigningRequest {
         };
         let der = decode_csr(input.bytes()).map_err(&bad)?;
         let (_, parsed) = X509CertificationRequest::from_der(&der)
-            .map_err(|_| bad("it has no signing request, or a damaged one".to_owned()))?;
+            .map_err(|_| bad("the signing request is missing or corrupt".to_owned()))?;
         let info = &parsed.certification_request_info;
         let spki = SubjectPublicKeyInfoDer::from(info.subject_pki.raw);
         if let Some(key) = signature::unusable_key(&spki) {
@@ -57,14 +57,15 @@ impl SigningRequest {
         };
         signature::verify_signed(&signed, &spki).map_err(|fault| {
             bad(match fault {
-                SignatureError::Bad => "its signature does not belong to its key".to_owned(),
+                SignatureError::Bad => "its signature does not match its key".to_owned(),
                 SignatureError::Weak(algorithm) => format!(
-                    "it is signed in a way that is not supported ({algorithm}). Sign it with SHA-256 and, for RSASSA-PSS, with a salt as long as the hash"
+                    "unsupported signature algorithm ({algorithm}). Sign it with SHA-256; for \
+                     RSASSA-PSS, the salt must be as long as the hash"
                 ),
             })
         })?;
         let key = SubjectPublicKeyInfo::from_der(info.subject_pki.raw)
-            .map_err(|_| bad("it has a kind of key that is not supported".to_owned()))?;
+            .map_err(|_| bad("unsupported key type".to_owned()))?;
         Ok(Self {
             file: file.to_owned(),
             key,
@@ -113,7 +114,7 @@ fn decode_csr(bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, String> {
     }
     let blocks = pem::blocks(bytes).map_err(|error| error.to_string())?;
     let found = blocks.iter().find(|block| LABELS.contains(&block.label));
-    let block = found.ok_or("it has no CERTIFICATE REQUEST block")?;
+    let block = found.ok_or("no CERTIFICATE REQUEST block found")?;
     block.decode().map_err(|error| error.to_string())
 }
 

@@ -154,7 +154,7 @@ fn ca_load_rejects_leaf_or_mismatched_key() {
     fs::write(directory.path("ca.pem"), other.certificates_pem()).unwrap();
     let error = directory.load(None).err().unwrap().to_string();
     assert!(
-        error.contains("ca.key") && error.contains("does not belong") && error.contains("ca.pem"),
+        error.contains("ca.key") && error.contains("does not match") && error.contains("ca.pem"),
         "{error}"
     );
 }
@@ -330,13 +330,13 @@ fn csr_is_signed_for_every_usable_key() {
         ("ED25519", "", ""),
         ("RSA", "-sha384", ""),
         ("RSA", &format!("{pss}:digest"), ""),
-        ("RSA", &format!("{pss}:20"), "a salt as long as the hash"),
-        ("RSA", "-sha1", "sha1WithRSAEncryption"),
         (
-            "RSA -pkeyopt rsa_keygen_bits:1024",
-            "",
-            "RSA key of 1024 bits",
+            "RSA",
+            &format!("{pss}:20"),
+            "salt must be as long as the hash",
         ),
+        ("RSA", "-sha1", "sha1WithRSAEncryption"),
+        ("RSA -pkeyopt rsa_keygen_bits:1024", "", "1024-bit RSA key"),
         ("RSA-PSS", "", "rsassa-pss"),
         (
             "EC -pkeyopt ec_paramgen_curve:secp256k1",

@@ -28,11 +28,11 @@ pub(crate) fn pkcs8(der: &[u8], passphrase: &str) -> Result<Zeroizing<Vec<u8>>, 
         form: form.to_owned(),
     };
     let encrypted = EncryptedPrivateKeyInfoRef::try_from(der)
-        .map_err(|_| unsupported("neither PBKDF2 nor scrypt with AES-CBC"))?;
+        .map_err(|_| unsupported("expected PBKDF2 or scrypt with AES-CBC"))?;
     match encrypted.encryption_algorithm.pbes2() {
         None => return Err(unsupported("PBES1")),
         Some(scheme) if is_costly(&scheme.kdf) => {
-            return Err(unsupported("its key derivation takes too long"));
+            return Err(unsupported("key derivation would take too long"));
         }
         Some(_) => {}
     }
@@ -61,7 +61,7 @@ pub(crate) fn pkcs12(
     let key = match &archive.keys[..] {
         [bag] => bag.key.as_der(),
         [] => {
-            let found = "it is a trust store, which has certificates only".to_owned();
+            let found = "the file is a truststore and contains only certificates".to_owned();
             return Err(CertLoadErrorKind::NoKey { found });
         }
         keys => return Err(CertLoadErrorKind::AmbiguousKey { count: keys.len() }),

@@ -58,24 +58,22 @@ pub enum CertSource {
 #[non_exhaustive]
 pub enum CertLoadErrorKind {
     /// The key file has more than one private key.
-    #[error("it has {count} private keys")]
+    #[error("expected one private key, found {count}")]
     AmbiguousKey {
         /// The number of keys.
         count: usize,
     },
     /// The file is not PKCS#12.
-    #[error("it cannot be read as PKCS#12: {found}")]
+    #[error("not a valid PKCS#12 file: {found}")]
     BadKeyStore {
         /// The format that was found, or the fault.
         found: String,
     },
     /// The text is neither PEM nor PEM in base64.
-    #[error("it is neither PEM nor PEM in base64")]
+    #[error("expected PEM or base64-encoded PEM")]
     BadText,
     /// A block has the label of a certificate, but is not a valid one.
-    #[error(
-        "certificate {position}, which begins in line {line}, cannot be used, because {problem}"
-    )]
+    #[error("certificate {position} at line {line} is invalid: {problem}")]
     BadCertificate {
         /// Its position among the certificates of the file, from 1.
         position: usize,
@@ -89,14 +87,15 @@ pub enum CertLoadErrorKind {
     BadPem(#[from] PemError),
     /// A line of a revocation file is not a valid entry.
     #[error(
-        "line {line} is not the SHA-256 of a public key (64 hexadecimal digits), or has another hash in its comment"
+        "line {line} is not a SHA-256 public key hash (64 hex digits), or its comment contains \
+         another hash"
     )]
     BadRevocation {
         /// The line, counted from 1.
         line: usize,
     },
     /// An identity rule cannot be used.
-    #[error("`{rule}` cannot be used: {cause}")]
+    #[error("`{rule}` is invalid: {cause}")]
     BadRule {
         /// The rule as it was configured.
         rule: String,
@@ -104,22 +103,25 @@ pub enum CertLoadErrorKind {
         cause: IdentityRuleError,
     },
     /// The private key is encrypted, and there is no passphrase.
-    #[error("it is encrypted")]
+    #[error("the key is encrypted")]
     EncryptedKey,
     /// Others may read the file of a private key, and the settings do not permit that.
-    #[error("others can read or change it (mode {mode:o})")]
+    #[error("other users can read or modify it (mode {mode:o})")]
     ExposedKey {
         /// The Unix permission bits of the file.
         mode: u32,
     },
     /// The path belongs to a directory.
-    #[error("it is a directory, not a file")]
+    #[error("expected a file, found a directory")]
     IsDirectory,
     /// The path belongs to a pipe.
-    #[error("it is a pipe, but the node reads its files again to find changes")]
+    #[error("pipes are not supported because the node rereads its files to detect changes")]
     IsPipe,
     /// The private key does not belong to the first certificate of the chain file.
-    #[error("it does not belong to the first certificate of {chain}, {subject}{}", KeyMismatchSuffix(.owner))]
+    #[error(
+        "the key does not match the first certificate in {chain} ({subject}){}",
+        KeyMismatchSuffix(.owner)
+    )]
     KeyMismatch {
         /// The certificate file.
         chain: String,
@@ -130,31 +132,31 @@ pub enum CertLoadErrorKind {
         owner: Option<(usize, String)>,
     },
     /// This program was built without the feature that reads such files.
-    #[error("this program was built without the feature `{feature}` of phalanx, which can read it")]
+    #[error("reading this file requires the `{feature}` feature, which phalanx was built without")]
     MissingFeature {
         /// The feature to build with.
         feature: &'static str,
     },
     /// The file does not exist.
-    #[error("the file does not exist")]
+    #[error("file not found")]
     MissingFile,
     /// The setting has no path.
-    #[error("no file is set")]
+    #[error("no file is configured")]
     MissingSetting,
     /// The file has no certificate.
-    #[error("it has no certificate in PEM: {found}")]
+    #[error("no PEM certificate found: {found}")]
     NoCertificate {
         /// The format that was found.
         found: String,
     },
     /// The file has no private key.
-    #[error("it has no private key in PEM: {found}")]
+    #[error("no PEM private key found: {found}")]
     NoKey {
         /// The format that was found.
         found: String,
     },
     /// System roots are switched on, but the machine has none that can be read.
-    #[error("no system root certificate could be loaded ({detail})")]
+    #[error("failed to load any system root certificates ({detail})")]
     NoSystemRoots {
         /// The error of the system.
         detail: String,
@@ -162,29 +164,30 @@ pub enum CertLoadErrorKind {
     /// With system roots, any publicly trusted certificate could join, because there is neither an
     /// identity rule nor the host name of a contact point.
     #[error(
-        "anybody can get a certificate of the system's CAs, so nodes need an identity rule or the host of a contact point, but there is neither"
+        "anyone can get a certificate from the system CAs, so trusting them requires an identity \
+         rule or a contact point host name, and neither is set"
     )]
     SystemRootsWithoutContactPoints,
     /// The file exists, but cannot be read.
-    #[error("this process cannot read it")]
+    #[error("cannot read the file")]
     UnreadableFile(#[source] io::Error),
     /// Other nodes would refuse the node's own certificate.
     #[error("{peers} would refuse it: {0}", peers = refusing_peers(.0))]
     Unusable(VerifyError),
     /// The encryption of the key is too weak, or would need too much work.
-    #[error("it is encrypted in a way that is not supported ({form})")]
+    #[error("the key is encrypted with an unsupported scheme ({form})")]
     UnsupportedEncryption {
         /// The kind of encryption.
         form: String,
     },
     /// The private key cannot sign a TLS 1.3 handshake.
-    #[error("it is {kind}, which cannot be used")]
+    #[error("cannot use this {kind}")]
     UnsupportedKey {
         /// The kind of the key.
         kind: String,
     },
     /// The passphrase does not open the key.
-    #[error("the passphrase is wrong, or the key is damaged")]
+    #[error("the passphrase is wrong or the key is corrupt")]
     WrongPassphrase,
 }
 
@@ -338,38 +341,40 @@ impl CertLoadErrorKind {
 
     const fn remedy(&self) -> Option<&'static str> {
         Some(match self {
-            Self::AmbiguousKey { .. } => "keep only the key that belongs to the certificate",
+            Self::AmbiguousKey { .. } => "keep only the key that matches the certificate",
             Self::BadCertificate { .. } => "replace it",
-            Self::BadKeyStore { .. } => "set the path of a PKCS#12 file",
+            Self::BadKeyStore { .. } => "point the setting at a PKCS#12 file",
             Self::BadRevocation { .. } => {
-                "certificates and CRLs cannot be listed directly. `phalanx certs revoke node.pem` prints the line for a certificate"
+                "certificates and CRLs cannot be listed directly, so run `phalanx certs revoke \
+                 node.pem` to generate the line"
             }
-            Self::BadText => "set the variable to the whole text of the file",
+            Self::BadText => "set the variable to the file's entire contents",
             Self::EncryptedKey => {
-                "set privateKeyPassword or privateKeyPasswordFile (Rust: passphrase), or pass the command's password file option"
+                "set privateKeyPassword or privateKeyPasswordFile (passphrase in Rust), or pass \
+                 the command's password file option"
             }
             Self::ExposedKey { .. } => PERMISSIONS_HINT,
             Self::IsDirectory => {
-                "check the path. Docker makes an empty directory if the source of a mount does not exist"
+                "check the path. Docker creates an empty directory when a mount's source does not \
+                 exist"
             }
-            Self::IsPipe => "use a regular file, on tmpfs if it must not be on a disk",
+            Self::IsPipe => "use a regular file, on tmpfs if it must stay off disk",
             Self::KeyMismatch { owner: Some(_), .. } => "put the node's own certificate first",
             Self::KeyMismatch { .. } => "use the key that the certificate was issued for",
             Self::MissingFile => {
-                "check the path, which is resolved against the working directory if it is relative"
+                "check the path. Relative paths are resolved against the working directory"
             }
-            Self::MissingSetting => "set the path of a PEM file",
+            Self::MissingSetting => "specify the path to a PEM file",
             Self::NoCertificate { .. } | Self::NoKey { .. } => {
-                "set the path of the right file, or convert this one to PEM"
+                "check the path, or convert the file to PEM"
             }
-            Self::NoSystemRoots { .. } => {
-                "install them, or list the cluster's CA in the chain file"
-            }
+            Self::NoSystemRoots { .. } => "install them, or add the cluster's CA to the chain file",
             Self::SystemRootsWithoutContactPoints => {
-                "set peerIdentity or initialContactPoints (Rust: peer_identity, contact_hosts), or list the cluster's CA in the chain file"
+                "set peerIdentity (peer_identity in Rust) or initialContactPoints (contact_hosts \
+                 in Rust), or add the cluster's CA to the chain file"
             }
             Self::UnsupportedKey { .. } => {
-                "use RSA of 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519"
+                "use an RSA (2048 to 8192 bits), P-256, P-384, P-521 or Ed25519 key"
             }
             Self::Unusable(cause) => return own_certificate_remedy(cause),
             Self::BadPem(_)
@@ -394,25 +399,24 @@ const fn refusing_peers(cause: &VerifyError) -> &'static str {
 const fn own_certificate_remedy(cause: &VerifyError) -> Option<&'static str> {
     Some(match cause {
         VerifyError::Unsupported { .. } => {
-            "if all nodes share this certificate, you can add it to trustedCertificatesPath (Rust: trusted_certificates) instead"
+            "if all nodes share this certificate, you can add it to trustedCertificatesPath \
+             (trusted_certificates in Rust) instead"
         }
-        VerifyError::Expired { .. } => {
-            "correct the clock if it is wrong. Otherwise, issue a certificate that is valid now"
-        }
+        VerifyError::Expired { .. } => "renew the certificate, or correct the clock if it is wrong",
         VerifyError::NotYetValid { .. } => {
             "correct the clock, or wait until the certificate is valid"
         }
-        VerifyError::NotForHandshake { .. } => "issue it again with the key usage digitalSignature",
+        VerifyError::NotForHandshake { .. } => "reissue it with the digitalSignature key usage",
         VerifyError::Revoked { .. } | VerifyError::WeakKey { .. } => {
-            "issue a certificate for a new key"
+            "issue a certificate with a new key"
         }
         VerifyError::WrongUsage { .. } => {
-            "each node both accepts and opens connections, so issue it again with serverAuth and clientAuth"
+            "every node is both client and server, so reissue it with serverAuth and clientAuth"
         }
         VerifyError::UnknownCriticalExtension { .. }
         | VerifyError::UnknownIssuer { .. }
         | VerifyError::WeakSignature { .. } => return None,
-        _ => "issue it again without this flaw",
+        _ => "reissue the certificate to fix this",
     })
 }
 
@@ -422,14 +426,17 @@ struct KeyMismatchSuffix<'a>(&'a Option<(usize, String)>);
 impl fmt::Display for KeyMismatchSuffix<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            Some((position, subject)) => write!(f, ", but to certificate {position}, {subject}"),
+            Some((position, subject)) => {
+                write!(f, ", but does match certificate {position} ({subject})")
+            }
             None => Ok(()),
         }
     }
 }
 
 /// The remedy for a private key that others can read.
-pub(crate) const PERMISSIONS_HINT: &str = "allow only its owner and group, with chmod go-rwx or, for a volume of Kubernetes, with defaultMode: 0440";
+pub(crate) const PERMISSIONS_HINT: &str = "restrict it to its owner and group with chmod go-rwx, \
+    or with defaultMode: 0440 on a Kubernetes volume";
 
 #[cfg(test)]
 mod tests {

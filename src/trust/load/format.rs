@@ -11,21 +11,23 @@ pub(crate) fn describe_format(bytes: &[u8]) -> String {
     let blocks = pem::blocks(bytes).unwrap_or_default();
     let labels: Vec<&str> = blocks.iter().map(|block| block.label).collect();
     let format = match bytes {
-        _ if bytes.trim_ascii().is_empty() => "it is empty",
-        _ if labels.contains(&"X509 CRL") => "it is a CRL in PEM, and nodes read no CRLs",
+        _ if bytes.trim_ascii().is_empty() => "the file is empty",
+        _ if labels.contains(&"X509 CRL") => "the file is a PEM CRL, and CRLs are not supported",
         _ if !labels.is_empty() => {
             return format!(
-                "it is PEM with {}, so two paths may be swapped",
+                "the file is PEM containing {}, so two paths may have been swapped",
                 labels.join(", ")
             );
         }
         [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => {
-            "it is a key store of Java (JKS), which keytool converts to PKCS#12"
+            "the file is a Java key store (JKS), which keytool can convert to PKCS#12"
         }
         [0xfe, 0xff, ..] | [0xff, 0xfe, ..] => UTF16,
         [0, 1..=0x7f, 0, 1..=0x7f, ..] | [1..=0x7f, 0, 1..=0x7f, 0, ..] => UTF16,
-        _ if is_inline_pem_or_der(&String::from_utf8_lossy(bytes)) => "it is PEM in base64",
-        _ => der_format(bytes).unwrap_or("it has no BEGIN line"),
+        _ if is_inline_pem_or_der(&String::from_utf8_lossy(bytes)) => {
+            "the file is base64-encoded PEM"
+        }
+        _ => der_format(bytes).unwrap_or("the file has no BEGIN line"),
     };
     format.to_owned()
 }
@@ -34,7 +36,7 @@ pub(crate) fn describe_format(bytes: &[u8]) -> String {
 fn der_format(der: &[u8]) -> Option<&'static str> {
     if ParsedCertificate::from_der_with_trailer(der).is_ok() {
         return Some(
-            "it is a certificate in DER, which `openssl x509 -inform DER` converts to PEM",
+            "the file is a DER certificate, which `openssl x509 -inform DER` can convert to PEM",
         );
     }
     // Windows writes PKCS#12 in BER. Such a file does not have its length at the beginning.
@@ -47,10 +49,10 @@ fn der_format(der: &[u8]) -> Option<&'static str> {
     Some(match (first.tag(), second.tag()) {
         (Tag::Integer, Tag::Sequence) if first.data == [3] => PKCS12,
         (Tag::Integer, _) | (Tag::Sequence, Tag::OctetString) => {
-            "it is a private key in DER, which `openssl pkey -inform DER` converts to PEM"
+            "the file is a DER private key, which `openssl pkey -inform DER` can convert to PEM"
         }
-        (Tag::Oid, _) => "it is PKCS#7 in DER",
-        _ => "it is DER of another kind",
+        (Tag::Oid, _) => "the file is DER-encoded PKCS#7",
+        _ => "the file contains unrecognised DER data",
     })
 }
 
@@ -70,5 +72,5 @@ pub fn is_inline_pem_or_der(text: &str) -> bool {
         })
 }
 
-const PKCS12: &str = "it is PKCS#12";
-const UTF16: &str = "it is text in UTF-16, as some programs of Windows write it";
+const PKCS12: &str = "the file is PKCS#12";
+const UTF16: &str = "the file is UTF-16 text, as written by some Windows programs";

@@ -227,7 +227,7 @@ fn read_bounded(file: &Path) -> io::Result<(Zeroizing<Vec<u8>>, Option<u32>)> {
     let mut bytes = Zeroizing::new(Vec::with_capacity(len as usize + 1));
     let read = open.take(FILE_LEN_MAX + 1).read_to_end(&mut bytes)?;
     if read as u64 > FILE_LEN_MAX {
-        let text = format!("it is longer than {FILE_LEN_MAX} bytes");
+        let text = format!("the file is larger than {FILE_LEN_MAX} bytes");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, text));
     }
     Ok((bytes, mode(&metadata)))

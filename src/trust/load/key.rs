@@ -107,16 +107,11 @@ fn kind_of(key: &PrivateKeyDer<'_>) -> String {
         PrivateKeyDer::Pkcs8(key) => {
             DerFields::of(key.secret_pkcs8_der()).and_then(|mut key| key.nth(1))
         }
-        PrivateKeyDer::Pkcs1(_) => return "an RSA key".to_owned(),
-        _ => return "an EC key".to_owned(),
+        PrivateKeyDer::Pkcs1(_) => return "RSA key".to_owned(),
+        _ => return "EC key".to_owned(),
     };
     algorithm.map_or_else(
-        || "a damaged key".to_owned(),
-        |algorithm| {
-            format!(
-                "a key of the kind {}",
-                signature::algorithm_name(algorithm.data)
-            )
-        },
+        || "corrupt key".to_owned(),
+        |algorithm| format!("{} key", signature::algorithm_name(algorithm.data)),
     )
 }

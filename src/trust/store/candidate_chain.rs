@@ -32,9 +32,7 @@ impl CandidateChain {
     ) -> Result<Self, CertLoadError> {
         let input = LoadedPem::from_bytes(CertSource::CertificateChain, pem);
         let chain: Vec<ParsedCertificate> = input.certificates()?;
-        let leaf = chain
-            .first()
-            .expect("a chain file has yielded at least one certificate");
+        let leaf = chain.first().expect("a loaded chain is never empty");
         let truststore = current.with_chain_file(chain.clone());
         check_end_entity(leaf, PeerRole::Server, now)
             .and_then(|()| check_supported(&truststore, leaf, now))

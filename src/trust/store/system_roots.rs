@@ -182,7 +182,7 @@ fn leads_to_root(
 
 #[cfg(not(feature = "system-roots"))]
 fn load_native_roots() -> Result<Vec<ParsedCertificate>, CertLoadErrorKind> {
-    let detail = "this build of phalanx lacks the feature `system-roots`".to_owned();
+    let detail = "phalanx was built without the `system-roots` feature".to_owned();
     Err(CertLoadErrorKind::NoSystemRoots { detail })
 }
 

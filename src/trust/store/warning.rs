@@ -14,7 +14,8 @@ use phalanx_time::{Timestamp, UtcDateTime};
 #[non_exhaustive]
 pub enum TlsWarning {
     /// A trusted certificate has expired or is not valid yet.
-    #[error("the certificate of {subject} in the {origin} is not valid now (until {}), so it is not trusted", UtcDateTime(*.not_after))]
+    #[error("certificate {subject} in the {origin} is not valid now (valid until {}) and will not \
+        be trusted", UtcDateTime(*.not_after))]
     AnchorNotValid {
         /// The subject of the certificate.
         subject: String,
@@ -25,7 +26,7 @@ pub enum TlsWarning {
     },
     /// Others can read or change the file of a private key.
     #[error(
-        "others can read or change {file} (mode {mode:o}), which has the private key; {}",
+        "other users can read or modify the private key file {file} (mode {mode:o}); {}",
         PERMISSIONS_HINT
     )]
     ExposedKey {
@@ -35,7 +36,7 @@ pub enum TlsWarning {
         mode: u32,
     },
     /// The node's own certificate, or another one on its path, expires soon.
-    #[error("the certificate of {subject} expires at {}. Renew it", UtcDateTime(*.not_after))]
+    #[error("certificate {subject} expires at {}; renew it", UtcDateTime(*.not_after))]
     ExpiresSoon {
         /// The subject of the certificate.
         subject: String,
@@ -44,8 +45,8 @@ pub enum TlsWarning {
     },
     /// The node's certificate, or one that it trusts, was made for development.
     #[error(
-        "a certificate in the {origin} was made for development ({subject}). For production, make a CA \
-         with `phalanx certs ca new-ca`, keep its key off the nodes, and make certificates with \
+        "found a development certificate ({subject}) in the {origin}. For production, create a CA \
+         with `phalanx certs ca new-ca`, keep its key off the nodes, and issue certificates with \
          `phalanx certs node nodes --ca new-ca/ca.pem --id 0,1,2`"
     )]
     ForDevelopment {
@@ -56,13 +57,14 @@ pub enum TlsWarning {
     },
     /// Some identity rules bind certificates to member ids, and others do not.
     #[error(
-        "some rules of peerIdentity (Rust: peer_identity) do not have {{memberId}}, so a certificate that matches them can take any free \
-         member id. Add {{memberId}} to all of them"
+        "some peerIdentity (peer_identity in Rust) rules lack {{memberId}}, so a certificate \
+         matching one of them can claim any unused member id. Add {{memberId}} to every rule"
     )]
     IdsPartiallyBound,
     /// A pattern with a dot that matches any character.
     #[error(
-        "the pattern `{pattern}` in peerIdentity.commonName (Rust: peer_identity.common_name) has a dot that matches any character. Write \\. for a dot"
+        "the pattern `{pattern}` in peerIdentity.commonName (peer_identity.common_name in Rust) \
+         contains an unescaped dot, which matches any character. Write \\. for a literal dot"
     )]
     UnescapedDot {
         /// The regular expression as it was configured.
@@ -70,7 +72,8 @@ pub enum TlsWarning {
     },
     /// The revocation file has no entry.
     #[error(
-        "{file} revokes nothing, because it is empty. `phalanx certs revoke node.pem` prints a line for it"
+        "{file} is empty, so nothing is revoked. Run `phalanx certs revoke node.pem` to generate \
+         an entry"
     )]
     NothingRevoked {
         /// The path of the file.
@@ -78,14 +81,16 @@ pub enum TlsWarning {
     },
     /// The node's own certificate, or a CA on its path, is revoked.
     #[error(
-        "nodes with the same revocation file refuse this node's certificate: {0}. Issue one for a new key"
+        "nodes with the same revocation file will refuse this node's certificate: {0}. Issue a \
+         certificate with a new key"
     )]
     Revoked(VerifyError),
     /// Anybody can get a certificate like the node's own, and nothing shows that this one belongs
     /// to a node.
     #[error(
-        "the node's own certificate ({subject}) comes from a public CA and has the host of no contact point, so nodes \
-         with the same settings refuse it. List the names of all nodes in peerIdentity.dns (Rust: peer_identity.dns)"
+        "this node's certificate ({subject}) comes from a public CA and does not match any contact \
+         point host, so nodes with the same settings will refuse it. List all node names in \
+         peerIdentity.dns (peer_identity.dns in Rust)"
     )]
     OwnCertificatePubliclyTrusted {
         /// The subject of the certificate.
@@ -93,8 +98,8 @@ pub enum TlsWarning {
     },
     /// The node does not trust the CA of its own certificate.
     #[error(
-        "this node does not trust {issuer}, which signed its own certificate, so it refuses other nodes of this CA. Add the CA \
-         to the chain file"
+        "this node does not trust its own issuer, {issuer}, so it will refuse other nodes with \
+         certificates from that CA. Add the CA to the chain file"
     )]
     OwnIssuerNotListed {
         /// The issuer of the node's certificate.
@@ -102,7 +107,8 @@ pub enum TlsWarning {
     },
     /// Public CAs have signed CAs that the node trusts.
     #[error(
-        "public CAs of this system have signed {}{}, so others than your nodes may have certificates of {}. List the names of your nodes in peerIdentity (Rust: peer_identity)",
+        "a public CA trusted by this system signed {}{}, so outsiders may hold certificates issued \
+         by {}. List your nodes' names in peerIdentity (peer_identity in Rust)",
         authorities.join(" and "),
         AndMoreSuffix(*.more),
         if authorities.len() + *.more > 1 { "them" } else { "it" }
@@ -114,15 +120,15 @@ pub enum TlsWarning {
         more: usize,
     },
     /// The node should trust the system's roots, but cannot.
-    #[error("the node does not trust the system's CAs: {cause}")]
+    #[error("not trusting the system CAs: {cause}")]
     SystemRootsSkipped {
         /// Why they cannot be used.
         cause: String,
     },
     /// The node trusts the system's roots.
     #[error(
-        "the node trusts {count} CAs of the system, but only for peers that match an identity rule or, without rules, for those \
-         whose subjectAltName is the host of a contact point"
+        "trusting {count} system CAs, but only for peers that match an identity rule or, if there \
+         are no rules, whose subjectAltName is a contact point host"
     )]
     SystemRootsUsed {
         /// The number of CAs.

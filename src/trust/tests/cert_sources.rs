@@ -123,24 +123,24 @@ fn load_error_names_actual_file_format() {
     let encoded = pem::encode_base64(chain.as_bytes());
     let request = pem("CERTIFICATE REQUEST", &[0x30, 3, 2, 1, 0]);
     for (content, format) in [
-        (&b""[..], "it is empty"),
-        (b"\n", "it is empty"),
-        (b"<html>", "it has no BEGIN line"),
-        (request.as_bytes(), "it is PEM with CERTIFICATE REQUEST"),
+        (&b""[..], "the file is empty"),
+        (b"\n", "the file is empty"),
+        (b"<html>", "the file has no BEGIN line"),
         (
-            &own,
-            "it is a certificate in DER, which `openssl x509 -inform DER`",
+            request.as_bytes(),
+            "the file is PEM containing CERTIFICATE REQUEST",
         ),
-        (&[0x30, 0x80, 2, 1, 3], "it is PKCS#12"),
+        (&own, "a DER certificate, which `openssl x509 -inform DER`"),
+        (&[0x30, 0x80, 2, 1, 3], "the file is PKCS#12"),
         (
             &[0xfe, 0xed, 0xfe, 0xed, 0],
-            "(JKS), which keytool converts",
+            "(JKS), which keytool can convert",
         ),
         (&utf16, "UTF-16"),
-        (encoded.as_bytes(), "it is PEM in base64"),
+        (encoded.as_bytes(), "the file is base64-encoded PEM"),
         (
             format!("tls.crt: {}", *encoded).as_bytes(),
-            "it is PEM in base64",
+            "the file is base64-encoded PEM",
         ),
     ] {
         fs::write(path("it"), content).unwrap();
@@ -151,7 +151,7 @@ fn load_error_names_actual_file_format() {
         let [mut as_chain, mut as_key, mut as_store] = [files(), files(), files()];
         as_chain.certificate_chain = path("it");
         as_key.private_key = path("it");
-        as_store.key_store = Some(store).filter(|_| format != "it is PKCS#12");
+        as_store.key_store = Some(store).filter(|_| format != "the file is PKCS#12");
         for (options, reason) in [
             (as_chain, "no-certificate"),
             (as_key, "no-key"),
@@ -161,7 +161,7 @@ fn load_error_names_actual_file_format() {
                 assert_eq!(error.reason(), reason, "{error}");
                 assert!(error.to_string().contains(format), "{format}: {error}");
             } else {
-                assert_eq!((reason, format), ("bad-key-store", "it is PKCS#12"));
+                assert_eq!((reason, format), ("bad-key-store", "the file is PKCS#12"));
             }
         }
     }
@@ -172,7 +172,7 @@ fn load_error_names_actual_file_format() {
     assert!(
         error
             .to_string()
-            .contains("Docker makes an empty directory")
+            .contains("Docker creates an empty directory")
     );
 }
 

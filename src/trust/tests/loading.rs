@@ -74,7 +74,9 @@ fn key_mismatch_error_names_matching_certificate() {
     assert_eq!(error.reason(), "key-mismatch");
     assert_eq!(error.cert_source, CertSource::PrivateKey);
     assert!(
-        error.to_string().contains("but to certificate 2, CN=own"),
+        error
+            .to_string()
+            .contains("but does match certificate 2 (CN=own)"),
         "{error}"
     );
 }
@@ -153,12 +155,13 @@ fn expiring_and_expired_certificates_cause_warnings() {
         let warnings = load(&file, &pki.own_key.pem()).unwrap().1;
         warnings.iter().map(ToString::to_string).collect::<Vec<_>>()
     };
-    let anchor = "the certificate of CN=old in the chain file is not valid now (until 2025-12-31T00:00:00Z), so it is not trusted";
+    let anchor = "certificate CN=old in the chain file is not valid now (valid until \
+        2025-12-31T00:00:00Z) and will not be trusted";
     assert_eq!(warnings(&pki.own), [anchor]);
     assert_eq!(
         warnings(&expiring),
         [
-            "the certificate of CN=own expires at 2026-01-15T00:00:00Z. Renew it",
+            "certificate CN=own expires at 2026-01-15T00:00:00Z; renew it",
             anchor
         ]
     );

@@ -44,7 +44,10 @@ fn unknown_issuer_error_names_first_missing_ca() {
         let error = assert_refused(&pki.verifier(), chain, "unknown-issuer");
         let text = error.to_string();
         assert!(
-            text.starts_with("CN=int (above CN=peer) was signed by CN=top, which is not among"),
+            text.starts_with(
+                "CN=int (in the chain for CN=peer) was signed by CN=top, which is not \
+                among"
+            ),
             "{text}"
         );
     }
@@ -94,11 +97,11 @@ fn unsupported_critical_extension_is_rejected_with_remedy() {
                 Critical,
                 &[0x30, 0],
             ),
-            Some("application policies of Microsoft"),
+            Some("Microsoft application policies"),
         ),
         (
             extension(&[0x2a, 3], Critical, &[5, 0]),
-            Some("1.2.3; nodes do not know it. Issue the certificate without"),
+            Some("1.2.3; reissue the certificate without"),
         ),
     ];
     for (added, remedy) in rows {
@@ -173,7 +176,7 @@ fn hostname_verification_distinguishes_addresses_from_dns_names() {
         .unwrap_err()
         .to_string();
     assert!(
-        error.contains("host 10.0.0.1 as a DNS name (an address needs IP:10.0.0.1)"),
+        error.contains("host 10.0.0.1 as a DNS name (use IP:10.0.0.1 for an address)"),
         "{error}"
     );
 }

@@ -188,8 +188,8 @@ fn trusting_publicly_signed_ca_warns_with_its_name() {
     let text = warned(&[&own, &company, &int]).unwrap();
     assert_eq!(
         text,
-        "public CAs of this system have signed CN=R12 (chain file), so others than your nodes may have certificates of it. \
-         List the names of your nodes in peerIdentity (Rust: peer_identity)"
+        "a public CA trusted by this system signed CN=R12 (chain file), so outsiders may hold \
+         certificates issued by it. List your nodes' names in peerIdentity (peer_identity in Rust)"
     );
     let text = warned(&[&own, &root, &below, &int]).unwrap();
     assert!(

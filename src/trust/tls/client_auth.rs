@@ -36,7 +36,7 @@ pub fn client_verifier(
     let input = LoadedPem::read(CertSource::TrustedCertificates, file)?;
     let unusable = |detail: String| {
         input.error(CertLoadErrorKind::NoCertificate {
-            found: format!("it has no usable CA ({detail})"),
+            found: format!("the file contains no usable CA ({detail})"),
         })
     };
     let mut roots = RootCertStore::empty();
@@ -138,25 +138,28 @@ impl ClientHandshakeFailure {
         let (cause, remedy) = match error {
             rustls::Error::InvalidCertificate(error) => describe_certificate_error(error),
             rustls::Error::NoCertificatesPresented => (
-                "it has no certificate",
-                "give it a certificate of a CA in ssl.trustCertificate, or set ssl.clientAuth to want",
+                "the client sent no certificate",
+                "give the client a certificate issued by a CA in ssl.trustCertificate, or set \
+                 ssl.clientAuth to want",
             ),
             rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
-                ("it uses plain HTTP, but this port has TLS", "use https://")
+                ("the client used plain HTTP on a TLS port", "use https://")
             }
             rustls::Error::PeerIncompatible(_) => (
-                "it does not offer TLS 1.3",
-                "this port has only TLS 1.3. Enable it in the client",
+                "the client did not offer TLS 1.3",
+                "enable TLS 1.3 in the client, since this port supports no other version",
             ),
-            rustls::Error::NoApplicationProtocol => {
-                ("it does not offer HTTP/1.1", "enable it in the client")
-            }
+            rustls::Error::NoApplicationProtocol => (
+                "the client did not offer HTTP/1.1",
+                "enable HTTP/1.1 in the client",
+            ),
             rustls::Error::AlertReceived(
                 AlertDescription::CloseNotify | AlertDescription::UserCanceled,
             ) => return None,
             rustls::Error::AlertReceived(_) => (
-                "it does not accept the server's certificate",
-                "make it trust the CA of ssl.certificate, and use a name in the subjectAltName of that certificate",
+                "the client rejected the server's certificate",
+                "make the client trust the CA that issued ssl.certificate, and connect using a \
+                 name in that certificate's subjectAltName",
             ),
             _ => return None,
         };
@@ -171,35 +174,38 @@ fn describe_certificate_error(cause: &CertificateError) -> (&'static str, &'stat
     };
     match (cause, other) {
         (_, Some(webpki::Error::UnsupportedCertVersion)) => (
-            "its certificate is of version 1, which has no key usage",
-            "issue it as version 3. openssl does so if it gets extensions with -extfile",
+            "the client certificate is X.509 version 1, which has no key usage",
+            "reissue it as version 3, for example by passing extensions to openssl with -extfile",
         ),
         (_, Some(webpki::Error::CaUsedAsEndEntity)) => (
-            "its certificate is that of a CA",
-            "issue one for the client from this CA",
+            "the client certificate is a CA certificate",
+            "use that CA to issue a client certificate",
         ),
         (CertificateError::Expired | CertificateError::ExpiredContext { .. }, _) => {
-            ("its certificate has expired", "renew it")
+            ("the client certificate has expired", "renew it")
         }
         (CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. }, _) => (
-            "its certificate is not valid yet",
-            "compare the clocks of both machines",
+            "the client certificate is not yet valid",
+            "compare the clocks on both machines",
         ),
         (CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. }, _) => (
-            "its certificate is not for clients",
-            "issue it with the extended key usage clientAuth",
+            "the client certificate does not allow client authentication",
+            "reissue it with the clientAuth extended key usage",
         ),
-        (CertificateError::Revoked, _) => ("its certificate is revoked", "issue one for a new key"),
+        (CertificateError::Revoked, _) => (
+            "the client certificate is revoked",
+            "issue a certificate with a new key",
+        ),
         (CertificateError::ApplicationVerificationFailure, _) => (
-            "its certificate comes from a public CA, so anybody can get one",
-            "issue it from your own CA, and list this CA in ssl.trustCertificate",
+            "the client certificate comes from a public CA, which issues certificates to anyone",
+            "issue it from your own CA and add that CA to ssl.trustCertificate",
         ),
         (CertificateError::UnknownIssuer | CertificateError::BadSignature, _) => (
-            "no CA in ssl.trustCertificate has signed its certificate",
-            "list its CA there",
+            "the client certificate was not signed by a CA in ssl.trustCertificate",
+            "add its CA to that file",
         ),
         _ => (
-            "its certificate cannot be used",
+            "the client certificate is invalid",
             "check it with `phalanx certs inspect CHAIN.pem`",
         ),
     }
@@ -254,21 +260,24 @@ mod tests {
             ),
             (
                 issue(CertBuilder::v1("prometheus", "scrapers")),
-                "of version 1",
+                "version 1",
             ),
             (issue(expired), "has expired"),
             (
                 issue(leaf().with(extended_key_usage(&[1]))),
-                "not for clients",
+                "not allow client authentication",
             ),
             (
                 issue(CertBuilder::ca("prometheus", "scrapers")),
-                "that of a CA",
+                "is a CA certificate",
             ),
-            (leaf().sign(&TestKey::new(), &TestKey::new()), "no CA in"),
+            (
+                leaf().sign(&TestKey::new(), &TestKey::new()),
+                "not signed by a CA in",
+            ),
             (
                 CertBuilder::v3("outsider", "others").sign(&TestKey::new(), &key),
-                "no CA in",
+                "not signed by a CA in",
             ),
         ] {
             let cause = fault(&presented).unwrap();

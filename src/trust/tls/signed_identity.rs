@@ -40,7 +40,7 @@ pub struct IdentitySignature {
 /// The node's own key could not sign. Nothing was sent. If the key is outside the process, another
 /// attempt may help.
 #[derive(Debug, Error)]
-#[error("the private key could not sign")]
+#[error("failed to sign with the private key")]
 pub struct SignError(#[source] Option<rustls::Error>);
 
 /// Proof that a signed identity was verified. This includes its certificates and its signature.

@@ -50,7 +50,7 @@ fn bad_path(
     let date_error = (path.iter()).find_map(|it| check_dates(it, verifier.now).err());
     let cause = match (cause, date_error) {
         (CertExpired { .. } | CertNotValidYet { .. } | InvalidCertValidity, Some(error)) => {
-            format!("its certificates are never all valid at the same time, and {error}")
+            format!("its certificates' validity periods do not overlap, and {error}")
         }
         _ => cause.to_string(),
     };
@@ -142,7 +142,7 @@ fn missing_issuer(
     VerifyError::UnknownIssuer {
         subject: match above {
             None => leaf.subject().to_string(),
-            Some(ca) => format!("{} (above {})", ca.subject(), leaf.subject()),
+            Some(ca) => format!("{} (in the chain for {})", ca.subject(), leaf.subject()),
         },
         issuer: child.issuer().to_string(),
         anchors: anchors.len(),

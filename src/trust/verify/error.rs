@@ -18,7 +18,7 @@ use phalanx_time::{Timestamp, UtcDateTime};
 #[non_exhaustive]
 pub enum VerifyError {
     /// The bytes are not a certificate.
-    #[error("certificate {position} of the peer cannot be used: {problem}")]
+    #[error("the peer's certificate {position} is invalid: {problem}")]
     BadCertificate {
         /// Its position among the sent certificates, counted from 1. The peer's own is the first.
         position: usize,
@@ -35,7 +35,8 @@ pub enum VerifyError {
     },
     /// A signature is not valid, although the issuer's name is right.
     #[error(
-        "the signature on {subject} was not made with the known key of {issuer}. Another CA has the same name, or the certificate was changed"
+        "the signature on {subject} does not match the known key for {issuer}. Either another CA \
+         has the same name or the certificate was modified"
     )]
     BadSignature {
         /// The subject of the certificate.
@@ -44,13 +45,13 @@ pub enum VerifyError {
         issuer: String,
     },
     /// The peer does not have the private key of its certificate.
-    #[error("the peer's signature was not made with the key of its certificate {subject}")]
+    #[error("the peer's signature does not match the key in its certificate {subject}")]
     BadIdentitySignature {
         /// The subject of the certificate.
         subject: String,
     },
     /// A certificate on the path, or the trusted certificate, has expired.
-    #[error("the certificate of {subject} expired at {}", UtcDateTime(*.not_after))]
+    #[error("certificate {subject} expired at {}", UtcDateTime(*.not_after))]
     Expired {
         /// The subject of the certificate.
         subject: String,
@@ -58,7 +59,7 @@ pub enum VerifyError {
         not_after: Timestamp,
     },
     /// The certificate has none of the hosts at which the peer is reached.
-    #[error("{subject} is reached as {hosts}, but its certificate has {names}")]
+    #[error("{subject} is reached as {hosts}, but its certificate lists {names}")]
     HostMismatch {
         /// The subject of the certificate.
         subject: String,
@@ -68,7 +69,7 @@ pub enum VerifyError {
         hosts: String,
     },
     /// The certificate matches no identity rule.
-    #[error("{subject} matches no identity rule. It has {names}, and the rules need {rules}")]
+    #[error("{subject} matches no identity rule: it lists {names}, but the rules require {rules}")]
     IdentityMismatch {
         /// The subject of the certificate.
         subject: String,
@@ -78,7 +79,7 @@ pub enum VerifyError {
         rules: String,
     },
     /// A CA on the path may not sign one of the names.
-    #[error("the names of {subject} are not within the name constraints of {issuer}")]
+    #[error("the names in {subject} violate the name constraints of {issuer}")]
     NameConstraint {
         /// The subject of the certificate.
         subject: String,
@@ -88,7 +89,9 @@ pub enum VerifyError {
     /// Anybody can get such a certificate from a public CA, and it has the host of no contact
     /// point.
     #[error(
-        "anybody can get a certificate like {subject}, because {root} is a public CA. It is accepted only if peerIdentity (Rust: peer_identity) has a rule for it, or if its subjectAltName is the host of a contact point"
+        "{root} is a public CA, so anyone can get a certificate like {subject}. To be accepted, it \
+         must match a peerIdentity (peer_identity in Rust) rule or list a contact point host in \
+         its subjectAltName"
     )]
     NameMismatch {
         /// The subject of the certificate.
@@ -100,7 +103,7 @@ pub enum VerifyError {
     #[error("the peer sent no certificate")]
     NoCertificate,
     /// A certificate has signed another one, although it is not the certificate of a CA.
-    #[error("{issuer} signed {subject}, but is not a CA: {cause}")]
+    #[error("{issuer} signed {subject} but is not a CA: {cause}")]
     NotCa {
         /// The subject of the certificate.
         subject: String,
@@ -110,13 +113,14 @@ pub enum VerifyError {
         cause: NotCaReason,
     },
     /// The key usage does not have `digitalSignature`, which RFC 8446 §4.4.2.2 requires.
-    #[error("the key usage of {subject} lacks digitalSignature, which a handshake needs")]
+    #[error("the key usage of {subject} lacks digitalSignature, which is required for handshakes")]
     NotForHandshake {
         /// The subject of the certificate.
         subject: String,
     },
     /// A certificate on the path, or the trusted certificate, is not valid yet.
-    #[error("the certificate of {subject} is not valid before {}. The clock of this machine is probably behind", UtcDateTime(*.not_before))]
+    #[error("certificate {subject} is not valid until {}. This machine's clock is probably \
+        behind", UtcDateTime(*.not_before))]
     NotYetValid {
         /// The subject of the certificate.
         subject: String,
@@ -126,7 +130,7 @@ pub enum VerifyError {
     /// There are more CAs between the peer and the trusted certificate than a CA on the path
     /// permits.
     #[error(
-        "the path from {subject} is longer than the {len_max} intermediates that {limited_by} allows"
+        "the path from {subject} exceeds the limit of {len_max} intermediates set by {limited_by}"
     )]
     PathLength {
         /// The subject of the certificate at the end of the path.
@@ -137,7 +141,7 @@ pub enum VerifyError {
         limited_by: String,
     },
     /// The public key of a certificate is in the revocation file.
-    #[error("the certificate of {subject} is revoked: its public key is {key}")]
+    #[error("certificate {subject} is revoked (public key {key})")]
     Revoked {
         /// The subject of the certificate.
         subject: String,
@@ -145,7 +149,7 @@ pub enum VerifyError {
         key: Fingerprint,
     },
     /// The peer sent more certificates than this node reads.
-    #[error("the peer sent {count} certificates, more than {count_max}")]
+    #[error("the peer sent {count} certificates, but the limit is {count_max}")]
     TooManyCertificates {
         /// The number of certificates.
         count: usize,
@@ -154,7 +158,8 @@ pub enum VerifyError {
     },
     /// The peer's path depends on too many CAs that this node doesn't list.
     #[error(
-        "{subject} came with more than {count_max} unlisted intermediates. List its issuing CA in the chain file of every node"
+        "{subject} came with more than {count_max} unlisted intermediates. Add its issuing CA to \
+         every node's chain file"
     )]
     TooManyIntermediates {
         /// The subject of the peer's own certificate.
@@ -163,7 +168,7 @@ pub enum VerifyError {
         count_max: usize,
     },
     /// A certificate has an unknown critical extension.
-    #[error("{subject} has the critical extension {}", ExtensionHelp(.oid))]
+    #[error("{subject} has the unsupported critical extension {}", ExtensionHelp(.oid))]
     UnknownCriticalExtension {
         /// The subject of the certificate.
         subject: String,
@@ -192,8 +197,8 @@ pub enum VerifyError {
     },
     /// The peer's own key is too weak, or cannot sign a TLS 1.3 handshake.
     #[error(
-        "the key of {subject} cannot sign a handshake ({key}). Nodes need RSA of 2048 to 8192 bits, P-256, P-384, P-521 or \
-         Ed25519"
+        "the key in {subject} cannot sign handshakes ({key}). Use an RSA (2048 to 8192 bits), \
+         P-256, P-384, P-521 or Ed25519 key"
     )]
     WeakKey {
         /// The subject of the certificate.
@@ -203,8 +208,9 @@ pub enum VerifyError {
     },
     /// A signature algorithm or key that is too weak or not supported.
     #[error(
-        "the signature on {subject} is too weak or not supported ({algorithm}). Issue it again with SHA-256 and a key of \
-         at least 2048 bits (RSA) or 256 bits (EC); with RSASSA-PSS, the salt must be as long as the hash"
+        "the signature on {subject} is weak or unsupported ({algorithm}). Reissue it with SHA-256 \
+         and a key of at least 2048 bits (RSA) or 256 bits (EC); for RSASSA-PSS, the salt must be \
+         as long as the hash"
     )]
     WeakSignature {
         /// The subject of the certificate.
@@ -264,20 +270,21 @@ pub(super) mod unsupported {
     pub(crate) const ANY_USAGE: &str = "relies on anyExtendedKeyUsage, which is not supported. \
         Reissue it with serverAuth and clientAuth";
     pub(crate) const CONSTRAINED_COMMON_NAME: &str = "matches peerIdentity only by its common \
-        name, which its CA's name constraints don't cover. Use a peerIdentity.dns (Rust: peer_identity.dns) rule, or reissue \
-        it with the common name as a DNS name in its subjectAltName";
+        name, which its CA's name constraints don't cover. Use a peerIdentity.dns \
+        (peer_identity.dns in Rust) rule, or reissue it with the common name as a DNS name in its \
+        subjectAltName";
     pub(crate) const CRITICAL_POLICIES: &str = "has a critical policy extension, which is only \
-        supported in listed certificates. Reissue it with the extension non-critical or, if it is \
-        a CA, list it in the chain file of every node";
+        supported in listed certificates. Reissue it with the extension marked non-critical or, if \
+        it is a CA, add it to every node's chain file";
     pub(crate) const IRREGULAR_LEAF: &str = "is a version 1 or CA:TRUE certificate, so it must be \
         signed directly by a listed CA without name constraints. Reissue it as version 3 with \
         CA:FALSE";
     pub(crate) const NAME_CONSTRAINTS: &str = "has name constraints on directory names or URIs, \
         which are not supported. Issue node certificates from a CA without them, such as a \
-        subordinate CA, and list that CA in the chain file of every node";
-    pub(crate) const REENCODED_ISSUER: &str = "was signed with the key of a listed CA, but \
-        encodes the CA's name differently (string type, case or spacing). List the CA certificate \
-        that it was issued under as well, or reissue it";
+        subordinate CA, and add that CA to every node's chain file";
+    pub(crate) const REENCODED_ISSUER: &str = "was signed with a listed CA's key, but encodes the \
+        CA's name differently (string type, case or spacing). Also list the CA certificate it was \
+        issued under, or reissue it";
 }
 
 /// A critical extension with its remedy.
@@ -288,20 +295,21 @@ impl fmt::Display for ExtensionHelp<'_> {
         let (name, remedy) = match self.0 {
             "2.5.29.36" => (
                 "policyConstraints",
-                "nodes cannot enforce policies. List a CA below that one in the chain file of \
-                 every node, or issue it without the extension",
+                "nodes cannot enforce policies. Add a subordinate CA to every node's chain file, \
+                 or reissue the certificate without the extension",
             ),
             "1.3.6.1.4.1.311.21.10" => (
-                "application policies of Microsoft",
-                "issue it from a template that does not make them critical, because the extended key usage says the same",
+                "Microsoft application policies",
+                "reissue it from a template that does not mark them critical, since they only \
+                 duplicate the extended key usage",
             ),
             "1.3.6.1.4.1.11129.2.4.3" => (
                 "CT poison",
-                "it is a pre-certificate. Use the certificate that the CA has issued after it",
+                "this is a precertificate. Use the final certificate from the CA instead",
             ),
             _ => (
                 "",
-                "nodes do not know it. Issue the certificate without the extension, or make the extension non-critical",
+                "reissue the certificate without the extension, or mark it non-critical",
             ),
         };
         let space = if name.is_empty() { "" } else { " " };
@@ -314,7 +322,7 @@ impl fmt::Display for ExtensionHelp<'_> {
 #[non_exhaustive]
 pub enum NotCaReason {
     /// The certificate has no basicConstraints, or they have `CA:FALSE`.
-    #[error("its basicConstraints do not say CA:TRUE")]
+    #[error("it lacks basicConstraints CA:TRUE")]
     NoBasicConstraints,
     /// The certificate has a key usage without `keyCertSign`.
     #[error("its key usage lacks keyCertSign")]
@@ -325,6 +333,6 @@ pub enum NotCaReason {
     NotSelfSigned,
     /// The certificate has version 1, and comes from the peer. With version 1, only a trusted
     /// certificate can be a CA.
-    #[error("it is of version 1 and not a trusted certificate")]
+    #[error("it is a version 1 certificate and is not directly trusted")]
     Version1Intermediate,
 }

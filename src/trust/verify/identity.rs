@@ -85,16 +85,16 @@ pub enum IdentityRuleKind {
 #[non_exhaustive]
 pub enum IdentityRuleError {
     /// The rule is not a DNS name.
-    #[error("it is not a DNS name")]
+    #[error("expected a DNS name")]
     Dns,
     /// The rule is not an IP address.
-    #[error("it is not an IP address")]
+    #[error("expected an IP address")]
     Ip,
     /// The regular expression is not valid, or too large.
-    #[error("it is not a regular expression: {0}")]
+    #[error("not a valid regular expression: {0}")]
     Pattern(String),
     /// The rule is not a URI.
-    #[error("it is not a URI such as spiffe://trust.domain/path")]
+    #[error("expected a URI such as spiffe://trust.domain/path")]
     Uri,
 }
 
@@ -288,7 +288,7 @@ impl IdentityRule {
             text: text.to_owned(),
             pattern: None,
         };
-        let sample = rule.expand("x").expect("a label of one letter is valid");
+        let sample = rule.expand("x").expect("a one-letter label is valid");
         match kind {
             IdentityRuleKind::CommonName => {
                 let pattern = compile_anchored(&sample)?;

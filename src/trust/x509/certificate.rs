@@ -113,7 +113,7 @@ pub enum CertificateError {
     #[error("its inner and outer signature algorithms differ")]
     AlgorithmMismatch,
     /// The bytes are not DER, or do not have the structure of a certificate.
-    #[error("it is not a certificate in DER")]
+    #[error("it is not a DER-encoded certificate")]
     BadDer,
     /// A known extension cannot be parsed, or more bytes follow it.
     #[error("its extension {oid} is malformed")]
@@ -122,26 +122,26 @@ pub enum CertificateError {
         oid: String,
     },
     /// A version 1 certificate has extensions.
-    #[error("it has extensions although it is of version 1")]
+    #[error("it has extensions, which version 1 does not allow")]
     ExtensionsInVersion1,
     /// The same extension is there twice.
-    #[error("its extension {oid} is repeated")]
+    #[error("its extension {oid} appears more than once")]
     RepeatedExtension {
         /// The object identifier of the extension.
         oid: String,
     },
     /// More bytes follow the certificate.
-    #[error("{len} bytes follow the certificate")]
+    #[error("it is followed by {len} trailing bytes")]
     TrailingData {
         /// The number of bytes.
         len: usize,
     },
     /// The certificate has unique identifiers of the issuer or the subject, which have not been
     /// used since 1996.
-    #[error("it has unique identifiers")]
+    #[error("it contains obsolete unique identifiers")]
     UniqueIdentifiers,
     /// The version is neither 1 nor 3.
-    #[error("it is of version {version}")]
+    #[error("X.509 version {version} is not supported")]
     UnsupportedVersion {
         /// The version, counted from 1.
         version: u32,

@@ -143,7 +143,7 @@ impl CertNames {
         let shown = sanitize(host);
         match host.parse::<IpAddr>() {
             Ok(address) if !self.addresses.contains(&address) => {
-                format!("{shown} as a DNS name (an address needs IP:{shown})")
+                format!("{shown} as a DNS name (use IP:{shown} for an address)")
             }
             _ => shown,
         }
@@ -167,7 +167,7 @@ impl std::fmt::Display for CertNames {
             .take(NAMES_SHOWN_MAX)
             .collect();
         if shown.is_empty() {
-            f.write_str("no name")
+            f.write_str("no names")
         } else {
             f.write_str(&shown.join(", "))
         }

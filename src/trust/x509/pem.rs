@@ -82,14 +82,14 @@ impl PemBlock<'_> {
     ///
     /// [`PemError`] if the body is empty or not base64.
     pub(crate) fn decode(&self) -> Result<Zeroizing<Vec<u8>>, PemError> {
-        let fault = "the block that begins here is not base64";
+        let fault = "PEM block is not valid base64";
         decode_base64(self.body).ok_or_else(|| PemError::new(self.before, fault))
     }
 }
 
 /// The reason why a file is not PEM.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("line {line}: {fault}; copy the file again from its source")]
+#[error("line {line}: {fault}; copy the file from its source again")]
 pub struct PemError {
     /// The line of the fault, counted from 1.
     pub line: usize,
@@ -127,17 +127,14 @@ pub(crate) fn blocks(text: &[u8]) -> Result<Vec<PemBlock<'_>>, PemError> {
                 body: &[],
             }),
             (None, _) => {
-                return Err(PemError::new(
-                    before,
-                    "there is an END line without a BEGIN line",
-                ));
+                return Err(PemError::new(before, "END line has no matching BEGIN line"));
             }
             (Some(block), "END") if block.label == label => {
                 blocks.push(PemBlock { body, ..block });
                 None
             }
             (Some(block), "END") => {
-                let fault = "the block that begins here is ended by an END line with another label";
+                let fault = "PEM block's BEGIN and END labels do not match";
                 return Err(PemError::new(block.before, fault));
             }
             (Some(block), _) => return Err(PemError::new(block.before, NO_END)),
@@ -161,8 +158,7 @@ fn check_between(before: &[u8], part: &[u8]) -> Result<(), PemError> {
         return Ok(());
     };
     let before = &before[..before.len() - part.len() + start];
-    let fault =
-        "this looks like a damaged BEGIN or END line, which needs five dashes on both sides";
+    let fault = "malformed BEGIN or END line, expected five dashes on each side";
     Err(PemError::new(before, fault))
 }
 
@@ -175,7 +171,9 @@ fn matches<'t>(
     text.utf8_chunks().flat_map(move |chunk| {
         let begin = end;
         end += chunk.valid().len() + chunk.invalid().len();
-        let start = move |found: &Captures<'_>| begin + found.get(0).expect("it matches").start();
+        let start = move |found: &Captures<'_>| {
+            begin + found.get(0).expect("capture group 0 always exists").start()
+        };
         let matches = pattern.captures_iter(chunk.valid());
         matches.map(move |found| (start(&found), found))
     })
@@ -244,7 +242,7 @@ pub(crate) fn encode_base64(bytes: &[u8]) -> Zeroizing<String> {
     Zeroizing::new(Base64::encode_string(bytes))
 }
 
-const NO_END: &str = "the block that begins here has no END line, because the file was cut off";
+const NO_END: &str = "PEM block has no END line, so the file is probably truncated";
 const TRUSTED: &str = "TRUSTED CERTIFICATE";
 #[cfg(any(test, feature = "issue", feature = "pkcs12"))]
 const LINE_LEN: usize = 64;
@@ -317,29 +315,32 @@ mod tests {
         for (text, expected) in [
             (ONE.replace("-----END CERTIFICATE-----", ""), "no END line"),
             (ONE.replace("-----END CERTIFICATE-----", ONE), "no END line"),
-            (ONE.replace("END CERT", "END TRUSTED CERT"), "another label"),
+            (
+                ONE.replace("END CERT", "END TRUSTED CERT"),
+                "labels do not match",
+            ),
             (
                 ONE.replace("-----BEGIN", "----BEGIN"),
-                "line 1: this looks like a damaged",
+                "line 1: malformed BEGIN or END",
             ),
             (
                 ONE.replace("CATE-----\nAAEC", "CATE----\nAAEC"),
-                "line 1: this looks like a damaged",
+                "line 1: malformed BEGIN or END",
             ),
             (
                 ONE.replace("-----", "\u{2013}\u{2013}"),
-                "line 1: this looks like a damaged",
+                "line 1: malformed BEGIN or END",
             ),
             (
                 ONE.replace("-----BEGIN CERTIFICATE-----\n", ""),
-                "without a BEGIN line",
+                "no matching BEGIN line",
             ),
-            (ONE.replace("AAEC", ""), "not base64"),
-            (ONE.replace("AAEC", "AAE"), "not base64"),
-            (ONE.replace("AAEC", "AAE!"), "not base64"),
-            (ONE.replace("AAEC", "AAF="), "not base64"),
-            (ONE.replace("AAEC", "AA==AA=="), "not base64"),
-            (ONE.replace("AAEC", "AA=A"), "not base64"),
+            (ONE.replace("AAEC", ""), "not valid base64"),
+            (ONE.replace("AAEC", "AAE"), "not valid base64"),
+            (ONE.replace("AAEC", "AAE!"), "not valid base64"),
+            (ONE.replace("AAEC", "AAF="), "not valid base64"),
+            (ONE.replace("AAEC", "AA==AA=="), "not valid base64"),
+            (ONE.replace("AAEC", "AA=A"), "not valid base64"),
         ] {
             let error = bodies(&text).expect_err(&text).to_string();
             assert!(error.contains(expected), "{text}\n-> {error}");
@@ -369,7 +370,7 @@ mod tests {
                 error,
                 PemError {
                     line: 3,
-                    fault: "the block that begins here is not base64"
+                    fault: "PEM block is not valid base64"
                 }
             );
         }

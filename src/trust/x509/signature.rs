@@ -96,7 +96,7 @@ pub(crate) fn verify_signed(
     }
     Err(match rsa_bits(spki) {
         Some(bits) if bits < *RSA_BITS.start() => {
-            SignatureError::Weak(format!("RSA key of {bits} bits"))
+            SignatureError::Weak(format!("{bits}-bit RSA key"))
         }
         _ => SignatureError::Bad,
     })
@@ -157,7 +157,7 @@ pub(crate) fn has_explicit_curve(spki: &SubjectPublicKeyInfoDer<'_>) -> bool {
 /// Returns the kind of a key with its length, its curve or its algorithm.
 pub(crate) fn key_name(spki: &SubjectPublicKeyInfoDer<'_>) -> String {
     if let Some(bits) = rsa_bits(spki) {
-        return format!("RSA key of {bits} bits");
+        return format!("{bits}-bit RSA key");
     }
     if has_explicit_curve(spki) {
         return EXPLICIT_CURVE.to_owned();
@@ -205,7 +205,7 @@ pub(crate) const TLS13_SCHEMES: [SignatureScheme; 5] = [
 /// The sizes of RSA keys that the provider supports.
 const RSA_BITS: RangeInclusive<usize> = 2048..=8192;
 /// The text about a curve without a name.
-const EXPLICIT_CURVE: &str = "EC key with explicit parameters in place of the name of its curve";
+const EXPLICIT_CURVE: &str = "EC key with explicit parameters instead of a named curve";
 const RSA: Oid<'static> = oid!(1.2.840.113549.1.1.1);
 const EC: Oid<'static> = oid!(1.2.840.10045.2.1);
 const ED25519: Oid<'static> = oid!(1.3.101.112);

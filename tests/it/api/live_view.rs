@@ -164,7 +164,7 @@ async fn join_refusal_reason_reaches_every_waiting_caller(fixture: NodeFixture) 
         for part in [
             "MemberIdInUse",
             &contact,
-            "give each node its own id (member_id",
+            "a unique nodeId or memberId (member_id",
         ] {
             assert!(text.contains(part), "{text}");
             assert!(debug.contains(part), "{debug}");

@@ -27,7 +27,10 @@ const FEATURES: &[(&str, &str)] = &[
         "config",
         "[the daemon's file and variables](#the-daemons-settings)",
     ),
-    ("http", "[HTTP and gRPC by member id](messages.md#http-and-grpc)"),
+    (
+        "http",
+        "[HTTP and gRPC by member id](messages.md#http-and-grpc)",
+    ),
     ("metrics", "[metrics](#metrics) for Prometheus and others"),
     (
         "pkcs12",

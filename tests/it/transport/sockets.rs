@@ -403,7 +403,13 @@ async fn client_without_our_alpn_is_port_check() {
 async fn assert_is_not_a_node(addr: SocketAddr) {
     let error = dial(addr, &TransportSecurity::tls()).await.err().unwrap();
     assert_eq!(error.code, RefusalCode::ProtocolViolation);
-    assert!(error.source.unwrap().to_string().contains("not a node"));
+    assert!(
+        error
+            .source
+            .unwrap()
+            .to_string()
+            .contains("not a Phalanx node")
+    );
 }
 
 #[tokio::test]

@@ -125,7 +125,7 @@ impl AddressWatcher {
         let id = config
             .member_id
             .as_ref()
-            .expect("the start has chosen an id");
+            .expect("an id is assigned at startup");
         let is_name = |host: &String| host.parse::<IpAddr>().is_err();
         let host = config.advertised_host.as_ref().unwrap_or(&config.bind_host);
         let mut watcher = Self {
@@ -312,7 +312,7 @@ impl AddressWatcher {
 
     /// Returns the result of the last check.
     pub(crate) const fn choice(&self) -> Choice {
-        self.choice.expect("`new` makes the first check")
+        self.choice.expect("`new` runs the first check")
     }
 
     pub(crate) const fn addr(&self) -> SocketAddr {
@@ -395,30 +395,35 @@ impl AddressWatcher {
     fn problem(&self, facts: &Facts, choice: Choice) -> Option<Problem> {
         let loopback = |name: &str, ip: IpAddr| {
             Some(Problem::Lasting(format!(
-                "`{name}` resolves to {ip} on this machine, which other machines cannot reach. Correct the hosts file, or use an IP address instead of the name"
+                "`{name}` resolves to {ip} here, which other machines cannot reach; fix the hosts \
+                 file or use an IP address instead"
             )))
         };
         let is_unverified = choice.status == AddressStatus::Unverified;
         let answers = facts.answers.as_deref().unwrap_or_default();
         let text = match (&self.name, answers.first(), &self.bind_name) {
-            _ if facts.has_lost_bound() => format!("this machine has lost {}", self.bound),
+            _ if facts.has_lost_bound() => {
+                format!("{} is no longer assigned to this machine", self.bound)
+            }
             (Some(name), Some(ip), _) if !facts.has_name() => return loopback(name, *ip),
             (Some(name), None, _) => match &self.lookups.error {
-                Some(error) => format!("`{name}` has no address ({error})"),
-                None => format!("`{name}` has no address on which the node listens"),
+                Some(error) => format!("failed to resolve `{name}` ({error})"),
+                None => format!("`{name}` does not resolve to an address this node listens on"),
             },
             (Some(name), Some(ip), _) if is_unverified => {
-                format!("`{name}` has the address {ip}, which does not belong to this machine")
+                format!("`{name}` resolves to {ip}, which does not belong to this machine")
             }
             (Some(name), Some(ip), _) if !answers.contains(&choice.ip) => {
-                format!("`{name}` has the address {ip}, but the present one works")
+                format!("`{name}` resolves to {ip}, but the current address still works")
             }
             _ if choice.rule != Rule::Nothing => return None,
             (.., Some(name)) if self.bound.is_loopback() => return loopback(name, self.bound),
-            _ if !choice.ip.is_loopback() => format!("this machine has lost {}", choice.ip),
+            _ if !choice.ip.is_loopback() => {
+                format!("{} is no longer assigned to this machine", choice.ip)
+            }
             _ => match routes::advice(&*self.clock.runtime, self.bound) {
                 Some(advice) => return Some(Problem::Lasting(advice)),
-                None if is_unverified => "the node has found no address except loopback".to_owned(),
+                None if is_unverified => "only a loopback address was found".to_owned(),
                 None => return None,
             },
         };
@@ -457,14 +462,15 @@ impl ProblemLog {
                 self.has_warned = true;
             }
             (Some(Problem::Transient(text)), None) => {
-                tracing::info!(%ip, %rule, "the advertised address is in doubt: {text}");
+                tracing::info!(%ip, %rule, "advertised address may be wrong: {text}");
                 self.since = Some(now);
             }
             (Some(Problem::Transient(text)), Some(since)) if now >= since + DNS_GRACE_PERIOD => {
                 tracing::warn!(
                     %ip,
                     %rule,
-                    "the advertised address is still in doubt: {text}. Check advertisedHost (Rust: advertised_host), the DNS and the network interfaces"
+                    "advertised address may still be wrong: {text}; check advertisedHost \
+                     (advertised_host in Rust), DNS and the network interfaces"
                 );
                 self.has_warned = true;
             }

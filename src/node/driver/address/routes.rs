@@ -78,11 +78,14 @@ pub(super) fn advice(runtime: &dyn NodeRuntime, bound: IpAddr) -> Option<String>
     let own = usable_addrs(bound, all.iter().copied());
     if !own.is_empty() {
         Some(format!(
-            "other machines cannot reach this node, because it has several addresses and does not know which one they can reach. Set advertisedHost (Rust: advertised_host) to one of {own:?}"
+            "other machines cannot reach this node because it has several addresses and cannot \
+             tell which to advertise; set advertisedHost (advertised_host in Rust) to one of \
+             {own:?}"
         ))
     } else if !usable_addrs(Ipv6Addr::UNSPECIFIED.into(), all.into_iter()).is_empty() {
         Some(format!(
-            "other machines cannot reach this node, because this machine has only IPv6 addresses, but the node listens on {bound}, which is only for IPv4. Set host to `::` (Rust: bind_host)"
+            "other machines cannot reach this node: the machine has only IPv6 addresses, but the \
+             node listens on the IPv4 address {bound}. Set host to `::` (bind_host in Rust)"
         ))
     } else {
         None

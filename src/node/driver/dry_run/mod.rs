@@ -136,7 +136,7 @@ impl DryRunTracker {
                 (None, None)
             }
             JoinOutcome::Joined | JoinOutcome::Retry { .. } => {
-                unreachable!("no dry run ends in this way")
+                unreachable!("a dry run never joins or retries")
             }
         };
         let mut evidence = clock;

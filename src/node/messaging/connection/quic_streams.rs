@@ -73,12 +73,12 @@ pub(super) async fn run(
             }
             Some(Ok(id)) = tasks.join_next() => drop(streams.remove(&id)),
             Ok((send, recv)) = connection.open_bi(), if !opening.is_empty() => {
-                let (id, frames) = opening.pop_front().expect("one is opening");
+                let (id, frames) = opening.pop_front().expect("`opening` is not empty");
                 let stream = QuicByteStream::new(id, connection, send, recv, &sink);
                 tasks.spawn(stream.run(frames, true));
             }
             Ok((send, recv)) = connection.accept_bi(), if !arriving.is_empty() => {
-                let (id, frames) = arriving.pop_front().expect("one is arriving");
+                let (id, frames) = arriving.pop_front().expect("`arriving` is not empty");
                 let stream = QuicByteStream::new(id, connection, send, recv, &sink);
                 tasks.spawn(stream.run(frames, false));
             }

@@ -57,7 +57,7 @@ impl NodeRuntime for SystemRuntime {
 
     fn interface_ips(&self) -> Vec<IpAddr> {
         let interfaces = if_addrs::get_if_addrs().unwrap_or_else(|error| {
-            tracing::debug!(%error, "cannot list the network interfaces");
+            tracing::debug!(%error, "failed to list network interfaces");
             Vec::new()
         });
         let up = interfaces.iter().filter(|interface| interface.is_oper_up());
@@ -124,7 +124,7 @@ async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     if addrs.is_empty() {
         Err(io::Error::new(
             io::ErrorKind::NotFound,
-            "the name has no address",
+            "no addresses found for this name",
         ))
     } else {
         Ok(addrs)
@@ -149,13 +149,13 @@ pub fn resource_limit_remedy(error: &io::Error) -> Option<&'static str> {
     // them.
     match error.raw_os_error() {
         Some(24) if cfg!(unix) => Some(
-            "this process may not open more files. Increase the limit (LimitNOFILE of systemd, nofile \
-             of Docker, ulimit -n)",
+            "raise this process's open file limit (LimitNOFILE in systemd, nofile in Docker, or \
+             ulimit -n)",
         ),
         Some(23) if cfg!(unix) => {
-            Some("this machine may not open more files. Increase the limit (sysctl fs.file-max)")
+            Some("raise the system-wide open file limit (sysctl fs.file-max)")
         }
-        _ if error.kind() == io::ErrorKind::OutOfMemory => Some("this machine has no free memory"),
+        _ if error.kind() == io::ErrorKind::OutOfMemory => Some("this machine is out of memory"),
         _ => None,
     }
 }

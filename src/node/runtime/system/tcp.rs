@@ -84,7 +84,7 @@ fn limit_segments(socket: &TcpSocket, addr: SocketAddr) {
     // themselves.
     #[cfg(target_os = "linux")]
     if let Err(error) = SockRef::from(socket).set_tcp_mss(SEGMENT_LEN_MAX) {
-        tracing::debug!(%error, "segments stay as long as the interface allows");
+        tracing::debug!(%error, "failed to limit the TCP segment size");
     }
     #[cfg(not(target_os = "linux"))]
     let _ = socket;

@@ -88,16 +88,16 @@ impl NodeLog {
         if let Some(source) = &error.source
             && let Some(remedy) = resource_limit_remedy(source)
         {
-            return self.resource_exhausted(now, "cannot dial", source, remedy);
+            return self.resource_exhausted(now, "failed to dial", source, remedy);
         }
         let chain = ErrorChain(error);
         let correlation = error.correlation.map(display);
         if error.code == RefusalCode::HandshakeTimeout
-            && self.allow(now, Level::INFO, "cannot open a link", error.code)
+            && self.allow(now, Level::INFO, "failed to open a connection", error.code)
         {
-            tracing::info!(%addr, error = %chain, correlation, "cannot open a link");
+            tracing::info!(%addr, error = %chain, correlation, "failed to open a connection");
         } else {
-            tracing::debug!(%addr, error = %chain, correlation, "cannot open a link");
+            tracing::debug!(%addr, error = %chain, correlation, "failed to open a connection");
         }
     }
 
@@ -119,18 +119,19 @@ impl NodeLog {
             let remedy = if addr.is_ipv6() && advertised.is_ipv4() {
                 "set host to `::`"
             } else {
-                "set advertisedHost to an address of this machine, and also host if it is loopback (Rust: advertised_host, bind_host)"
+                "set advertisedHost (advertised_host in Rust) to one of this machine's addresses, \
+                 and do the same for host (bind_host in Rust) if it is loopback"
             };
             tracing::warn!(
                 %advertised,
-                "{addr} cannot reach this node, because the node advertises a loopback address; {remedy}"
+                "{addr} cannot reach this node because it advertises a loopback address; {remedy}"
             );
         }
     }
 
     /// Logs that the system could not accept a connection.
     pub(crate) fn accept_failed(&mut self, now: Timestamp, error: &io::Error) {
-        let remedy = resource_limit_remedy(error).unwrap_or("it is tried again ten times a second");
+        let remedy = resource_limit_remedy(error).unwrap_or("retrying ten times a second");
         self.resource_exhausted(now, "cannot accept connections", error, remedy);
     }
 
@@ -155,7 +156,7 @@ impl NodeLog {
     /// of messages.
     pub(crate) fn woken_late(&mut self, now: Timestamp) {
         if self.allow(now, Level::INFO, "woken late", RefusalCode::Unspecified) {
-            tracing::info!("the process was paused, so the node first reads the waiting messages");
+            tracing::info!("process was paused; catching up on pending messages first");
         }
     }
 
@@ -164,10 +165,10 @@ impl NodeLog {
         if self.allow(
             now,
             Level::WARN,
-            "a signed identity was refused",
+            "refused a signed identity",
             RefusalCode::CertificateRejected,
         ) {
-            tracing::warn!(error, "a signed identity was refused");
+            tracing::warn!(error, "refused a signed identity");
         }
     }
 
@@ -227,7 +228,7 @@ impl NodeLog {
         };
         let mut details = event.details();
         if self.refusal(details.correlation).by_us {
-            details.message = "this node cannot join, because it refuses a contact point";
+            details.message = "this node cannot join because it refused a contact point";
         }
         let code = details.code.map(|code| code.root_cause(details.cause));
         let remedy = code.filter(|code| self.explained.insert(*code));
@@ -305,10 +306,16 @@ impl NodeLog {
     /// Logs how many lines were suppressed in the windows that have ended, at those lines' level.
     pub(crate) fn report_suppressed(&mut self, now: Timestamp) {
         for ((level, what, code), lines) in self.limiter.take_suppressed(now) {
-            log_at!(level, lines, %code, "suppressed lines in the last minute: {what}");
+            log_at!(
+                level, lines, %code,
+                "suppressed repeated log lines in the last minute: {what}"
+            );
         }
         for ((level, what, member), lines) in self.member_limiter.take_suppressed(now) {
-            log_at!(level, lines, %member, "suppressed lines in the last minute: {what}");
+            log_at!(
+                level, lines, %member,
+                "suppressed repeated log lines in the last minute: {what}"
+            );
         }
     }
 

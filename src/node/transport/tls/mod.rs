@@ -234,19 +234,23 @@ pub(crate) fn certificate_failure(verdict: &PeerVerdict) -> Option<LinkError> {
 /// The peer has new certificate files, but presents its previous certificate until all members
 /// would trust the new one.
 #[derive(Debug, thiserror::Error)]
-#[error("the peer still uses its old certificate, which is not trusted, but its next one will be")]
+#[error(
+    "the peer is still presenting its old, untrusted certificate; its new certificate will be \
+    accepted"
+)]
 struct OutdatedCertError(#[source] VerifyError);
 
 /// The key exchange is not safe against quantum computers, but the settings require that.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "security.requirePostQuantum (Rust: require_post_quantum) is true, but the key exchange {0} is not post-quantum"
+    "security.requirePostQuantum (require_post_quantum in Rust) is enabled, but the {0} key \
+     exchange is not post-quantum"
 )]
 struct NotPostQuantumError(&'static str);
 
 /// The server does not respond as a node does, with TLS or without.
 #[derive(Debug, thiserror::Error)]
-#[error("the program at this address is not a node")]
+#[error("the service at this address is not a Phalanx node")]
 struct NotANodeError(#[source] Option<io::Error>);
 
 fn not_a_node(source: Option<io::Error>) -> LinkError {
@@ -288,7 +292,7 @@ async fn refuse(
     let refused = Frame::encode_refusal(code);
     let error = io::Error::new(io::ErrorKind::InvalidData, error);
     if let Err(lost) = stream.write_all(&refused).await {
-        tracing::debug!(%code, error = %lost, "the peer was gone before it got the refusal");
+        tracing::debug!(%code, error = %lost, "peer disconnected before the refusal could be sent");
     }
     close(stream).await;
     LinkError::new(code, error)

@@ -241,14 +241,14 @@ impl PeerTable {
     pub(super) fn handle_silence(&mut self, context: &mut MembershipContext<'_>) {
         debug_assert!(
             self.checks.keys().all(|link| self.open.contains_key(link)),
-            "a check ends with its connection"
+            "a liveness check should not outlive its connection"
         );
         let now = context.now;
         let is_due = |check: &LivenessCheck| check.deadline.is_some_and(|at| at <= now);
         while let Some((&link, check)) = self.checks.iter_mut().find(|(_, check)| is_due(check)) {
             let peer = self.open[&link].peer.clone();
             if check.unacked_pings == 0 {
-                trace!(%peer, %link, "an idle connection takes work again");
+                trace!(%peer, %link, "idle connection is usable again");
                 self.checks.remove(&link);
                 continue;
             }
@@ -263,7 +263,7 @@ impl PeerTable {
             check.is_stalled = true;
             check.has_timed_out = true;
             check.deadline = Some(context.deadline());
-            trace!(%peer, %link, "a connection has stalled");
+            trace!(%peer, %link, "connection stalled");
             // A firewall forgets all connections at once. Nothing is sent on the idle ones yet,
             // because the member may be paused.
             self.stall_idle_links(now, None, |id| *id == peer);
@@ -311,7 +311,7 @@ impl PeerTable {
             if matches!(open.purpose, LinkUsage::Member { last_used } if last_used + STALL_TIMEOUT <= now)
             {
                 self.checks.entry(*link).or_insert_with(|| {
-                    trace!(peer = %open.peer, %link, "an idle connection counts as stalled");
+                    trace!(peer = %open.peer, %link, "marking an idle connection as stalled");
                     LivenessCheck {
                         deadline: until,
                         is_stalled: true,

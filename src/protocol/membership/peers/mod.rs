@@ -94,7 +94,7 @@ impl Peers {
         owner: RequestOwner,
         body: Request,
     ) -> RequestId {
-        let (peer, _) = self.table.peer(link).expect("the caller has checked it");
+        let (peer, _) = self.table.peer(link).expect("the caller checked the link");
         let id = self.requests.insert(peer, owner, body, context.deadline());
         self.requests.send(context, &mut self.table, id, link);
         id

@@ -51,7 +51,7 @@ const PROBES_MAX: usize = 6;
 
 const _: () = assert!(
     PROBE_INTERVAL.as_millis() * (PROBES_MAX as u128 - 1) + 250 == ACK_AGE_MAX.as_millis(),
-    "the acks of the last probe have 250 ms to arrive before those of the first one expire"
+    "the last probe's acks must have 250 ms to arrive before the first probe's acks expire"
 );
 
 /// Whether a node can reach a majority of the voters.
@@ -102,7 +102,7 @@ pub struct QuorumCount {
 }
 
 impl fmt::Display for QuorumCount {
-    /// Writes a text such as `with the majority: 3 of 3 voters respond`.
+    /// Writes a text such as `with the majority: 3 of 3 voters responding`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let status = match self.status {
             QuorumStatus::Majority => "with the majority",
@@ -112,7 +112,7 @@ impl fmt::Display for QuorumCount {
         let Self {
             responding, voters, ..
         } = self;
-        write!(f, "{status}: {responding} of {voters} voters respond")
+        write!(f, "{status}: {responding} of {voters} voters responding")
     }
 }
 

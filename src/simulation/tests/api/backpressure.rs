@@ -39,7 +39,7 @@ fn failed_one_way_handlers_are_counted_and_logged() {
 
 #[test]
 fn failed_broadcasts_are_counted_and_logged() {
-    const WARNING: &str = "a broadcast failed";
+    const WARNING: &str = "failed to broadcast";
     for_each_seed(seeds(1..=3), async |network| {
         let [one, two] = cluster(&network, Setup::Tcp).await?;
         let count = counter(&two, "news");
@@ -49,7 +49,10 @@ fn failed_broadcasts_are_counted_and_logged() {
         }
         let mut outcomes = messenger.broadcast([id(2)], "news", "x");
         let error = outcomes.next().await.ok_or("no outcome")?.1.unwrap_err();
-        assert!(error.to_string().contains("send it again"), "{error}");
+        assert!(
+            error.to_string().contains("retry once earlier messages"),
+            "{error}"
+        );
         sleep(secs(1)).await;
         let stats = messenger.stats().requests;
         let failed: Vec<_> = stats.failed().filter(|(_, count)| *count > 0).collect();

@@ -456,7 +456,7 @@ fn leave_reports_work_that_timeout_cuts_off() {
             }
             let reason = one.leave(secs(1)).await;
             assert!(reason.to_string().contains("timed out"), "{reason}");
-            assert_eq!(log_lines(&network, "gives up its unfinished work"), 1);
+            assert_eq!(log_lines(&network, "abandoning unfinished work"), 1);
             assert_eq!(log_lines(&network, work), 1);
             Ok(())
         });

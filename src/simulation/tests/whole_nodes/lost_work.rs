@@ -37,7 +37,7 @@ impl Run<'_> {
             let at = self.transcript.elapsed(*at);
             let is_match = *node == Some(leaver.id.member)
                 && (leave.at..=leaver.ended_at).contains(&at)
-                && text.contains("the leave timed out");
+                && text.contains("leave timed out");
             is_match.then_some((at, &**text))
         })
     }

@@ -99,7 +99,10 @@ fn assert_refusal_is_shown(page: &BrowserPage, fixture: &BrokerFixture) {
     let mut plaintext_broker = fixture.start_with(3, &BrokerSecurity::Plain, &[0]);
     assert_eq!(plaintext_broker.wait().code(), Some(4));
     let card = "#refusals article[data-code='SecurityMismatch']";
-    page.wait_for(card, "TLS is enabled on this node but disabled on the peer.");
+    page.wait_for(
+        card,
+        "TLS is enabled on this node but disabled on the peer.",
+    );
     page.wait_for(card, "Set security.enabled (tls in Rust) to the same value");
     page.wait_for(
         "#timeline li[data-kind='Refused']",
@@ -135,7 +138,10 @@ fn assert_death_is_shown(page: &BrowserPage, brokers: &mut [BrokerProcess]) {
         "#timeline li[data-kind='MemberSuspected']",
         "2 is suspected by ",
     );
-    page.wait_for("#timeline li[data-kind='MemberDied']", "2 was declared dead by ");
+    page.wait_for(
+        "#timeline li[data-kind='MemberDied']",
+        "2 was declared dead by ",
+    );
     wait_for_cells(page, "holds-dead", &["0 sees 2 as dead"]);
     wait_for_cells(page, "verifies", &["1 reaches and trusts 0"]);
     let title = page.run("return document.title");

@@ -286,7 +286,11 @@ zeebe.broker.network.security: {enabled: true, certificateChainPath: nodes/node0
             0,
             "the key matches",
         ),
-        ("alone.pem".to_owned(), 0, "does not include its CA, CN=ours"),
+        (
+            "alone.pem".to_owned(),
+            0,
+            "does not include its CA, CN=ours",
+        ),
         (
             "mixed.pem".to_owned(),
             1,
@@ -347,7 +351,11 @@ zeebe.broker.network.security: {enabled: true, certificateChainPath: nodes/node0
     }
     for (args, code, words) in [
         ("inspect none.pem", 2, "file not found"),
-        ("inspect nodes/node0.key", 2, "the file is PEM containing PRIVATE KEY"),
+        (
+            "inspect nodes/node0.key",
+            2,
+            "the file is PEM containing PRIVATE KEY",
+        ),
         (
             "inspect nodes/node0.pem --key nodes/node1.key",
             1,

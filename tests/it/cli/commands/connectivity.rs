@@ -98,7 +98,9 @@ fn doctor_and_log_report_different_voters() {
     wait_for_view(&brokers.each_ref(), &alive(0..2));
     wait_until("the log warns", TIMEOUT, || {
         let log = brokers[0].process.stderr();
-        log.contains("has a different voter list").then_some(()).ok_or(log)
+        log.contains("has a different voter list")
+            .then_some(())
+            .ok_or(log)
     });
     let admin = format!("http://127.0.0.1:{}", fixture.admin_port(0));
     let output = phalanx(&[]).args(["doctor", "--admin", &admin]).output();

@@ -241,7 +241,11 @@ fn doctor_detects_plaintext_cluster_from_tls_node() {
     let explanation = "\n    TLS is enabled on this node but disabled on the peer\n    help: set \
         security";
     assert!(report.contains(explanation), "{report}");
-    assert_eq!(report.matches("disabled on the peer").count(), 1, "{report}");
+    assert_eq!(
+        report.matches("disabled on the peer").count(),
+        1,
+        "{report}"
+    );
 }
 
 /// An error that would prevent the start of the node has the same text and exit code as at the
@@ -329,8 +333,5 @@ fn doctor_notes_shared_keys() {
         .output()
         .unwrap();
     let stderr = String::from_utf8(output.stderr).unwrap();
-    assert!(
-        stderr.contains("members 0 and 1 share a key"),
-        "{stderr}"
-    );
+    assert!(stderr.contains("members 0 and 1 share a key"), "{stderr}");
 }

@@ -331,7 +331,7 @@ fn expect_final_log_line(mut joiner: BrokerProcess, member: &BrokerProcess, code
     assert_eq!(joiner.wait().code(), Some(4), "{code}");
     let last = lines(&joiner).pop().unwrap();
     let message = last["message"].as_str().unwrap();
-    let ours = "this node cannot join, because it refuses ";
+    let ours = "this node cannot join because it refused ";
     let is_final_error = message.starts_with(ours) || message.contains(" refused this node: ");
     assert!(is_final_error, "{last}");
     assert_eq!(last["level"], "ERROR", "{last}");

@@ -42,7 +42,7 @@ fn connection_flood_logging_is_rate_limited() {
 fn suppressed_log_lines_are_reported() {
     let (_fixture, broker) = flooded_broker();
     wait_until(
-        "the suppressed lines are counted",
+        "the suppressed repeated log lines are counted",
         Duration::from_secs(90),
         || {
             let log = broker.process.stderr();
@@ -51,7 +51,7 @@ fn suppressed_log_lines_are_reported() {
                 line["code"] == "SecurityMismatch"
                     && line["message"]
                         .as_str()
-                        .is_some_and(|text| text.starts_with("suppressed lines"))
+                        .is_some_and(|text| text.starts_with("suppressed repeated log lines"))
                     && line["lines"].as_u64() >= Some((REPETITIONS - LINES_MAX) as u64)
             });
             is_logged.then_some(()).ok_or(log)
@@ -162,7 +162,7 @@ fn connection_flood_does_not_evict_death_event() {
     let admin = format!("http://127.0.0.1:{}", fixture.admin_port(0));
     let output = phalanx(&[]).args(["events", "--admin", &admin]).output();
     let stdout = String::from_utf8(output.unwrap().stdout).unwrap();
-    assert!(stdout.contains("1 is dead, says"), "{stdout}");
+    assert!(stdout.contains("1 was declared dead by"), "{stdout}");
     assert!(stdout.contains("ProtocolViolation"), "{stdout}");
 }
 
@@ -241,7 +241,7 @@ fn kinds(broker: &BrokerProcess) -> std::collections::BTreeMap<String, usize> {
         .lines()
         .skip_while(|line| !line.contains("SecurityMismatch"))
         .take_while(|line| {
-            !line.contains("suppressed lines") && !line.contains("leaving the cluster")
+            !line.contains("suppressed repeated log lines") && !line.contains("leaving the cluster")
         });
     for line in flood {
         let line: Value = serde_json::from_str(line).unwrap();

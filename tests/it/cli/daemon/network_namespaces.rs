@@ -266,7 +266,7 @@ fn node_follows_address_of_its_interface() {
     ip(1, "addr add 10.77.0.1/24 dev eth0\n");
     let security = fixture.certificates();
     let brokers = [1, 2].map(|number| network.start_pod(&fixture, number, &security, None));
-    wait_for_log(&brokers[1], "no contact point responds");
+    wait_for_log(&brokers[1], "no contact point is responding");
     assert!(!network.is_ready(2), "it advertises loopback");
     ip(2, "addr add 10.77.0.2/24 dev eth0\n");
     network.wait_for_second_node_at("10.77.0.2");
@@ -303,7 +303,7 @@ fn advertised_address_follows_dns_change() {
         let hosts = fixture.directory().join("hosts");
         fs::write(&hosts, format!("{first_answer}\n")).unwrap();
         let second = network.start_pod(&fixture, 2, &security, Some("pod"));
-        wait_for_log(&second, "no contact point responds");
+        wait_for_log(&second, "no contact point is responding");
         // Only a wrong answer holds back readiness, not a missing one.
         assert_eq!(
             network.is_ready(2),
@@ -312,7 +312,7 @@ fn advertised_address_follows_dns_change() {
         );
         let _first = network.start_pod(&fixture, 1, &security, None);
         if first_answer.contains("10.99") {
-            wait_for_log(&second, "refused the join");
+            wait_for_log(&second, "refused to let this node join");
         } else {
             network.wait_for_second_node_at("10.77.0.2");
         }

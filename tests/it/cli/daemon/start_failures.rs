@@ -270,10 +270,7 @@ fn gateway_startup_error_names_gateway_setting() {
     let [cause, help, note] = text.lines().collect::<Vec<_>>()[..] else {
         panic!("{text}");
     };
-    assert!(
-        cause.ends_with("none.pem: file not found"),
-        "{text}"
-    );
+    assert!(cause.ends_with("none.pem: file not found"), "{text}");
     assert!(help.starts_with("  help: check the path"), "{text}");
     assert!(note.starts_with("  note: configured by zeebe."), "{text}");
 }

@@ -223,8 +223,8 @@ fn reload_logs_each_failure_and_recovery() {
     wait_for_view(&[&broker], &alive(0..1));
     for times in 1..=2 {
         for (chain, text) in [
-            (&other, "keeping the old certificates"),
-            (&good, "the certificate files have no error any more"),
+            (&other, "failed to reload certificates"),
+            (&good, "certificate files are valid again"),
         ] {
             // The broker would log another error if it read a file that is partly written.
             let staged = files.chain.with_extension("new");

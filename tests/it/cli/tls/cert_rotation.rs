@@ -152,7 +152,7 @@ fn rotation_to_new_intermediate_ca_succeeds() {
         secret.replace(&[id], &two, ChainFile::WithCa);
         wait_until("the files are read", TIMEOUT, || {
             let log = broker.process.stderr();
-            if log.contains("the node trusts new certificates") {
+            if log.contains("now trusting the new certificates") {
                 Ok(())
             } else {
                 Err(log)

@@ -125,7 +125,7 @@ fn revoked_certificate_stays_refused_after_restart() {
     drop(open);
     wait_until("the log reports it", TIMEOUT, || {
         let log = brokers[0].process.stderr();
-        if log.contains("keeping the old certificates") {
+        if log.contains("failed to reload certificates") {
             Ok(())
         } else {
             Err(log)

@@ -85,7 +85,7 @@ fn rolling_update_to_tls_sends_no_plaintext() {
         if id > 0 {
             brokers[id]
                 .process
-                .wait_for_stderr("contact points have no TLS");
+                .wait_for_stderr("contact points have TLS disabled");
         }
         if let Some(tcpdump) = tcpdump {
             assert_no_plaintext(&tcpdump.finish(), id);
