@@ -60,7 +60,9 @@ fn readme_program_follows_the_brokers() {
     follow.arg(format!("127.0.0.1:{contact}"));
     let program = ChildProcess::spawn("follow", &mut follow, dir.path());
 
-    let shown: Vec<_> = between(&readme, "```text\n", "```").lines().collect();
+    let shown: Vec<_> = between(&readme, "come and go:\n\n```text\n", "```")
+        .lines()
+        .collect();
     let wait_for_lines = |count: usize| {
         // The members may become live in any order.
         let mut expected = shown[..count].to_vec();
@@ -110,10 +112,7 @@ fn browser_renders_readme_simulation_report() {
     let printed = String::from_utf8(ran.stdout).unwrap();
     let effect = printed.lines().nth(1).unwrap().trim();
     assert!(effect.starts_with("first suspected after"), "{printed}");
-    assert!(
-        readme.contains(printed.lines().next().unwrap()),
-        "{printed}"
-    );
+    assert!(readme.contains(&printed), "{printed}");
     let listed = format!(r#"<span class="effect">{effect}</span>"#);
     assert!(drawn.contains(&listed), "{listed} is missing");
     // The screenshot ends below the lane of the last node.
