@@ -19,10 +19,7 @@ const FEATURES: &[(&str, &str)] = &[
         "admin",
         "[the management port](#the-management-port) and its dashboard",
     ),
-    (
-        "compression",
-        "messages and streams compressed with gzip or Snappy",
-    ),
+    ("compression", "gzip and Snappy compression for messages"),
     (
         "config",
         "[the daemon's file and variables](#the-daemons-settings)",
@@ -31,20 +28,21 @@ const FEATURES: &[(&str, &str)] = &[
         "http",
         "[HTTP and gRPC by member id](messages.md#http-and-grpc)",
     ),
+    (
+        "messaging",
+        "[requests and streams](messages.md) between members (default)",
+    ),
     ("metrics", "[metrics](#metrics) for Prometheus and others"),
     (
         "pkcs12",
-        "PKCS#12 files and encrypted private keys, with crates that are pre-releases",
+        "PKCS#12 files and encrypted private keys, using pre-release crates",
     ),
     ("quic", "messages and streams over QUIC"),
     (
         "simulation",
         "[a simulated network](test-under-partitions.md) for your tests",
     ),
-    (
-        "system-roots",
-        "the trusted certificates of the operating system",
-    ),
+    ("system-roots", "the operating system's root certificates"),
     ("testing", "[clusters for your tests](#tests)"),
 ];
 
@@ -150,7 +148,7 @@ fn docs_list_crate_count_per_feature() {
     let (features, _) = features.split_once("\n[").unwrap();
     let declared: BTreeSet<_> = features
         .lines()
-        .filter(|line| line.starts_with(char::is_alphabetic))
+        .filter(|line| line.starts_with(char::is_alphabetic) && !line.starts_with("default"))
         .map(|line| line.split(' ').next().unwrap())
         .collect();
     assert_eq!(
@@ -160,7 +158,7 @@ fn docs_list_crate_count_per_feature() {
 
     let mut table = String::from("\n| feature | adds | crates |\n|---|---|---|\n");
     table += &format!(
-        "| none | nodes, TLS, messages and streams | {} |\n",
+        "| none | membership, TLS, metadata and quorum | {} |\n",
         crates("")
     );
     for (feature, adds) in FEATURES {
@@ -180,7 +178,8 @@ fn crates(feature: &str) -> usize {
             "--prefix",
             "none",
         ])
-        .args(["--edges", "normal,build", "--features", feature])
+        .args(["--edges", "normal,build"])
+        .args(["--no-default-features", "--features", feature])
         .output()
         .unwrap();
     assert!(tree.status.success(), "{tree:?}");
