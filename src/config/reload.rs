@@ -12,18 +12,8 @@ use crate::settings::ResolvedSettings;
 use crate::source::reader::FlagValue;
 use phalanx_gossip::member::Role;
 use phalanx_node::TlsSource;
-use phalanx_node::{Node, ReloadError, ReloadOutcome};
+use phalanx_node::{Node, ReloadError, ReloadOutcome, TrustOverlap};
 use phalanx_trust::Secret;
-
-/// Whether replaced certificates remain trusted for a while after a reload.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
-pub enum TrustOverlap {
-    /// Keep trusting them during the overlap period.
-    Keep,
-    /// Trust only what the certificate files list now.
-    Skip,
-}
 
 /// The settings of a running node, and their file.
 ///

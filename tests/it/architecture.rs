@@ -23,12 +23,29 @@ const PACKAGES: [&str; 10] = [
     "trust",
 ];
 
-/// The modules of the protocol's two packages, the lowest first. A module may import only lower
-/// ones.
-const LAYERS: [(&str, &[&str]); 2] = [
+/// The modules of each layered package, the lowest first. A module may import only lower ones,
+/// which rules out import cycles.
+const LAYERS: [(&str, &[&str]); 3] = [
     ("gossip", &["member", "wire", "event", "swim"]),
+    ("node", NODE_LAYERS),
     ("protocol", &["crypto", "admission", "membership"]),
 ];
+const NODE_LAYERS: &[&str] = &[
+    "runtime",
+    "transport",
+    "security",
+    "error",
+    "telemetry",
+    "state",
+    "messaging",
+    "config",
+    "driver",
+    "api",
+    "startup",
+    "metrics",
+];
+/// These modules only support tests, so they are exempt from the layering.
+const NODE_TEST_SUPPORT: [&str; 2] = ["doctest", "next_release"];
 
 /// The most names on the first page of the documentation, including modules.
 const FIRST_PAGE_NAMES_MAX: usize = 40;
@@ -40,13 +57,36 @@ fn modules_import_only_lower_layers() {
     for (package, layers) in LAYERS {
         let layer = |module: &str| layers.iter().position(|layer| *layer == module);
         for (path, code) in sources(package) {
-            let first_component = path.iter().next().expect("a file name").to_string_lossy();
-            let module = first_component.trim_end_matches(".rs");
-            let Some(own) = layer(module) else { continue };
-            for import in imports_of(&code) {
+            let Some(own) = layer(&top_module(&path)) else {
+                continue;
+            };
+            for import in root_imports(&path, &code) {
                 let is_below = layer(&import).is_none_or(|below| below <= own);
                 assert!(is_below, "{} imports `{import}`", path.display());
             }
+        }
+    }
+}
+
+/// Otherwise, a cycle could hide in an unlisted module, or behind a re-export like `crate::Node`.
+#[test]
+fn node_layers_cover_every_module_and_import() {
+    for (path, code) in sources("node") {
+        let module = top_module(&path);
+        if module == "lib" || NODE_TEST_SUPPORT.contains(&module.as_str()) {
+            continue;
+        }
+        assert!(
+            NODE_LAYERS.contains(&module.as_str()),
+            "add `{module}` to `NODE_LAYERS`"
+        );
+        for import in root_imports(&path, &code) {
+            let name = import.as_str();
+            assert!(
+                NODE_LAYERS.contains(&name) || NODE_TEST_SUPPORT.contains(&name),
+                "{} must import `{name}` from the module that defines it",
+                path.display()
+            );
         }
     }
 }
@@ -319,6 +359,27 @@ fn import_scanner_ignores_comments_and_tests() {
     );
 }
 
+#[test]
+fn import_scanner_follows_super_to_the_crate_root() {
+    for (file, code, expected) in [
+        ("config.rs", "use super::error::StartError;", Some("error")),
+        (
+            "driver/mod.rs",
+            "use super::error::StopReason;",
+            Some("error"),
+        ),
+        (
+            "driver/links.rs",
+            "use super::super::api::node;",
+            Some("api"),
+        ),
+        ("driver/links.rs", "use super::tasks::TaskResult;", None),
+    ] {
+        let expected = BTreeSet::from_iter(expected.map(String::from));
+        assert_eq!(root_imports(Path::new(file), code), expected, "{file}");
+    }
+}
+
 /// Returns the code of one package as paths and texts, without unit tests.
 fn sources(package: &str) -> Vec<(PathBuf, String)> {
     let src = repository().join("src");
@@ -413,6 +474,18 @@ fn word(text: &str) -> String {
     text.chars()
         .take_while(|c| c.is_alphanumeric() || *c == '_')
         .collect()
+}
+
+/// Returns the top-level module that a file belongs to.
+fn top_module(path: &Path) -> String {
+    word(&path.iter().next().expect("a file name").to_string_lossy())
+}
+
+/// Returns the names that a file imports from the crate root, whether it gets there with `crate::`
+/// or by climbing with `super::`.
+fn root_imports(path: &Path, code: &str) -> BTreeSet<String> {
+    let depth = path.iter().count() - usize::from(path.ends_with("mod.rs"));
+    imports_of(&code.replace(&"super::".repeat(depth), "crate::"))
 }
 
 /// Returns the names that directly follow `crate::` in code.

@@ -16,7 +16,7 @@ use crate::error::{NodeStopped, ReloadError, StopReason};
 #[cfg(feature = "messaging")]
 use crate::messaging::{MessagingState, Messenger};
 use crate::runtime::traits::NodeControl;
-use crate::state::command::{DriverCommand, ReloadOutcome, ReloadRequest};
+use crate::state::command::{DriverCommand, ReloadOutcome, ReloadRequest, TrustOverlap};
 use crate::state::connections::ConnectionInfo;
 use crate::state::shared::{NodeState, wait_stopped};
 use phalanx_gossip::member::{ContactPoint, ContactPointError, MemberId, MetadataError};
@@ -522,7 +522,7 @@ impl Node {
     /// # }
     /// ```
     pub async fn reload_tls(&self) -> Result<ReloadOutcome, ReloadError> {
-        self.reload(None, false).await
+        self.reload(None, TrustOverlap::Keep).await
     }
 
     /// Like [`Node::reload_tls`], but the node at once trusts only the certificates in its files,
@@ -534,16 +534,16 @@ impl Node {
     pub async fn reload_tls_without_overlap(&self) -> Result<ReloadOutcome, ReloadError> {
         // The members are asked first, because a member with such files will soon present another
         // certificate.
-        self.reload(None, false).await?;
+        self.reload(None, TrustOverlap::Keep).await?;
         for _ in 0..NO_OVERLAP_RETRIES {
-            match self.reload(None, true).await {
+            match self.reload(None, TrustOverlap::Skip).await {
                 Err(ReloadError::WouldDistrustAllMembers { .. }) => {
                     sleep(NO_OVERLAP_RETRY_DELAY).await
                 }
                 result => return result,
             }
         }
-        self.reload(None, true).await
+        self.reload(None, TrustOverlap::Skip).await
     }
 
     /// Like [`Node::reload_tls`], but with new settings, such as other paths or other identity
@@ -553,20 +553,21 @@ impl Node {
     ///
     /// [`ReloadError`]. The node keeps its settings and certificates.
     pub async fn reload_tls_with(&self, options: TlsConfig) -> Result<ReloadOutcome, ReloadError> {
-        self.reload(Some(Box::new(options)), false).await
+        self.reload(Some(Box::new(options)), TrustOverlap::Keep)
+            .await
     }
 
     async fn reload(
         &self,
         options: Option<Box<TlsConfig>>,
-        without_overlap: bool,
+        overlap: TrustOverlap,
     ) -> Result<ReloadOutcome, ReloadError> {
         self.shared.reload_signal.notify_waiters();
         let reloads = self.shared.reloads.as_ref().ok_or(ReloadError::NoFiles)?;
         let (reply, outcome) = oneshot::channel();
         let request = ReloadRequest {
             options,
-            without_overlap,
+            overlap,
             reply: Some(reply),
         };
         let _ = reloads.send(request).await;

@@ -21,7 +21,7 @@ use super::tasks::TaskResult;
 use crate::error::ReloadError;
 use crate::runtime::clock::NodeClock;
 use crate::security::rotation::CertRotation;
-use crate::state::command::ReloadRequest;
+use crate::state::command::{ReloadRequest, TrustOverlap};
 use crate::state::shared::NodeState;
 use crate::transport::signed_identity;
 use phalanx_gossip::wire::refusal::RefusalCode;
@@ -100,12 +100,11 @@ impl CertReloader {
             };
             changing = None;
             let reply = request.reply;
-            let without_overlap = request.without_overlap;
             let options = request
                 .options
                 .map_or_else(|| self.options.clone(), |options| *options);
             let hash = self.hash_files(&options).await;
-            let Some(result) = self.load(&options, without_overlap).await else {
+            let Some(result) = self.load(&options, request.overlap).await else {
                 return;
             };
             match &result {
@@ -137,14 +136,13 @@ impl CertReloader {
     async fn load(
         &self,
         options: &TlsConfig,
-        without_overlap: bool,
+        overlap: TrustOverlap,
     ) -> Option<Result<(), ReloadError>> {
         let options = options.clone();
         let shared = Arc::clone(&self.shared);
-        let overlap = if without_overlap {
-            Duration::ZERO
-        } else {
-            self.overlap
+        let overlap = match overlap {
+            TrustOverlap::Keep => self.overlap,
+            TrustOverlap::Skip => Duration::ZERO,
         };
         let clock = self.clock.clone();
         let now = self.clock.wall();
@@ -173,7 +171,7 @@ impl CertReloader {
                 .expect("only TLS nodes have certificate files");
             replace(rotation);
             match rotation.offered() {
-                None => log_presented(rotation.current(), false),
+                None => log_presented(rotation.current(), Presented::Unchanged),
                 Some(_) => {
                     let (anchors, previous) = anchor_counts(rotation.current());
                     tracing::info!(anchors, previous, "now trusting the new certificates");
@@ -262,8 +260,16 @@ fn load_files(
     })
 }
 
+/// How the certificate that the node presents compares with the one it presented before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Presented {
+    Unchanged,
+    Renewed,
+}
+
 /// Logs the certificate that the node now presents.
-pub(crate) fn log_presented(tls: &TlsContext, is_renewed: bool) {
+pub(crate) fn log_presented(tls: &TlsContext, presented: Presented) {
+    let is_renewed = presented == Presented::Renewed;
     let subject = tls.subject();
     let until = UtcDateTime(tls.not_after());
     let (anchors, previous) = anchor_counts(tls);

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::MessagingState;
 use super::pool::ChannelPool;
-use crate::messaging::connection::MessageChannel;
+use crate::messaging::connection::{CallKind, MessageChannel};
 use crate::state::dial_limit::DialLimit;
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::MessageError;
@@ -32,12 +32,12 @@ impl MessagingState {
         timeout: Duration,
         subject: &str,
         payload: Bytes,
-        wants_reply: bool,
+        kind: CallKind,
     ) -> Result<Bytes, MessageError> {
         let _work = self
             .begin_work()
             .inspect_err(|error| self.recorder.record_failure(error))?;
-        self.call(self.attempts(to, timeout), subject, payload, wants_reply)
+        self.call(self.attempts(to, timeout), subject, payload, kind)
             .await
     }
 
@@ -48,14 +48,14 @@ impl MessagingState {
         mut attempts: CallAttempts<'_>,
         subject: &str,
         payload: Bytes,
-        wants_reply: bool,
+        kind: CallKind,
     ) -> Result<Bytes, MessageError> {
         let outcome = loop {
             let (channel, remaining) = match attempts.next().await {
                 Ok(next) => next,
                 Err(error) => break Err(error),
             };
-            let reply = channel.call(subject, payload.clone(), remaining, wants_reply);
+            let reply = channel.call(subject, payload.clone(), remaining, kind);
             if let Some(outcome) = attempts.final_result(reply.await) {
                 break outcome;
             }

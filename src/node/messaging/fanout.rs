@@ -10,6 +10,7 @@ use futures_core::Stream;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::task::JoinSet;
 
+use super::connection::CallKind;
 use super::{MessageError, MessagingState};
 use crate::state::dial_limit::DialLimit;
 use phalanx_gossip::member::MemberId;
@@ -138,28 +139,29 @@ impl Drop for BacklogGuard {
 }
 
 impl MessagingState {
-    /// Starts a call to each member. If `wants_reply` is false, the calls are one-way messages
-    /// that count against the backlog and outlive the result.
+    /// Starts a call to each member. One-way messages count against the backlog and outlive the
+    /// result.
     pub(super) fn call_each<T: Send + 'static>(
         self: &Arc<Self>,
         to: Vec<MemberId>,
         subject: &str,
         payload: &Bytes,
-        wants_reply: bool,
+        kind: CallKind,
         convert: fn(Bytes) -> T,
     ) -> MemberResults<T> {
+        let is_one_way = kind == CallKind::OneWay;
         let timeout = self.options.request_timeout;
         let dials = Arc::new(DialLimit::new(to.len(), timeout));
         let subject: Arc<str> = subject.into();
         let mut outcomes = MemberResults {
             calls: JoinSet::new(),
             rejected: Vec::new(),
-            is_detached: !wants_reply,
+            is_detached: is_one_way,
         };
         for (index, member) in to.into_iter().enumerate() {
             // The task may start only after the caller has begun to leave.
             let admitted = self.begin_work().and_then(|work| {
-                let reserved = (!wants_reply).then(|| {
+                let reserved = is_one_way.then(|| {
                     let to = (member.clone(), Arc::clone(&subject));
                     self.backlog.reserve(to, payload.len())
                 });
@@ -169,7 +171,7 @@ impl MessagingState {
                 Ok(guards) => guards,
                 Err(error) => {
                     self.recorder.record_failure(&error);
-                    if !wants_reply {
+                    if is_one_way {
                         self.warn_of_broadcast(&member, &subject, &error);
                     }
                     outcomes.rejected.push((index, member, Err(error)));
@@ -184,9 +186,9 @@ impl MessagingState {
                 let _guards = guards;
                 let mut attempts = messaging.attempts(&member, timeout);
                 attempts.dials = Some(&dials);
-                let reply = messaging.call(attempts, &subject, payload, wants_reply);
+                let reply = messaging.call(attempts, &subject, payload, kind);
                 let result = reply.await.map(convert);
-                if !wants_reply && let Err(error) = &result {
+                if is_one_way && let Err(error) = &result {
                     messaging.warn_of_broadcast(&member, &subject, error);
                 }
                 (index, member, result)

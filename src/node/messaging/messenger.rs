@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::blocking::warn_if_blocking;
-use super::connection::ByteStream;
+use super::connection::{ByteStream, CallKind};
 use super::handler_queue::HandlerFuture;
 use super::registry::{StreamHandlerFuture, is_valid_subject};
 #[cfg(doc)]
@@ -237,7 +237,7 @@ impl Messenger {
         payload: impl Into<Bytes>,
     ) -> Result<Bytes, MessageError> {
         self.0
-            .call_one(to, timeout, subject, payload.into(), true)
+            .call_one(to, timeout, subject, payload.into(), CallKind::Request)
             .await
     }
 
@@ -299,8 +299,13 @@ impl Messenger {
     ) -> MemberResults<Bytes> {
         let to = to.into_iter().map(|member| member.as_ref().clone());
         let payload = payload.into();
-        self.0
-            .call_each(to.collect(), subject, &payload, true, |reply| reply)
+        self.0.call_each(
+            to.collect(),
+            subject,
+            &payload,
+            CallKind::Request,
+            |reply| reply,
+        )
     }
 
     /// Sends a one-way message to many members, and returns immediately. `to` is usually a
@@ -350,7 +355,7 @@ impl Messenger {
         let to = to.into_iter().map(|member| member.as_ref().clone());
         let payload = payload.into();
         self.0
-            .call_each(to.collect(), subject, &payload, false, drop)
+            .call_each(to.collect(), subject, &payload, CallKind::OneWay, drop)
     }
 
     /// Sends a one-way message to a member, and waits until it is accepted. The message is then
@@ -393,7 +398,9 @@ impl Messenger {
         subject: &str,
         payload: impl Into<Bytes>,
     ) -> Result<(), MessageError> {
-        let accepted = self.0.call_one(to, timeout, subject, payload.into(), false);
+        let accepted = self
+            .0
+            .call_one(to, timeout, subject, payload.into(), CallKind::OneWay);
         accepted.await.map(drop)
     }
 

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::{AdminHandle, CertificateStatus, HandshakeCount, Node, NodeStats};
+use crate::api::admin::{AdminHandle, NodeStats};
+use crate::api::node::Node;
+use crate::security::expiry::CertificateStatus;
+use crate::telemetry::handshake_stats::HandshakeCount;
 use phalanx_gossip::member::ClusterOrigin;
 use phalanx_gossip::swim::Member;
 use phalanx_protocol::membership::{QuorumCount, RefusalStats};

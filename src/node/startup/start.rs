@@ -158,7 +158,12 @@ pub(crate) async fn prepare(mut config: NodeConfig) -> Result<BoundSockets, Star
         .transpose()?;
     let seed = RngSeed::new(runtime.random_bytes().map_err(StartError::Entropy)?);
     let bind = resolve_bind(&*runtime, &config).await?;
-    let (listener, udp) = tcp::bind(bind, config.udp, &*runtime)?;
+    let (listener, udp) = if config.udp {
+        let (listener, udp) = tcp::bind_with_udp(bind, &*runtime)?;
+        (listener, Some(udp))
+    } else {
+        (tcp::bind(bind, &*runtime)?, None)
+    };
     let bound = listener.local_addr().map_err(|source| BindError {
         protocol: "TCP",
         addr: bind,

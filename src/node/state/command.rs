@@ -80,13 +80,23 @@ pub struct ReloadOutcome {
 /// The caller that waits for a reload.
 pub(crate) type ReloadReplySender = oneshot::Sender<Result<ReloadOutcome, ReloadError>>;
 
+/// Whether replaced certificates remain trusted for a while after a reload.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum TrustOverlap {
+    /// Keep trusting them during the overlap period.
+    #[default]
+    Keep,
+    /// Trust only what the certificate files list now.
+    Skip,
+}
+
 /// A request to load the files now.
 #[derive(Default)]
 pub(crate) struct ReloadRequest {
     /// New settings, which replace the old ones if they are valid.
     pub(crate) options: Option<Box<TlsConfig>>,
-    /// True if the previous anchors must be dropped at once.
-    pub(crate) without_overlap: bool,
+    pub(crate) overlap: TrustOverlap,
     /// The caller, if one waits.
     pub(crate) reply: Option<ReloadReplySender>,
 }

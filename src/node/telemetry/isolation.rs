@@ -44,11 +44,18 @@ pub(crate) struct IsolationWarning {
     failures: ContactFailures,
 }
 
+/// The facts that decide whether a warning is due, and how long to wait for it.
+#[derive(Clone, Copy, Debug)]
+struct Situation {
+    is_alone: bool,
+    uses_dns: bool,
+}
+
 impl IsolationWarning {
-    pub(crate) const fn new(expected: usize, has_tls: bool) -> Self {
+    pub(crate) const fn new(expected: usize) -> Self {
         Self {
             expected,
-            has_tls,
+            has_tls: false,
             alone_since: None,
             alone_warnings: LogLimiter::with_window(WARNING_INTERVAL),
             unresolved: BTreeMap::new(),
@@ -57,6 +64,12 @@ impl IsolationWarning {
             dial_errors: BTreeMap::new(),
             failures: BTreeMap::new(),
         }
+    }
+
+    /// Sets whether this node uses TLS, which decides how a security mismatch is explained.
+    pub(crate) const fn with_tls(mut self, has_tls: bool) -> Self {
+        self.has_tls = has_tls;
+        self
     }
 
     /// Records the result of a lookup. A failure becomes a warning after [`DNS_GRACE_PERIOD`].
@@ -117,7 +130,7 @@ impl IsolationWarning {
         };
         let has_changed = failures != self.failures;
         self.failures = failures;
-        if self.poll_due(now, is_alone, uses_dns) {
+        if self.poll_due(now, Situation { is_alone, uses_dns }) {
             self.warn();
         }
         has_changed.then_some(&self.failures)
@@ -177,16 +190,16 @@ impl IsolationWarning {
         }
     }
 
-    fn poll_due(&mut self, now: Timestamp, is_alone: bool, uses_dns: bool) -> bool {
+    fn poll_due(&mut self, now: Timestamp, situation: Situation) -> bool {
         let expects_peers = self.expected > 1 || !self.failures.is_empty();
-        if !is_alone || !expects_peers {
+        if !situation.is_alone || !expects_peers {
             self.alone_since = None;
             self.alone_warnings.reset(&());
             self.refusal = None;
             return false;
         }
         let since = *self.alone_since.get_or_insert(now);
-        let delay = if uses_dns && self.refusal.is_none() {
+        let delay = if situation.uses_dns && self.refusal.is_none() {
             DNS_GRACE_PERIOD
         } else {
             FIRST_WARNING_DELAY
@@ -199,50 +212,63 @@ impl IsolationWarning {
 mod tests {
     use super::*;
 
+    const ALONE: Situation = Situation {
+        is_alone: true,
+        uses_dns: false,
+    };
+    const ALONE_WITH_DNS: Situation = Situation {
+        is_alone: true,
+        uses_dns: true,
+    };
+    const JOINED: Situation = Situation {
+        is_alone: false,
+        uses_dns: false,
+    };
+
     #[test]
     fn isolated_node_warns_at_intervals() {
-        let mut expects_three = IsolationWarning::new(3, false);
-        let mut expects_none = IsolationWarning::new(1, false);
+        let mut expects_three = IsolationWarning::new(3);
+        let mut expects_none = IsolationWarning::new(1);
         let rows = [
-            (0, 1, false),
-            (14, 1, false),
-            (15, 1, true),
-            (16, 1, false),
-            (615, 1, true),
-            (616, 2, false),
-            (617, 1, false),
-            (632, 1, true),
+            (0, ALONE, false),
+            (14, ALONE, false),
+            (15, ALONE, true),
+            (16, ALONE, false),
+            (615, ALONE, true),
+            (616, JOINED, false),
+            (617, ALONE, false),
+            (632, ALONE, true),
         ];
-        for (secs, live, expected) in rows {
+        for (secs, situation, expected) in rows {
             let now = Timestamp::from_secs(1_000 + secs);
             assert_eq!(
-                expects_three.poll_due(now, live == 1, false),
+                expects_three.poll_due(now, situation),
                 expected,
                 "after {secs} s"
             );
-            assert!(!expects_none.poll_due(now, live == 1, false));
+            assert!(!expects_none.poll_due(now, situation));
         }
     }
 
     #[test]
     fn isolation_warning_waits_for_dns_caches() {
-        let mut warning = IsolationWarning::new(2, false);
-        let due =
-            [0, 15, 59, 60].map(|secs| warning.poll_due(Timestamp::from_secs(secs), true, true));
+        let mut warning = IsolationWarning::new(2);
+        let due = [0, 15, 59, 60]
+            .map(|secs| warning.poll_due(Timestamp::from_secs(secs), ALONE_WITH_DNS));
         assert_eq!(due, [false, false, false, true]);
     }
 
     #[test]
     fn failing_contact_point_warns_without_cluster_size() {
-        let mut warning = IsolationWarning::new(1, false);
+        let mut warning = IsolationWarning::new(1);
         warning.failures = warning.describe_failures(&[], &[(addr(1), None)]);
-        let due = [0, 15].map(|secs| warning.poll_due(Timestamp::from_secs(secs), true, false));
+        let due = [0, 15].map(|secs| warning.poll_due(Timestamp::from_secs(secs), ALONE));
         assert_eq!(due, [false, true]);
     }
 
     #[test]
     fn contact_failures_name_their_causes() {
-        let mut warning = IsolationWarning::new(1, true);
+        let mut warning = IsolationWarning::new(1).with_tls(true);
         let points: [ContactPoint; 1] = ["a.invalid:1".parse().unwrap()];
         let removed = "b.invalid:1".parse().unwrap();
         for point in [&points[0], &removed] {
@@ -270,10 +296,10 @@ mod tests {
 
     #[test]
     fn remedy_follows_refusal_until_node_joins() {
-        let mut warning = IsolationWarning::new(3, false);
+        let mut warning = IsolationWarning::new(3);
         warning.record_refusal(RefusalCode::SecurityMismatch);
         assert!(warning.remedy().contains("set security.enabled"));
-        warning.poll_due(Timestamp::from_secs(1), false, false);
+        warning.poll_due(Timestamp::from_secs(1), JOINED);
         assert!(warning.remedy().contains("start the other members"));
     }
 

@@ -15,6 +15,13 @@ use phalanx_gossip::wire::update::{
 };
 use phalanx_protocol::crypto::GossipKeyPair;
 
+/// Whether a header announces a tag at the end of its datagram.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum HeaderKind {
+    Plain,
+    Tagged,
+}
+
 /// The kinds of forged datagrams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum DatagramForgery {
@@ -72,9 +79,9 @@ impl DatagramForger {
     /// Returns a forged datagram for this member.
     pub(super) fn forge(&mut self, forgery: DatagramForgery, to: &MemberId) -> Vec<u8> {
         match forgery {
-            DatagramForgery::Plain => self.encode(false, to),
+            DatagramForgery::Plain => self.encode(HeaderKind::Plain, to),
             DatagramForgery::BadTag => {
-                let mut datagram = self.encode(true, to);
+                let mut datagram = self.encode(HeaderKind::Tagged, to);
                 datagram.extend(self.rng.random::<[u8; 16]>());
                 datagram
             }
@@ -104,7 +111,7 @@ impl DatagramForger {
     }
 
     fn encode_tagged(&mut self, to: &MemberId) -> Vec<u8> {
-        let mut datagram = self.encode(true, to);
+        let mut datagram = self.encode(HeaderKind::Tagged, to);
         let [own, other] = [1, 2].map(|seed| GossipKeyPair::from_seed(&[seed; 32]));
         let pair = own.agree(&other.agreement()).expect("both are sound");
         datagram.extend(pair.tag(&datagram));
@@ -112,11 +119,11 @@ impl DatagramForger {
     }
 
     /// Returns a header in the name of some member, and a body.
-    fn encode(&mut self, is_tagged: bool, to: &MemberId) -> Vec<u8> {
+    fn encode(&mut self, kind: HeaderKind, to: &MemberId) -> Vec<u8> {
         let sender = self.pick();
         let header = DatagramHeader {
             cluster: cluster_hash(DEFAULT_CLUSTER),
-            is_tagged,
+            is_tagged: kind == HeaderKind::Tagged,
             sender: sender.id().as_str(),
             generation: sender.record().generation,
             recipient: to.as_str(),

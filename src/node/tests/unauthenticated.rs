@@ -74,10 +74,16 @@ async fn wait_for_members(node: &Node, count: usize) {
     wait_until("it sees all", || live() == count, || live().to_string()).await;
 }
 
-async fn assert_joins_succeed_during_flood(is_tls: bool, bytes: &'static [u8]) {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Security {
+    Plain,
+    Tls,
+}
+
+async fn assert_joins_succeed_during_flood(security: Security, bytes: &'static [u8]) {
     let ca = TestCa::new("company");
     let trusts: Vec<_> = ["0", "1", "2"].map(|id| issue(&ca, id)).into();
-    let trust = |index: usize| is_tls.then(|| &trusts[index]);
+    let trust = |index: usize| (security == Security::Tls).then(|| &trusts[index]);
     let contact = start(trust(0), "0", None).await;
     let addr = contact.local().record().addr;
     let member = start(trust(1), "1", Some(addr)).await;
@@ -99,19 +105,19 @@ async fn assert_joins_succeed_during_flood(is_tls: bool, bytes: &'static [u8]) {
 #[ignore = "it takes seconds"]
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_connection_flood_does_not_block_joins() {
-    assert_joins_succeed_during_flood(true, SILENCE).await;
+    assert_joins_succeed_during_flood(Security::Tls, SILENCE).await;
 }
 
 #[ignore = "it takes seconds"]
 #[tokio::test(flavor = "multi_thread")]
 async fn partial_tls_hello_flood_does_not_block_joins() {
-    assert_joins_succeed_during_flood(true, HALF_HELLO).await;
+    assert_joins_succeed_during_flood(Security::Tls, HALF_HELLO).await;
 }
 
 #[ignore = "it takes seconds"]
 #[tokio::test(flavor = "multi_thread")]
 async fn partial_plaintext_hello_flood_does_not_block_joins() {
-    assert_joins_succeed_during_flood(false, &FRAME_MAGIC).await;
+    assert_joins_succeed_during_flood(Security::Plain, &FRAME_MAGIC).await;
 }
 
 /// Members on one machine have the same address. Each may dial all others at the same time, because

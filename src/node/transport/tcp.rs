@@ -32,27 +32,32 @@ pub struct BindError {
 
 phalanx_time::debug_as_text! { BindError; }
 
-/// Binds TCP, and UDP if requested, to `addr`, with the same port number. Port 0 means any port
-/// that is free for both.
+/// Binds only TCP to `addr`.
+///
+/// # Errors
+///
+/// [`BindError`] if the port cannot be opened.
+pub fn bind(addr: SocketAddr, runtime: &dyn NodeRuntime) -> Result<ClusterListener, BindError> {
+    ClusterListener::bind(addr, runtime).map_err(failed("TCP", addr))
+}
+
+/// Binds TCP and UDP to `addr`, with the same port number. Port 0 means any port that is free for
+/// both.
 ///
 /// # Errors
 ///
 /// [`BindError`] names the protocol that failed. Nothing stays bound.
-pub fn bind(
+pub fn bind_with_udp(
     addr: SocketAddr,
-    with_udp: bool,
     runtime: &dyn NodeRuntime,
-) -> Result<(ClusterListener, Option<GossipSocket>), BindError> {
+) -> Result<(ClusterListener, GossipSocket), BindError> {
     let mut tries = 0;
     loop {
-        let listener = ClusterListener::bind(addr, runtime).map_err(failed("TCP", addr))?;
-        if !with_udp {
-            return Ok((listener, None));
-        }
+        let listener = bind(addr, runtime)?;
         let udp_addr = listener.local_addr().map_err(failed("TCP", addr))?;
         tries += 1;
         match GossipSocket::bind(udp_addr, runtime) {
-            Ok(udp) => return Ok((listener, Some(udp))),
+            Ok(udp) => return Ok((listener, udp)),
             Err(source)
                 if addr.port() == 0
                     && source.kind() == io::ErrorKind::AddrInUse

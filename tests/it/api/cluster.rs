@@ -179,7 +179,7 @@ async fn stopped_node_releases_its_port() {
     // A child process of another test has copies of all sockets until it executes its program.
     // This wait blocks the runtime, so no task of the node can release the port late.
     wait_until("the port is free", TIMEOUT, || {
-        let bound = tcp::bind(addr, true, &SystemRuntime::default());
+        let bound = tcp::bind_with_udp(addr, &SystemRuntime::default());
         bound.map(drop).map_err(|error| error.to_string())
     });
 }

@@ -101,7 +101,7 @@ impl KeyExchangeFixture {
 
     fn bind(&self) -> (ClusterListener, SocketAddr) {
         let runtime = self.hosts.runtime("listener");
-        let (listener, _) = tcp::bind(self.hosts.any_port("listener"), false, &*runtime).unwrap();
+        let listener = tcp::bind(self.hosts.any_port("listener"), &*runtime).unwrap();
         let addr = listener.local_addr().unwrap();
         (listener, addr)
     }

@@ -44,7 +44,7 @@ async fn port_zero_binds_same_tcp_and_udp_port() {
     let (listener, udp) = bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     assert_ne!(port, 0);
-    assert_eq!(udp.unwrap().local_addr().unwrap().port(), port);
+    assert_eq!(udp.local_addr().unwrap().port(), port);
 }
 
 #[tokio::test]
@@ -52,8 +52,7 @@ async fn disabled_udp_binds_no_udp_socket() {
     let system = SystemRuntime::default();
     // The system chooses a port that is free for TCP. Another test may have it for UDP.
     wait_until("another socket can use the port for UDP", TIMEOUT, || {
-        let (listener, udp) = tcp::bind("127.0.0.1:0".parse().unwrap(), false, &system).unwrap();
-        assert!(udp.is_none());
+        let listener = tcp::bind("127.0.0.1:0".parse().unwrap(), &system).unwrap();
         let bound = GossipSocket::bind(listener.local_addr().unwrap(), &system);
         bound.map(drop).map_err(|error| error.to_string())
     });
@@ -81,7 +80,7 @@ async fn socket_buffer_sizes_are_applied() {
         receive_buffer: Some(30_000),
     };
     let system = SystemRuntime { sockets };
-    let (listener, _udp) = tcp::bind("127.0.0.1:0".parse().unwrap(), true, &system).unwrap();
+    let (listener, _udp) = tcp::bind_with_udp("127.0.0.1:0".parse().unwrap(), &system).unwrap();
     let addr = listener.local_addr().unwrap();
     let dialed: Box<dyn Any> = system.connect(addr, LOOPBACK).await.unwrap();
     let accepted: Box<dyn Any> = listener.accept().await.unwrap().stream;
@@ -108,7 +107,6 @@ async fn dual_stack_socket_reports_canonical_source_address() {
             phalanx_test_support::skip("IPv6");
             continue;
         };
-        let udp = udp.unwrap();
         let other_addr = other.local_addr().unwrap();
         let port = udp.local_addr().unwrap().port();
         other.send(SocketAddr::new(other_addr.ip(), port), b"there");
@@ -128,7 +126,7 @@ async fn dual_stack_socket_reports_canonical_source_address() {
 
 #[tokio::test]
 async fn udp_send_error_is_counted_not_fatal() {
-    let udp = bind("127.0.0.1:0").unwrap().1.unwrap();
+    let udp = bind("127.0.0.1:0").unwrap().1;
     let too_long = vec![0; DATAGRAM_LEN_MAX + 1];
     udp.send(udp.local_addr().unwrap(), &too_long);
     assert_eq!(errors(&udp), 1);
@@ -635,8 +633,8 @@ async fn dropping_connection_handle_flushes_then_closes() {
     );
 }
 
-fn bind(addr: &str) -> Result<(ClusterListener, Option<GossipSocket>), BindError> {
-    tcp::bind(addr.parse().unwrap(), true, &SystemRuntime::default())
+fn bind(addr: &str) -> Result<(ClusterListener, GossipSocket), BindError> {
+    tcp::bind_with_udp(addr.parse().unwrap(), &SystemRuntime::default())
 }
 
 fn errors(udp: &GossipSocket) -> u64 {

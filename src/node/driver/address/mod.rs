@@ -493,7 +493,7 @@ mod tests {
         config.advertised_host = host.map(str::to_owned);
         let clock = NodeClock::start(config.runtime());
         let any_port = "127.0.0.1:0".parse().unwrap();
-        let (listener, _) = tcp::bind(any_port, false, &*clock.runtime).unwrap();
+        let listener = tcp::bind(any_port, &*clock.runtime).unwrap();
         let watcher = AddressWatcher::new(&config, &listener, bound, clock).await;
         watcher.unwrap()
     }

@@ -43,12 +43,15 @@ pub(crate) fn diagnose(
     ours: Option<&OwnCertificate>,
     evidence: ClockSkewEvidence<'_>,
 ) -> Option<ClockSkew> {
-    let skew = |ours_is_ahead, amount| {
-        Some(ClockSkew {
-            ours_is_ahead,
-            amount,
-            is_exact: false,
-        })
+    let ahead_by = |amount| ClockSkew {
+        ours_is_ahead: true,
+        amount,
+        is_exact: false,
+    };
+    let behind_by = |amount| ClockSkew {
+        ours_is_ahead: false,
+        amount,
+        is_exact: false,
     };
     match (evidence, ours) {
         (ClockSkewEvidence::PeerClock(theirs), _) => {
@@ -62,18 +65,18 @@ pub(crate) fn diagnose(
             })
         }
         (ClockSkewEvidence::PeerCertificate(VerifyError::NotYetValid { not_before, .. }), _) => {
-            skew(false, not_before.saturating_since(now))
+            Some(behind_by(not_before.saturating_since(now)))
         }
         (ClockSkewEvidence::PeerCertificate(VerifyError::Expired { not_after, .. }), _) => {
-            skew(true, now.saturating_since(*not_after))
+            Some(ahead_by(now.saturating_since(*not_after)))
         }
         (ClockSkewEvidence::Refusal(RefusalCode::CertificateNotYetValid), Some(ours)) => {
-            skew(true, now.saturating_since(ours.not_before))
+            Some(ahead_by(now.saturating_since(ours.not_before)))
         }
         (ClockSkewEvidence::Refusal(RefusalCode::CertificateExpired), Some(ours)) => {
-            skew(false, ours.not_after.saturating_since(now))
+            Some(behind_by(ours.not_after.saturating_since(now)))
         }
-        (ClockSkewEvidence::Refusal(RefusalCode::GenerationTooFar), _) => skew(true, DAY),
+        (ClockSkewEvidence::Refusal(RefusalCode::GenerationTooFar), _) => Some(ahead_by(DAY)),
         _ => None,
     }
 }

@@ -14,6 +14,15 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_messages::{CallId, EncodedPayload, NewCall, ProtocolViolationError, StreamId};
 use phalanx_time::Timestamp;
 
+/// What the sender of a call waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CallKind {
+    /// The handler's reply.
+    Request,
+    /// Confirmation that a handler's queue has accepted the message.
+    OneWay,
+}
+
 /// The handle of a connection for messages. Clones belong to the same connection. The connection
 /// stays open without handles.
 #[derive(Clone)]
@@ -38,7 +47,8 @@ impl MessageChannel {
         payload: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, MessageError> {
-        self.call(subject, payload, timeout, true).await
+        self.call(subject, payload, timeout, CallKind::Request)
+            .await
     }
 
     /// Sends a message, and waits until a handler's queue has accepted it, for at most `timeout`.
@@ -52,7 +62,9 @@ impl MessageChannel {
         payload: Bytes,
         timeout: Duration,
     ) -> Result<(), MessageError> {
-        self.call(subject, payload, timeout, false).await.map(drop)
+        self.call(subject, payload, timeout, CallKind::OneWay)
+            .await
+            .map(drop)
     }
 
     /// Opens a stream, and waits until a handler has accepted it, for at most `timeout`.
@@ -150,7 +162,7 @@ impl MessageChannel {
         subject: &str,
         payload: Bytes,
         timeout: Duration,
-        wants_reply: bool,
+        kind: CallKind,
     ) -> Result<Bytes, MessageError> {
         let deadline = self.shared.now() + timeout;
         let message = self.compress(payload, deadline).await?;
@@ -159,7 +171,7 @@ impl MessageChannel {
             let call = NewCall {
                 subject,
                 message,
-                wants_reply,
+                wants_reply: kind == CallKind::Request,
                 deadline,
             };
             let id = state.session.call(now, call)?;

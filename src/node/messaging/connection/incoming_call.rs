@@ -42,6 +42,14 @@ struct CallSlot {
     is_finished: bool,
 }
 
+/// What happens to the peer's credit for a call when its handler begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Credit {
+    Release,
+    /// The credit limits work that is still to come, so it must be released afterwards.
+    Hold,
+}
+
 impl IncomingCall {
     pub(super) fn new(shared: Arc<SharedSession>, received: CallReceived) -> Self {
         let deadline = shared.instant(received.deadline);
@@ -148,7 +156,7 @@ impl IncomingCall {
     /// also accepts a one-way message.
     #[must_use]
     pub fn begin(self) -> Option<(Bytes, Responder)> {
-        let (message, responder) = self.open(true)?;
+        let (message, responder) = self.open(Credit::Release)?;
         responder.with_payload(message.decode())
     }
 
@@ -156,7 +164,12 @@ impl IncomingCall {
     pub async fn begin_long(self) -> Option<(Bytes, Responder)> {
         // Otherwise, a few bytes of the peer could start any number of long decompressions.
         let is_long = self.is_long();
-        let (message, responder) = self.open(!is_long)?;
+        let credit = if is_long {
+            Credit::Hold
+        } else {
+            Credit::Release
+        };
+        let (message, responder) = self.open(credit)?;
         let CallSlot { shared, id, .. } = &responder.slot;
         let decompressed = shared.decompress(message).await;
         if is_long {
@@ -165,13 +178,13 @@ impl IncomingCall {
         responder.with_payload(decompressed)
     }
 
-    fn open(mut self, gives_credit: bool) -> Option<(EncodedPayload, Responder)> {
+    fn open(mut self, credit: Credit) -> Option<(EncodedPayload, Responder)> {
         if !self.accept() {
             return None;
         }
         let id = self.slot.id;
         let parked = self.slot.shared.with(|state, now| {
-            if gives_credit {
+            if credit == Credit::Release {
                 state.session.release(now, id);
             }
             state.parked.remove(&id)

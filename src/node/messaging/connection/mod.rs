@@ -35,6 +35,7 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 
+pub(crate) use channel::CallKind;
 pub use channel::MessageChannel;
 pub use incoming_call::{IncomingCall, Responder};
 pub use stream::{ByteStream, OfferedStream, StreamReader, StreamWriter};

@@ -75,12 +75,12 @@ pub(super) async fn run(
             Ok((send, recv)) = connection.open_bi(), if !opening.is_empty() => {
                 let (id, frames) = opening.pop_front().expect("`opening` is not empty");
                 let stream = QuicByteStream::new(id, connection, send, recv, &sink);
-                tasks.spawn(stream.run(frames, true));
+                tasks.spawn(stream.run(frames, OpenedBy::Us));
             }
             Ok((send, recv)) = connection.accept_bi(), if !arriving.is_empty() => {
                 let (id, frames) = arriving.pop_front().expect("`arriving` is not empty");
                 let stream = QuicByteStream::new(id, connection, send, recv, &sink);
-                tasks.spawn(stream.run(frames, false));
+                tasks.spawn(stream.run(frames, OpenedBy::Peer));
             }
             else => std::future::pending().await,
         }
@@ -90,6 +90,13 @@ pub(super) async fn run(
 /// Returns whether this side has opened a stream. The dialer's streams have even numbers.
 const fn is_opener(side: ConnectionSide, id: u64) -> bool {
     matches!(side, ConnectionSide::Dialer) == id.is_multiple_of(2)
+}
+
+/// The end that opened a stream, and so must write its first byte.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum OpenedBy {
+    Us,
+    Peer,
 }
 
 /// A byte stream and the QUIC stream that carries it.
@@ -142,10 +149,10 @@ impl QuicByteStream {
     async fn run(
         mut self,
         mut frames: mpsc::UnboundedReceiver<SessionFrame>,
-        is_opener: bool,
+        opened_by: OpenedBy,
     ) -> StreamId {
         let mut has_received = false;
-        if is_opener {
+        if opened_by == OpenedBy::Us {
             // QUIC announces a stream to the peer only with its first byte.
             let _ = self.send.write_all(&[0]).await;
         } else {

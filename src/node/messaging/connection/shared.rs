@@ -69,7 +69,8 @@ pub(super) enum Notification {
     Stream(OfferedStream),
     Flushed,
     PeerSettings(u8),
-    SetStalled(bool),
+    Stalled,
+    Resumed,
     Wake(Waker),
 }
 
@@ -205,7 +206,8 @@ impl SharedSession {
             (Notification::Open(opener, result), _) => drop(opener.send(result)),
             (Notification::Call(call), Some(inbox)) => inbox.call(call),
             (Notification::Stream(stream), Some(inbox)) => inbox.stream(stream),
-            (Notification::SetStalled(is_stalled), Some(inbox)) => inbox.set_stalled(is_stalled),
+            (Notification::Stalled, Some(inbox)) => inbox.set_stalled(true),
+            (Notification::Resumed, Some(inbox)) => inbox.set_stalled(false),
             (Notification::PeerSettings(supported), _) => {
                 let _ = self.peer_compressions.set(supported);
                 self.settings_received.notify_waiters();
@@ -213,7 +215,10 @@ impl SharedSession {
             (Notification::Flushed, _) => self.flushed.notify_waiters(),
             (Notification::Wake(waker), _) => waker.wake(),
             (
-                Notification::Call(_) | Notification::Stream(_) | Notification::SetStalled(_),
+                Notification::Call(_)
+                | Notification::Stream(_)
+                | Notification::Stalled
+                | Notification::Resumed,
                 None,
             ) => {}
         }
@@ -264,8 +269,8 @@ impl ChannelState {
                 }
                 SessionEvent::Flushed => Some(Notification::Flushed),
                 SessionEvent::Readable(id) => self.readers.remove(&id).map(Notification::Wake),
-                SessionEvent::Resumed => Some(Notification::SetStalled(false)),
-                SessionEvent::Stalled => Some(Notification::SetStalled(true)),
+                SessionEvent::Resumed => Some(Notification::Resumed),
+                SessionEvent::Stalled => Some(Notification::Stalled),
                 SessionEvent::SettingsReceived => {
                     let peer = self.session.peer();
                     peer.map(|peer| Notification::PeerSettings(peer.compressions))

@@ -69,6 +69,14 @@ pub(super) struct SessionTask {
 /// The error that ended the loop, if it did not come from the session.
 type SocketFailure = Option<io::Error>;
 
+/// Whether a round may fire the timers that are due.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Timers {
+    Fire,
+    /// The socket may still hold unread bytes that would prevent a timeout.
+    Hold,
+}
+
 impl SessionTask {
     pub(super) fn new(
         opened: MessageIo,
@@ -121,21 +129,26 @@ impl SessionTask {
             self.read(cx, SHORT_LEN_MAX)
         };
         if matches!(read, Poll::Ready(Ok(()))) && self.unprocessed < SHORT_LEN_MAX {
-            if let Some(end) = self.round(cx, None, false) {
+            if let Some(end) = self.round(cx, None, Timers::Hold) {
                 return Poll::Ready(end);
             }
             read = self.read(cx, 0);
             if read.is_pending() && self.unprocessed == 0 && !self.sleep.is_elapsed() {
-                return self.wait(cx, true);
+                return self.wait(cx);
             }
         }
         let (is_drained, broken) = match read {
             Poll::Pending => (true, None),
             Poll::Ready(read) => (false, read.err()),
         };
-        match self.round(cx, broken, true) {
+        match self.round(cx, broken, Timers::Fire) {
             Some(end) => Poll::Ready(end),
-            None => self.wait(cx, is_drained),
+            None if is_drained => self.wait(cx),
+            None => {
+                // The socket only wakes the task after a read has returned `Pending`.
+                cx.waker().wake_by_ref();
+                Poll::Pending
+            }
         }
     }
 
@@ -145,13 +158,13 @@ impl SessionTask {
         &mut self,
         cx: &mut Context<'_>,
         broken: Option<io::Error>,
-        may_fire: bool,
+        timers: Timers,
     ) -> Option<SocketFailure> {
-        if self.drive_session(cx, broken.is_some(), may_fire) {
+        if self.drive_session(cx, broken.as_ref(), timers) {
             return Some(broken.filter(|error| !is_clean_eof(error)));
         }
         if let Poll::Ready(Err(error)) = self.poll_write(cx) {
-            self.drive_session(cx, true, false);
+            self.drive_session(cx, Some(&error), Timers::Hold);
             return Some(Some(error));
         }
         None
@@ -159,7 +172,12 @@ impl SessionTask {
 
     /// Passes new bytes to the session, and handles its events. Returns whether the session has
     /// ended.
-    fn drive_session(&mut self, cx: &Context<'_>, is_broken: bool, may_fire: bool) -> bool {
+    fn drive_session(
+        &mut self,
+        cx: &Context<'_>,
+        broken: Option<&io::Error>,
+        timers: Timers,
+    ) -> bool {
         let mut now = self.shared.now();
         self.adapt_burst(now);
         let mut state = self.shared.lock();
@@ -168,9 +186,10 @@ impl SessionTask {
             state.bytes_in += std::mem::take(&mut self.unprocessed) as u64;
             state.session.handle_bytes(now, &mut self.buffer);
         }
-        if is_broken {
+        if broken.is_some() {
             state.session.handle_closed(now);
-        } else if may_fire && state.session.next_timeout().is_some_and(|at| at <= now) {
+        } else if timers == Timers::Fire && state.session.next_timeout().is_some_and(|at| at <= now)
+        {
             state.session.handle_timeout(now);
         }
         loop {
@@ -220,9 +239,9 @@ impl SessionTask {
 
     /// Waits for the socket, for commands or for a timer, unless there is more to do. Each of these
     /// wakes the task.
-    fn wait(&mut self, cx: &mut Context<'_>, is_drained: bool) -> Poll<SocketFailure> {
+    fn wait(&mut self, cx: &mut Context<'_>) -> Poll<SocketFailure> {
         let has_more = self.has_more && self.out.len() < self.burst_len;
-        if !is_drained || has_more || self.sleep.as_mut().poll(cx).is_ready() {
+        if has_more || self.sleep.as_mut().poll(cx).is_ready() {
             cx.waker().wake_by_ref();
         }
         Poll::Pending

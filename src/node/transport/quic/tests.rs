@@ -134,12 +134,7 @@ async fn untrusted_quic_client_gets_same_refusal_as_tcp() {
     };
     let refused = accepted.await.unwrap().err().unwrap();
 
-    let (tcp, _) = tcp::bind(
-        "127.0.0.1:0".parse().unwrap(),
-        false,
-        &SystemRuntime::default(),
-    )
-    .unwrap();
+    let tcp = tcp::bind("127.0.0.1:0".parse().unwrap(), &SystemRuntime::default()).unwrap();
     let addr = tcp.local_addr().unwrap();
     let security = TransportSecurity::Tls(trust.clone());
     let accepted = tokio::spawn(async move {
@@ -213,7 +208,7 @@ async fn outdated_certificate_is_a_transient_refusal_over_quic_and_tcp() {
     let over_quic = refuse_listener(&new, &rotating).await;
 
     let system = SystemRuntime::default();
-    let (listener, _) = tcp::bind("127.0.0.1:0".parse().unwrap(), false, &system).unwrap();
+    let listener = tcp::bind("127.0.0.1:0".parse().unwrap(), &system).unwrap();
     let addr = listener.local_addr().unwrap();
     let [new, rotating] = [new, rotating].map(TransportSecurity::Tls);
     let (dialed, accepted) = tokio::join!(

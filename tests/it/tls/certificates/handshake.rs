@@ -115,7 +115,7 @@ pub(crate) async fn handshake(
     role: PeerRole,
 ) -> HandshakeOutcome {
     let system = SystemRuntime::default();
-    let (listener, _) = tcp::bind("127.0.0.1:0".parse().unwrap(), false, &system).unwrap();
+    let listener = tcp::bind("127.0.0.1:0".parse().unwrap(), &system).unwrap();
     let addr = listener.local_addr().unwrap();
     let verifier = verifier.clone();
     let (verified, received) = match role {
