@@ -406,7 +406,7 @@ pub struct NodeStopped(pub StopReason);
 #[non_exhaustive]
 pub enum ReloadError {
     /// The files cannot be used.
-    #[error("failed to reload certificates; keeping the current ones")]
+    #[error("the new certificate files are unusable")]
     Load(#[from] CertLoadError),
     /// The node would no longer trust any member, because of the new files or rules. They are
     /// probably wrong, or the other nodes do not have theirs yet. To use them anyway, restart the

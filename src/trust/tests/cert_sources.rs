@@ -192,7 +192,7 @@ fn unusable_key_error_states_reason() {
         (
             pem("PRIVATE KEY", &[0x30, 3, 2, 1, 0]),
             "unsupported-key",
-            "damaged",
+            "corrupt",
         ),
     ] {
         let error = load(&chain, &key).unwrap_err();

@@ -101,7 +101,7 @@ fn browser_renders_readme_simulation_report() {
     let drawn = browser.dump(&page, "");
     for expected in [
         r#"class="pass">PASS<"#,
-        r#"class="met">in the end: each node sees exactly the running nodes"#,
+        r#"class="met">at the end: each node sees exactly the running nodes"#,
         "<dd>100 s, and 10 s more",
         "0 s – 110 s",
         "halves.yaml --seeds 1</code>",

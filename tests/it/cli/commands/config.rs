@@ -177,7 +177,7 @@ fn invalid_env_var_exits_with_2() {
         ("BROKER_CLUSTER_NODEID=-1", "\"-1\" 0 to 2147483647"),
         (
             "BROKER_CLUSTER_INITIALCONTACTPOINTS=a:1,b",
-            "\"b\" no port b:26502",
+            "\"b\" missing port b:26502",
         ),
         ("BROKER_CLUSTER_INITIALCONTACTPOINTS=tls://a:1", "tls://"),
         (
@@ -269,7 +269,7 @@ fn invalid_config_file_error_has_position() {
         (
             "zeebe.broker.cluster.initialContactPoints:\n  - a:1\n  - b\n",
             "3:5",
-            "\"b\" no port",
+            "\"b\" missing port",
         ),
         (
             "zeebe.broker.cluster:\n  nodeId: 1\n  node-id: 2\n",

@@ -156,7 +156,7 @@ const CASES: &[(i32, &str, &str, &[&str])] = &[
         2,
         "zeebe.broker.cluster.initialContactPoints",
         "broker-0",
-        &["write broker-0:26502"],
+        &["use broker-0:26502"],
     ),
     (2, "PHALANX_LOG", "loud", &["expected a level"]),
     (2, "PHALANX_LOG", "info,phalanx=loud", &["expected a level"]),
