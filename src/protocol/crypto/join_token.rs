@@ -34,7 +34,9 @@ pub enum TokenError {
         len: usize,
     },
     /// A secret is too short.
-    #[error("token must be at least {TOKEN_LEN_MIN} bytes, got {len}")]
+    #[error(
+        "token must be at least {TOKEN_LEN_MIN} bytes, got {len} (lines starting with # are ignored)"
+    )]
     TooShort {
         /// The number of bytes.
         len: usize,
@@ -44,17 +46,17 @@ pub enum TokenError {
 phalanx_time::debug_as_text! { TokenError; }
 
 impl JoinToken {
-    /// Creates a token from a text. The first line is the first secret. The next line that is
-    /// neither empty nor a comment is the second one. A comment begins with `#`. White space around
-    /// a line does not count.
+    /// Parses one or two secrets, one per line. Blank lines, lines starting with `#` and surrounding
+    /// whitespace are ignored.
     ///
     /// # Errors
     ///
     /// [`TokenError`] if a secret is too short or too long. The error does not repeat the secret.
     pub fn new(secret: &str) -> Result<Self, TokenError> {
-        let mut lines = secret.trim_start().lines().map(str::trim);
+        let lines = secret.lines().map(str::trim);
+        let mut lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
         let first = lines.next().unwrap_or_default();
-        let second = lines.find(|line| !line.is_empty() && !line.starts_with('#'));
+        let second = lines.next();
         let secrets =
             [Some(first), second]
                 .into_iter()
@@ -147,5 +149,13 @@ mod tests {
     fn token_debug_output_hides_secret() {
         let token = JoinToken::new("correct horse battery").unwrap();
         assert_eq!(format!("{token:?}"), "JoinToken(..)");
+    }
+
+    #[test]
+    fn leading_comment_is_not_a_secret() {
+        let commented = JoinToken::new("# the cluster's join token\nthe real secret\n");
+        assert_eq!(commented, JoinToken::new("the real secret"));
+        let comment_only = JoinToken::new("# the cluster's join token");
+        assert_eq!(comment_only, Err(TokenError::TooShort { len: 0 }));
     }
 }
