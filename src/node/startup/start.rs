@@ -383,8 +383,7 @@ async fn load_tls(
     }
     if !files.peer_identity.binds_ids() {
         tracing::info!(
-            "any trusted peer can claim any unused member id; restrict this with peerIdentity \
-             (peer_identity in Rust)"
+            "any trusted peer can claim a free id; see peerIdentity (peer_identity in Rust)"
         );
     }
     Ok((Some(clock.with_runtime(&tls)), Some(contents)))
