@@ -52,6 +52,8 @@ pub enum ConfigField {
     RequestTimeout,
     /// The port of QUIC.
     QuicPort,
+    /// How often certificate and token files are checked for changes.
+    ReloadInterval,
     /// The join token.
     Token,
     /// The transport of messages.
@@ -81,6 +83,7 @@ impl ConfigField {
             Self::MessageLenMax => "maximum message size",
             Self::RequestTimeout => "request timeout",
             Self::QuicPort => "QUIC port",
+            Self::ReloadInterval => "reload interval",
             Self::Token => "join token",
             Self::Transport => "transport",
             Self::Voters => "voter list",

@@ -550,6 +550,13 @@ mod tests {
             ),
             (
                 |mut builder| {
+                    builder.config.reload_interval = Duration::ZERO;
+                    builder
+                },
+                ConfigField::ReloadInterval,
+            ),
+            (
+                |mut builder| {
                     builder.config.member_id = None;
                     builder
                 },
