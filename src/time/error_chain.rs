@@ -1,10 +1,11 @@
-//! [`ErrorChain`]: an error with all its causes, as text.
+//! Formatting for errors and their causes.
 
 use std::error::Error;
 use std::fmt;
 
-/// Shows an error with all its causes on one line, for example `cannot read the key: no such file`.
-/// If an error already has the text of its cause, that text appears only once.
+/// Displays an error and all of its causes on one line, as in `cannot read the key: no such file`.
+///
+/// A cause is skipped if the message already ends with it.
 #[derive(Clone, Copy, Debug)]
 pub struct ErrorChain<'a>(pub &'a dyn Error);
 
@@ -22,9 +23,11 @@ impl fmt::Display for ErrorChain<'_> {
     }
 }
 
-/// Implements `Debug` for error types. The output has the text, all causes, and the result of the
-/// method `remedy`, if one is named. A program prints `Debug` if its `main` returns an error, or if
-/// it unwraps one.
+/// Implements `Debug` for error types as a readable message.
+///
+/// Users see the `Debug` output when an error is unwrapped or returned from `main`. This macro
+/// makes it print the message and its causes, followed by a remedy if you name a method that
+/// returns one.
 #[macro_export]
 macro_rules! debug_as_text {
     ($($error:ty $(, $remedy:ident)?;)+) => {$(

@@ -1,19 +1,20 @@
-//! The only notion of time in the state machines of Phalanx: [`Timestamp`], a plain number.
+//! Timestamps for Phalanx's state machines.
 //!
-//! No state machine reads a clock. Each input has the argument `now`, so that a test can write a
-//! literal time, and the same inputs always give the same outputs. This package does not read a
-//! clock either. `phalanx-node` does that, and `phalanx-simulation` computes a virtual time.
-//! [`UtcDateTime`] shows a timestamp as a date.
+//! The state machines never read a clock. Instead, every input takes the current time as a
+//! [`Timestamp`], so tests can use literal times and the same inputs always produce the same
+//! outputs. This crate doesn't read a clock either: the time comes from `phalanx-node`, or from the
+//! virtual clock in `phalanx-simulation`. Timestamp arithmetic saturates rather than panicking, and
+//! [`UtcDateTime`] formats a timestamp as a date.
 //!
-//! A node reads the wall clock once, at its start. After that, its time follows the monotonic
-//! clock, so no deadline moves when somebody sets the wall clock. [`WallClock`] compares the two,
-//! because certificate dates follow the wall clock.
+//! A node reads the wall clock at startup and follows the monotonic clock from then on, so changing
+//! the system time doesn't move any deadlines. Certificate validity does depend on the wall clock,
+//! and [`WallClock`] converts between the two.
 //!
-//! [`ErrorChain`] and [`debug_as_text!`] define the texts of errors. They are here because every
-//! package with errors depends on this one.
+//! The error formatting helpers [`ErrorChain`] and [`debug_as_text!`] also live here, since every
+//! crate that defines errors depends on this one.
 //!
-//! The package depends on no other package of Phalanx. Arithmetic saturates and never panics. Run
-//! its tests with `cargo test -p phalanx-time`.
+//! This crate has no dependencies on the rest of Phalanx. Run its tests with
+//! `cargo test -p phalanx-time`.
 
 mod error_chain;
 mod utc;
@@ -27,56 +28,56 @@ pub use error_chain::ErrorChain;
 pub use utc::UtcDateTime;
 pub use wall_clock::WallClock;
 
-/// A point in time, in microseconds since the Unix epoch. A node reads the wall clock at its start,
-/// and then adds the time of its monotonic clock.
+/// A point in time, in microseconds since the Unix epoch.
 ///
-/// Arithmetic saturates at both ends.
+/// A node's current time is the wall-clock time at startup plus the monotonic time elapsed since.
+/// Arithmetic saturates in both directions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timestamp(u64);
 
 impl Timestamp {
-    /// The earliest timestamp.
+    /// The Unix epoch, which is the earliest possible timestamp.
     pub const ZERO: Self = Self(0);
-    /// The latest timestamp, which is later than any deadline.
+    /// The latest possible timestamp, later than any deadline.
     pub const MAX: Self = Self(u64::MAX);
 
-    /// Returns the timestamp `micros` microseconds after [`Timestamp::ZERO`].
+    /// Creates a timestamp from microseconds since the epoch.
     #[must_use]
     pub const fn from_micros(micros: u64) -> Self {
         Self(micros)
     }
 
-    /// Returns the timestamp `millis` milliseconds after [`Timestamp::ZERO`].
+    /// Creates a timestamp from milliseconds since the epoch.
     #[must_use]
     pub const fn from_millis(millis: u64) -> Self {
         Self(millis.saturating_mul(1_000))
     }
 
-    /// Returns the timestamp `secs` seconds after [`Timestamp::ZERO`].
+    /// Creates a timestamp from seconds since the epoch.
     #[must_use]
     pub const fn from_secs(secs: u64) -> Self {
         Self(secs.saturating_mul(1_000_000))
     }
 
-    /// Returns the microseconds since [`Timestamp::ZERO`].
+    /// Returns the number of microseconds since the epoch.
     #[must_use]
     pub const fn as_micros(self) -> u64 {
         self.0
     }
 
-    /// Returns the whole milliseconds since [`Timestamp::ZERO`].
+    /// Returns the number of whole milliseconds since the epoch.
     #[must_use]
     pub const fn as_millis(self) -> u64 {
         self.0 / 1_000
     }
 
-    /// Returns the whole seconds since [`Timestamp::ZERO`].
+    /// Returns the number of whole seconds since the epoch.
     #[must_use]
     pub const fn as_secs(self) -> u64 {
         self.0 / 1_000_000
     }
 
-    /// Returns the time from `earlier` to `self`, or zero if `earlier` is later.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is later than `self`.
     #[must_use]
     pub const fn saturating_since(self, earlier: Self) -> Duration {
         Duration::from_micros(self.0.saturating_sub(earlier.0))
@@ -108,7 +109,7 @@ impl Sub<Duration> for Timestamp {
 }
 
 impl fmt::Display for Timestamp {
-    /// Prints seconds with six decimals, for transcripts.
+    /// Formats the time as seconds with six decimal places, for use in transcripts.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{:06}", self.0 / 1_000_000, self.0 % 1_000_000)
     }

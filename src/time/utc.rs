@@ -1,33 +1,36 @@
-//! [`UtcDateTime`]: dates for humans and for JSON, such as `2022-11-11T22:25:28Z`.
+//! Formatting and parsing for dates such as `2022-11-11T22:25:28Z`, as used in messages and JSON.
 
 use std::fmt;
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::Timestamp;
 
-/// 9999-12-31T23:59:59Z, the last time that RFC 3339 can express.
+/// 9999-12-31T23:59:59Z, the latest time that RFC 3339 can represent.
 const SECS_MAX: u64 = 253_402_300_799;
 
-/// Shows a timestamp as a date and time in UTC, to the second, in the format of RFC 3339. A time
-/// after the year 9999 is shown as the last second of that year.
+/// Displays a timestamp as an RFC 3339 date and time in UTC, to the second.
+///
+/// Times beyond the year 9999 are clamped to the last second of that year.
 #[derive(Clone, Copy, Debug)]
 pub struct UtcDateTime(pub Timestamp);
 
 impl UtcDateTime {
-    /// Reads a date and time in the format of [`UtcDateTime`]. Returns `None` if the text has
-    /// another format, or if the date is before 1970.
+    /// Parses a date and time in exactly the format that [`UtcDateTime`] produces.
+    ///
+    /// Returns `None` for any other format, and for dates before 1970.
     #[must_use]
     pub fn parse(text: &str) -> Option<Timestamp> {
         let time = humantime::parse_rfc3339(text).ok()?;
         let at = Timestamp::from_secs(time.duration_since(UNIX_EPOCH).ok()?.as_secs());
-        // humantime also accepts fractions and leap seconds.
+        // The round trip rejects fractional and leap seconds, which humantime accepts.
         (Self(at).to_string() == text).then_some(at)
     }
 }
 
 impl fmt::Display for UtcDateTime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // A peer can send any time. humantime fails on a later one, and `to_string` would panic.
+        // Peers can send arbitrary times. humantime fails to format anything past year 9999, which
+        // would make `to_string` panic.
         let time = UNIX_EPOCH + Duration::from_secs(self.0.as_secs().min(SECS_MAX));
         write!(f, "{}", humantime::format_rfc3339_seconds(time))
     }

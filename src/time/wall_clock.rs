@@ -1,11 +1,13 @@
-//! [`WallClock`]: compares the wall clock with the time of a node.
+//! Conversion between wall-clock time and a node's monotonic time.
 
 use std::time::Duration;
 
 use super::Timestamp;
 
-/// The difference between the wall clock and the time of a node. Certificate dates follow the wall
-/// clock, which can be set. The time of a node cannot.
+/// The offset between the wall clock and a node's monotonic clock.
+///
+/// Certificate validity follows the wall clock, which can be stepped at any time, while the node's
+/// clock never jumps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WallClock {
     ahead: Duration,
@@ -13,8 +15,8 @@ pub struct WallClock {
 }
 
 impl WallClock {
-    /// Compares the two clocks. When the time of the node is `now`, the wall clock shows
-    /// `wall_time`.
+    /// Measures the offset from simultaneous readings of the node's clock (`now`) and the wall
+    /// clock (`wall_time`).
     #[must_use]
     pub const fn new(now: Timestamp, wall_time: Timestamp) -> Self {
         Self {
@@ -23,19 +25,20 @@ impl WallClock {
         }
     }
 
-    /// Returns the date that the wall clock shows at this time of the node.
+    /// Converts the node's time to wall-clock time.
     #[must_use]
     pub fn to_wall_time(&self, now: Timestamp) -> Timestamp {
         now + self.ahead - self.behind
     }
 
-    /// Returns the time of the node at which the wall clock shows this date.
+    /// Converts wall-clock time to the node's time.
     #[must_use]
     pub fn to_node_time(&self, date: Timestamp) -> Timestamp {
         date + self.behind - self.ahead
     }
 
-    /// Returns by how much the wall clock was set since the `previous` comparison.
+    /// Returns how far the wall clock has jumped, in either direction, since `previous` was
+    /// measured.
     #[must_use]
     pub fn jump_since(&self, previous: &Self) -> Duration {
         let one = self.ahead + previous.behind;
