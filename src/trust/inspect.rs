@@ -1,5 +1,4 @@
-//! [`CertFileInspection`]: the contents of a certificate file for display, and whether nodes accept
-//! it.
+//! Inspects a certificate file to show what it contains and whether nodes would accept it.
 
 use std::path::Path;
 
@@ -24,61 +23,62 @@ use crate::x509::peer_role::PeerRole;
 use crate::x509::signature;
 use phalanx_time::Timestamp;
 
-/// The contents of a certificate.
+/// A certificate's details, ready for display.
 #[derive(Clone, Debug)]
 pub struct CertificateInfo {
-    /// Its subject, escaped and shortened.
+    /// The subject, escaped and truncated.
     pub subject: String,
-    /// Its issuer.
+    /// The issuer, escaped and truncated.
     pub issuer: String,
-    /// True if it may sign others.
+    /// Whether the certificate may sign other certificates.
     pub is_ca: bool,
     /// The serial number, in hexadecimal.
     pub serial: String,
-    /// The common name of its subject, if there is exactly one.
+    /// The subject's common name, if it has exactly one.
     pub common_name: Option<String>,
-    /// The DNS names and addresses of its subjectAltName.
+    /// The DNS names and IP addresses in the subjectAltName.
     pub hosts: Vec<String>,
-    /// The URIs of its subjectAltName.
+    /// The URIs in the subjectAltName.
     pub uris: Vec<String>,
-    /// The kind of its key.
+    /// The public key type.
     pub key: String,
-    /// The algorithm of its signature.
+    /// The signature algorithm.
     pub signature: String,
-    /// The key usages, then the extended ones. Empty if there are none.
+    /// Any key usages, followed by any extended key usages.
     pub usages: Vec<String>,
-    /// The first second at which it is valid.
+    /// The start of the validity period (inclusive).
     pub not_before: Timestamp,
-    /// The last second at which it is valid.
+    /// The end of the validity period (inclusive).
     pub not_after: Timestamp,
-    /// The SHA-256 of the certificate.
+    /// The certificate's SHA-256 fingerprint.
     pub sha256: Fingerprint,
-    /// The SHA-256 of its public key.
+    /// The public key's SHA-256 fingerprint.
     pub key_sha256: Fingerprint,
 }
 
-/// The contents of a certificate file.
+/// The result of inspecting a certificate file.
 #[derive(Clone, Debug)]
 pub struct CertFileInspection {
-    /// Its certificates, in the order of the file. In a PKCS#12 file, the certificate of the key is
-    /// first.
+    /// The certificates in file order. For PKCS#12, the one matching the private key comes first.
     pub certificates: Vec<CertificateDer<'static>>,
-    /// Their contents.
+    /// The details of each certificate, in the same order.
     pub infos: Vec<CertificateInfo>,
-    /// The certificates that a node with this file sends.
+    /// The chain that a node using this file would present.
     pub presented: Vec<CertificateDer<'static>>,
-    /// The reason why other nodes with this file refuse the first certificate. `None` if they
-    /// accept it, or if it is the certificate of a CA.
+    /// Why other nodes using this file would refuse its first certificate.
+    ///
+    /// This is `None` if they would accept it or if it is a CA certificate.
     pub error: Option<VerifyError>,
 }
 
 impl CertFileInspection {
-    /// Reads a file in PEM or PKCS#12. `password` opens an encrypted file. If there is a `key`, it
-    /// must belong to the first certificate.
+    /// Reads a PEM or PKCS#12 file, decrypting it with `password` if necessary.
+    ///
+    /// If `key` is given, it must match the first certificate.
     ///
     /// # Errors
     ///
-    /// [`CertLoadError`] if a file cannot be read, or if the key belongs to another certificate.
+    /// Returns a [`CertLoadError`] if a file can't be read or the key doesn't match.
     pub fn read(
         file: &Path,
         key: Option<&Path>,
@@ -107,14 +107,14 @@ impl CertFileInspection {
     }
 }
 
-/// Verifies the first certificate like a node that trusts the others.
+/// Verifies the first certificate, using the file itself as the truststore.
 fn verify_leaf(certificates: &[ParsedCertificate], now: Timestamp) -> Result<(), VerifyError> {
     let own = &certificates[0];
     if check_anchor_ca(own).is_ok() {
         return Ok(());
     }
     check_end_entity(own, PeerRole::Server, now)?;
-    // If it is alone in the file, its CA is in other files.
+    // A lone certificate's CA must be listed elsewhere, so its issuer can't be checked here.
     if certificates.len() == 1 || is_self_signed(own) {
         return Ok(());
     }
@@ -124,7 +124,7 @@ fn verify_leaf(certificates: &[ParsedCertificate], now: Timestamp) -> Result<(),
 }
 
 impl CertificateInfo {
-    /// Parses a certificate from a member, or `None` if it cannot be read.
+    /// Parses a DER-encoded certificate, returning `None` if it is malformed.
     #[must_use]
     pub fn of(der: &[u8]) -> Option<Self> {
         let certificate = ParsedCertificate::from_der(der).ok()?;

@@ -1,45 +1,45 @@
-//! The certificates that a node trusts, and those with which it authenticates itself.
+//! Certificate loading, verification and issuance for Phalanx.
 //!
-//! [`TlsContext`] has a node's certificates, private key and trusted certificates. They are loaded
-//! and checked together, and never change after that. `TlsContext` creates the configurations of
-//! rustls, with the verifiers of this package. It also verifies the certificates of other nodes,
-//! and signs and verifies identities.
+//! The central type is [`TlsContext`], which holds a node's certificate chain, private key and
+//! trusted certificates. These are loaded and validated together and are immutable afterwards. A
+//! context builds rustls configurations that use this crate's verifiers, checks other nodes'
+//! certificates, and signs and verifies identities.
 //!
-//! The package opens no sockets and resolves no names. It does not notice that files have changed,
-//! because `phalanx-node` does that. It does not read the contents of signed identities, because
-//! `phalanx-protocol` does that.
+//! This crate doesn't open sockets or resolve names. Watching files for changes is left to
+//! `phalanx-node`, and interpreting signed identities to `phalanx-protocol`.
 //!
 //! # How certificates are verified
 //!
-//! webpki validates certificate paths, and a refused certificate fails the TLS handshake. As in
-//! Zeebe, a node's chain file doubles as its truststore, so this package decides which of the listed
-//! certificates may act as CAs. It also accepts two forms that Zeebe's guides produce and webpki
-//! refuses, both confined to `verify::exceptions`. No option turns verification off.
+//! Certificate paths are validated by webpki, and a refused certificate fails the TLS handshake. As
+//! in Zeebe, a node's chain file doubles as its truststore, so this crate decides which of the
+//! listed certificates may act as CAs. It also accepts two kinds of certificate that Zeebe's guides
+//! produce but webpki refuses; both are confined to `verify::exceptions`. There is no option to
+//! turn verification off.
 //!
 //! # Where to start
 //!
 //! | module | owns |
 //! |---|---|
-//! | `x509` | parsing of PEM, DER, certificates and names; signature checks |
-//! | `load` | reading of files, inline text and private keys; errors that name the file and its format |
-//! | `verify` | the truststore, path validation, revocation, and the rules for member ids |
-//! | `store` | the configuration, the node's own credentials, system roots and warnings |
-//! | `tls` | the rustls configurations and verifiers, and signed identities |
-//! | `context` | [`TlsContext`], which combines these, and certificate rotation |
-//! | `issue`, `inspect` | creation and inspection of certificates, for the command line |
+//! | `x509` | parsing PEM, DER, certificates and names; checking signatures |
+//! | `load` | reading files, inline PEM and private keys; errors that name the file and its format |
+//! | `verify` | the truststore, path validation, revocation and identity rules |
+//! | `store` | configuration, the node's own credentials, system roots and warnings |
+//! | `tls` | rustls configurations and verifiers; signed identities |
+//! | `context` | [`TlsContext`], which ties these together; certificate rotation |
+//! | `issue`, `inspect` | issuing and inspecting certificates for the CLI |
 //!
-//! Begin with `verify::path`, which is a pure function of truststore, certificates, role and time.
+//! Start with `verify::path`, which is a pure function of the truststore, chain, role and time.
 //!
 //! # Invariants
 //!
-//! * Only this package can create a [`VerifiedPeer`] or a [`VerifiedIdentitySignature`]. Code that
-//!   skips the check does not compile.
-//! * There is only TLS 1.3, without resumption and without early data.
+//! * Only this crate can construct a [`VerifiedPeer`] or a [`VerifiedIdentitySignature`], so code
+//!   that skips verification won't compile.
+//! * Connections always use TLS 1.3, with resumption and early data disabled.
 //! * webpki never sees more than five intermediates, which bounds the cost of a hostile chain.
 //!
 //! Run the tests with `cargo test -p phalanx-trust --all-features`.
 //!
-//! The sources are RFC 5280 (paths), RFC 8446 §4.4 (handshakes) and RFC 7468 (PEM).
+//! The relevant standards are RFC 5280 (paths), RFC 8446 §4.4 (handshakes) and RFC 7468 (PEM).
 
 mod context;
 #[cfg(feature = "issue")]

@@ -1,4 +1,4 @@
-//! [`TlsContext`]: a node's credentials and truststore, and the operations that need them.
+//! A node's credentials and truststore, and the operations that use them.
 
 pub(crate) mod previous_anchors;
 
@@ -36,11 +36,10 @@ use crate::x509::names::{CertNames, server_name};
 use crate::x509::peer_role::PeerRole;
 use phalanx_time::Timestamp;
 
-/// A node's credentials and truststore, which were checked together. Clones are cheap, and a value
-/// never changes.
+/// A node's credentials and truststore, validated together.
 ///
-/// A reload creates a new `TlsContext` with new configurations. Existing connections keep the old
-/// one.
+/// A context is immutable and cheap to clone. Reloading the certificates creates a new `TlsContext`
+/// with its own rustls configurations, while existing connections keep using the old one.
 #[derive(Clone)]
 pub struct TlsContext {
     inner: Arc<TlsContextInner>,
@@ -50,25 +49,26 @@ pub struct TlsContext {
 struct TlsContextInner {
     credentials: NodeCredentials,
     truststore: Arc<Truststore>,
-    /// The validity of each certificate on the node's own path. It is computed on first use.
+    /// Validity periods of the certificates on the node's own path, computed lazily.
     own_path: OnceLock<Vec<ValidityPeriod>>,
     client_auth: ClientAuth,
     requires_post_quantum: bool,
-    /// The clock with which handshakes check the dates of certificates.
+    /// The clock used to check certificate validity during handshakes.
     clock: Arc<dyn TimeProvider>,
-    /// The randomness of handshakes, except for keys. `None` means that of the cryptography
-    /// library.
+    /// Overrides the crypto provider's RNG in handshakes. Key generation is unaffected.
     random: Option<&'static dyn SecureRandom>,
 }
 
 impl TlsContext {
-    /// Reads the files. Checks that key and certificate belong together, and that other nodes would
-    /// accept the certificate `now`. Also returns warnings for the operator.
+    /// Loads and validates the configured certificates and key.
+    ///
+    /// This checks that the key matches the certificate and that the certificate is usable at
+    /// `now`. Problems that needn't stop the node are returned as warnings for the operator.
     ///
     /// # Errors
     ///
-    /// [`CertLoadError`] for the first input that is missing, cannot be read, has wrong contents,
-    /// has expired, or contradicts another one.
+    /// Returns a [`CertLoadError`] for the first input that is missing, unreadable, invalid,
+    /// expired or inconsistent with another input.
     pub fn load(
         options: &TlsConfig,
         now: Timestamp,
@@ -96,11 +96,11 @@ impl TlsContext {
         Ok((context, warnings))
     }
 
-    /// Like [`TlsContext::load`], but from bytes. System roots are not used.
+    /// Like [`TlsContext::load`], but takes PEM bytes instead of files and never uses system roots.
     ///
     /// # Errors
     ///
-    /// Like [`TlsContext::load`], but without a file name.
+    /// Returns the same errors as [`TlsContext::load`], without a file name.
     pub fn from_pem(
         pem: &TlsPem<'_>,
         now: Timestamp,
@@ -193,8 +193,10 @@ impl TlsContext {
         Ok((context, warnings))
     }
 
-    /// Returns the same context, but with this clock for the dates of certificates in handshakes.
-    /// If `random` is given, handshakes take their random bytes from it.
+    /// Returns a copy of this context that uses `clock` to check certificate validity during
+    /// handshakes.
+    ///
+    /// If `random` is given, it supplies the handshakes' random bytes.
     #[must_use]
     pub fn with_runtime(
         &self,
@@ -210,56 +212,57 @@ impl TlsContext {
         }
     }
 
-    /// Returns the time with which handshakes check the dates of certificates.
+    /// Returns the current time according to the clock that handshakes check certificates against.
     #[must_use]
     pub fn now(&self) -> Timestamp {
         let now = self.inner.clock.current_time();
         Timestamp::from_secs(now.map_or(0, |now| now.as_secs()))
     }
 
-    /// Checks that neither the node's own certificate nor a CA on its path is revoked.
+    /// Checks that neither the node's own certificate nor any CA on its path has been revoked.
     ///
     /// # Errors
     ///
-    /// [`VerifyError::Revoked`] if one is revoked. Every node with the same revocation file refuses
-    /// this node.
+    /// Returns [`VerifyError::Revoked`] if one of them has. Nodes with the same revocation file
+    /// will refuse this node, unless they directly trust a certificate below the revoked one.
     pub fn check_not_revoked(&self) -> Result<(), VerifyError> {
         self.inner.truststore.check_revocation(self.chain())
     }
 
-    /// Returns whether these files revoke the certificates that `other` presents.
+    /// Returns whether this context's revocation file revokes the chain that `other` presents.
     #[must_use]
     pub fn revokes(&self, other: &Self) -> bool {
         let truststore = &self.inner.truststore;
         truststore.check_revocation(other.chain()).is_err()
     }
 
-    /// Shares a signature cache with other nodes of this process. Only the first call has an
+    /// Shares a signature cache with other nodes in this process. Only the first call has any
     /// effect.
     pub fn set_signature_cache(&self, cache: SignatureCache) {
         self.inner.truststore.set_signature_cache(cache);
     }
 
-    /// Returns the SHA-256 of the node's own certificate.
+    /// Returns the SHA-256 fingerprint of the node's own certificate.
     #[must_use]
     pub fn leaf_sha256(&self) -> Fingerprint {
         Fingerprint::of(self.inner.credentials.leaf().der())
     }
 
-    /// Returns the SHA-256 of the node's public key.
+    /// Returns the SHA-256 fingerprint of the node's public key.
     #[must_use]
     pub fn key_sha256(&self) -> Fingerprint {
         Fingerprint::of(self.inner.credentials.leaf().spki())
     }
 
-    /// Returns the subject of the node's own certificate, for display.
+    /// Returns the node's certificate subject, formatted for display.
     #[must_use]
     pub fn subject(&self) -> String {
         self.inner.credentials.leaf().subject().to_string()
     }
 
-    /// Returns the name of the CA that peers need to trust this node. It has signed the last
-    /// certificate that the node sends.
+    /// Returns the name of the CA that peers must trust in order to accept this node.
+    ///
+    /// This is the issuer of the topmost certificate that the node presents.
     #[must_use]
     pub fn required_ca(&self) -> String {
         let presented: Vec<_> = self
@@ -275,36 +278,37 @@ impl TlsContext {
         top.issuer().to_string()
     }
 
-    /// Returns the first second at which the node's own certificate is valid.
+    /// Returns the start of the node certificate's validity period (inclusive).
     #[must_use]
     pub fn not_before(&self) -> Timestamp {
         self.inner.credentials.leaf().validity().not_before
     }
 
-    /// Returns the last second at which the node's own certificate is valid.
+    /// Returns the end of the node certificate's validity period (inclusive).
     #[must_use]
     pub fn not_after(&self) -> Timestamp {
         self.inner.credentials.leaf().validity().not_after
     }
 
-    /// Returns when the node's own path expires. This is the earliest end of its certificate and of
-    /// the CAs above it, as far as they are known here.
+    /// Returns the earliest expiry among the node's certificate and the known CAs above it.
     #[must_use]
     pub fn path_not_after(&self) -> Timestamp {
         let ends = self.own_path().map(|validity| validity.not_after);
         ends.min().unwrap_or_default()
     }
 
-    /// Returns the time by which a certificate on the node's own path should be renewed. That is
-    /// when a quarter of its lifetime is left, but at most 30 days. All warnings about expiry use
-    /// this time.
+    /// Returns when the first certificate on the node's own path is due for renewal.
+    ///
+    /// A certificate is due 30 days before it expires or when a quarter of its lifetime remains,
+    /// whichever is later. All expiry warnings are based on this time.
     #[must_use]
     pub fn renew_by(&self) -> Timestamp {
         let times = self.own_path().map(ValidityPeriod::renew_by);
         times.min().unwrap_or_default()
     }
 
-    /// Returns whether nodes with the same CAs refuse this one, because its CA has expired.
+    /// Returns whether nodes that trust the same CAs would refuse this node because its CA has
+    /// expired.
     #[must_use]
     pub fn has_expired_issuer(&self, now: Timestamp) -> bool {
         let leaf = self.inner.credentials.leaf();
@@ -324,20 +328,22 @@ impl TlsContext {
         periods.iter().copied()
     }
 
-    /// Returns the certificates that the node presents. Its own is the first. The others are the
-    /// CAs above it in the chain file, except self-signed ones.
+    /// Returns the certificate chain that the node presents.
+    ///
+    /// The node's own certificate comes first, followed by the CAs above it in the chain file.
+    /// Self-signed CAs are omitted.
     #[must_use]
     pub fn chain(&self) -> &[CertificateDer<'static>] {
         self.inner.credentials.chain()
     }
 
-    /// Returns whether this node, as a listener, asks clients for a certificate.
+    /// Returns the node's policy for requesting client certificates on incoming connections.
     #[must_use]
     pub fn client_auth(&self) -> ClientAuth {
         self.inner.client_auth
     }
 
-    /// Returns whether connections need a post-quantum key exchange.
+    /// Returns whether connections must use a post-quantum key exchange.
     #[must_use]
     pub fn requires_post_quantum(&self) -> bool {
         self.inner.requires_post_quantum
@@ -348,23 +354,26 @@ impl TlsContext {
         &self.inner.truststore
     }
 
-    /// Returns the number of trusted certificates from all sources.
+    /// Returns the number of trusted certificates across all sources.
     #[must_use]
     pub fn anchor_count(&self) -> usize {
         self.inner.truststore.anchors().len()
     }
 
-    /// Returns the TLS 1.3 configuration for one accepted connection. It presents
-    /// [`TlsContext::chain`], and asks for a client certificate according to
-    /// [`TlsConfig::client_auth`]. A refused certificate fails the handshake, and the verdict
-    /// then gives the reason.
+    /// Builds the TLS 1.3 configuration for a single incoming connection.
+    ///
+    /// The server presents [`TlsContext::chain`] and requests a client certificate according to
+    /// [`TlsConfig::client_auth`]. If that certificate is refused, the handshake fails and the
+    /// returned verdict holds the reason.
     #[must_use]
     pub fn server_config(&self) -> (Arc<ServerConfig>, PeerVerdict) {
         self.server_config_for(TlsTransport::Tcp)
     }
 
-    /// Like [`TlsContext::server_config`], but for a QUIC connection. It uses
-    /// [`ALPN_QUIC`](crate::ALPN_QUIC), one key exchange and one cipher suite.
+    /// Like [`TlsContext::server_config`], but for QUIC.
+    ///
+    /// The configuration uses [`ALPN_QUIC`](crate::ALPN_QUIC) and supports only one key exchange
+    /// and one cipher suite.
     #[must_use]
     pub fn quic_server_config(&self) -> (Arc<ServerConfig>, PeerVerdict) {
         self.server_config_for(TlsTransport::Quic)
@@ -387,8 +396,10 @@ impl TlsContext {
         (Arc::new(config), verdict)
     }
 
-    /// Returns TLS 1.3 settings for connections that are not between nodes. The server sends
-    /// [`TlsContext::chain`], and `clients` verifies the certificates of clients, if it is set.
+    /// Builds a TLS 1.3 configuration for serving clients other than cluster nodes.
+    ///
+    /// The server presents [`TlsContext::chain`]. If `clients` is set, it is used to verify client
+    /// certificates, and revoked or publicly trusted certificates are refused as well.
     #[cfg(feature = "issue")]
     pub fn https_server_config(
         &self,
@@ -407,27 +418,35 @@ impl TlsContext {
         Arc::new(config)
     }
 
-    /// Returns the identity rules that a certificate matches if this member uses it, each with its
-    /// setting. The list is empty if the certificate cannot be read.
+    /// Returns the identity rules that `certificate` matches for the given member id, each prefixed
+    /// with the name of its setting.
+    ///
+    /// The list is empty if the certificate can't be parsed.
     #[must_use]
     pub fn matching_rules(&self, certificate: &[u8], member_id: &str) -> Vec<String> {
         let names = CertNames::of(&CertificateDer::from(certificate.to_vec()));
         self.inner.truststore.identity().matching(&names, member_id)
     }
 
-    /// Returns the TLS 1.3 configuration for one dialed connection. It verifies the server, and
-    /// presents [`TlsContext::chain`] if the server asks for it. You can pass any server name to
-    /// rustls, because it is neither sent nor checked. `hosts` are the names that resolve to the
-    /// address. If host names are verified, the certificate must have one of them. If the list is
-    /// empty, the server's signed identity has its host. A refused certificate fails the
-    /// handshake, and the verdict then gives the reason.
+    /// Builds the TLS 1.3 configuration for a single outgoing connection.
+    ///
+    /// The client verifies the server's certificate and presents [`TlsContext::chain`] on request.
+    /// If the server's certificate is refused, the handshake fails and the returned verdict holds
+    /// the reason.
+    ///
+    /// `hosts` lists the names that resolved to the dialed address. When hostname verification is
+    /// enabled, the certificate must cover one of them; if the list is empty, the host in the
+    /// server's signed identity is checked later instead. The server name you pass to rustls
+    /// doesn't matter, as it is neither sent nor checked.
     #[must_use]
     pub fn client_config(&self, hosts: &[String]) -> (Arc<ClientConfig>, PeerVerdict) {
         self.client_config_for(hosts, TlsTransport::Tcp)
     }
 
-    /// Like [`TlsContext::client_config`], but for a QUIC connection. It uses
-    /// [`ALPN_QUIC`](crate::ALPN_QUIC), one key exchange and one cipher suite.
+    /// Like [`TlsContext::client_config`], but for QUIC.
+    ///
+    /// The configuration uses [`ALPN_QUIC`](crate::ALPN_QUIC) and supports only one key exchange
+    /// and one cipher suite.
     #[must_use]
     pub fn quic_client_config(&self, hosts: &[String]) -> (Arc<ClientConfig>, PeerVerdict) {
         self.client_config_for(hosts, TlsTransport::Quic)
@@ -457,12 +476,13 @@ impl TlsContext {
         (verifier, verdict)
     }
 
-    /// Verifies the certificates that a peer has presented, as far as this is possible before its
-    /// signed identity. The peer's own certificate must be the first.
+    /// Verifies a peer's certificate chain, which must start with the peer's own certificate.
+    ///
+    /// Checks that depend on the peer's signed identity, such as `{memberId}` rules, are skipped.
     ///
     /// # Errors
     ///
-    /// [`VerifyError`] with the reason. The peer must be refused.
+    /// Returns a [`VerifyError`] if the peer must be refused.
     pub fn verify_peer(
         &self,
         chain: &[CertificateDer<'_>],
@@ -472,11 +492,12 @@ impl TlsContext {
         self.verify_claims(chain, role, &PeerClaims::default(), now)
     }
 
-    /// Verifies a peer's [`TlsContext::tls_chain`] exactly as a handshake would, for simulations.
+    /// Verifies a peer's [`TlsContext::tls_chain`] exactly as a handshake would. Intended for
+    /// simulations.
     ///
     /// # Errors
     ///
-    /// [`CertRefusal`] if the handshake would fail.
+    /// Returns a [`CertRefusal`] if the handshake would fail.
     pub fn verify_tls_chain(
         &self,
         chain: &[CertificateDer<'_>],
@@ -486,12 +507,11 @@ impl TlsContext {
         verdict::verify_tls_chain(&self.inner.truststore, chain, role, &[], now)
     }
 
-    /// Like [`TlsContext::verify_peer`], but also checks the peer's claims, which are known after
-    /// its signed identity.
+    /// Like [`TlsContext::verify_peer`], but also checks the claims in the peer's signed identity.
     ///
     /// # Errors
     ///
-    /// As [`TlsContext::verify_peer`].
+    /// Returns the same errors as [`TlsContext::verify_peer`].
     pub fn verify_claims(
         &self,
         chain: &[CertificateDer<'_>],
@@ -503,12 +523,11 @@ impl TlsContext {
         verified.map(|verified| verified.peer)
     }
 
-    /// Checks this node's own certificate like a node with the same identity rules, if this node
-    /// makes these claims.
+    /// Checks the node's own certificate and `claims` against its identity rules.
     ///
     /// # Errors
     ///
-    /// [`VerifyError`] if such a node would refuse it.
+    /// Returns a [`VerifyError`] if a peer with the same rules would refuse this node.
     pub fn authorize_self(&self, claims: &PeerClaims<'_>) -> Result<(), VerifyError> {
         let leaf = self.inner.credentials.leaf();
         let subject = leaf.subject().to_string();
@@ -517,31 +536,34 @@ impl TlsContext {
         rules.authorize(&subject, &names, claims)
     }
 
-    /// Reads a chain file that might replace the current one. Its private key is not needed.
+    /// Parses a prospective chain file so that it can be tested before it replaces the current one.
+    /// The private key isn't needed.
     ///
     /// # Errors
     ///
-    /// [`CertLoadError`] if it is not a chain file, or if every peer would refuse its first
-    /// certificate `now`.
+    /// Returns a [`CertLoadError`] if `pem` isn't a valid chain file, or if peers would refuse its
+    /// first certificate at `now`.
     pub fn candidate(&self, pem: &[u8], now: Timestamp) -> Result<CandidateChain, CertLoadError> {
         CandidateChain::new(&self.inner.truststore, pem, now)
     }
 
-    /// Signs the encoded identity claims with the certificate's key.
+    /// Signs the encoded identity claims with the certificate's private key.
     ///
     /// # Errors
     ///
-    /// [`SignError`] if the key cannot sign.
+    /// Returns a [`SignError`] if signing fails.
     pub fn sign_identity(&self, fields: &[u8]) -> Result<IdentitySignature, SignError> {
         signed_identity::sign(&self.inner.credentials, fields)
     }
 
-    /// Verifies a signed identity. First its certificates are verified as those of a server that
-    /// may make these claims, and then its signature.
+    /// Verifies a signed identity.
+    ///
+    /// The chain is verified first, in the server role and against `claims`, and then the signature
+    /// over `fields` is checked.
     ///
     /// # Errors
     ///
-    /// [`VerifyError`]. The signed identity must be refused.
+    /// Returns a [`VerifyError`] if the identity must be refused.
     pub fn verify_identity(
         &self,
         fields: &[u8],
@@ -562,7 +584,7 @@ impl TlsContext {
 }
 
 impl fmt::Debug for TlsContext {
-    /// Prints the subject, but nothing of the key.
+    /// Shows the certificate's subject, but never any key material.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("TlsContext")
             .field("leaf", self.inner.credentials.leaf())
@@ -571,7 +593,6 @@ impl fmt::Debug for TlsContext {
     }
 }
 
-/// The inputs that are loaded together.
 struct LoadedPems {
     chain: LoadedPem,
     key: LoadedPem,

@@ -1,4 +1,4 @@
-//! Certificate rotation. The [`TlsContext`] of the new files also has the trusted certificates of
+//! Support for certificate rotation, during which a [`TlsContext`] keeps trusting certificates from
 //! the previous files.
 
 use std::sync::{Arc, OnceLock};
@@ -11,20 +11,22 @@ use crate::verify::truststore::{check_v3_ca, is_self_signed};
 use crate::x509::fingerprint::Fingerprint;
 use phalanx_time::Timestamp;
 
-/// A trusted certificate that is no longer in the files.
+/// A certificate that is still trusted although it has been removed from the files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PreviousAnchor {
-    /// Its subject, for display.
+    /// The subject, formatted for display.
     pub subject: String,
-    /// The fingerprint of the certificate.
+    /// The certificate's fingerprint.
     pub fingerprint: Fingerprint,
-    /// False if it is the certificate of a node, such as this node's own previous one.
+    /// Whether this is a CA, as opposed to a node certificate such as the one this node used
+    /// before.
     pub is_ca: bool,
 }
 
 impl TlsContext {
-    /// Returns the same context, but with the trusted certificates of `previous` too. The rules of
-    /// the current files apply to them, and they are tried last.
+    /// Returns a copy of this context that also trusts everything `previous` trusts.
+    ///
+    /// The added certificates are tried last and are subject to the current rules.
     #[must_use]
     pub fn with_previous(&self, previous: &Self) -> Self {
         let truststore = self
@@ -40,8 +42,10 @@ impl TlsContext {
         }
     }
 
-    /// Returns the same context, but with the certificate and key of `other`. The TLS chain
-    /// announces that the certificate of these files is the next one.
+    /// Returns a copy of this context that authenticates with `other`'s certificate and key.
+    ///
+    /// This context's own chain is appended during TLS handshakes, announcing it as the one the
+    /// node will use next.
     #[must_use]
     pub fn with_credentials_of(&self, other: &Self) -> Self {
         let files = &self.inner.credentials;
@@ -55,14 +59,14 @@ impl TlsContext {
         }
     }
 
-    /// Returns the certificates that the node sends in the TLS handshake. These are
-    /// [`TlsContext::chain`], followed by the next ones.
+    /// Returns the certificates sent in a TLS handshake: [`TlsContext::chain`], followed by the
+    /// next chain if a rotation is under way.
     #[must_use]
     pub fn tls_chain(&self) -> &[CertificateDer<'static>] {
         self.inner.credentials.tls_chain()
     }
 
-    /// Returns whether `other` has the same own certificate and the same trusted certificates.
+    /// Returns whether `other` presents the same chain and trusts the same certificates.
     #[must_use]
     pub fn has_same_certificates(&self, other: &Self) -> bool {
         let anchors = |context: &Self| -> Vec<CertificateDer<'static>> {
@@ -77,14 +81,15 @@ impl TlsContext {
         self.chain() == other.chain() && anchors(self) == anchors(other)
     }
 
-    /// Returns whether the files list a CA of their own certificate. If not, other nodes with such
-    /// files do not trust this node, and this node does not trust them.
+    /// Returns whether the node trusts the issuer of its own certificate.
+    ///
+    /// If it doesn't, nodes configured the same way will refuse each other.
     #[must_use]
     pub fn lists_own_issuer(&self, now: Timestamp) -> bool {
         lint::lists_issuer(&self.inner.truststore, self.inner.credentials.leaf(), now)
     }
 
-    /// Returns the trusted certificates that [`TlsContext::with_previous`] has added.
+    /// Returns the trusted certificates that were added by [`TlsContext::with_previous`].
     pub fn previous_anchors(&self) -> impl Iterator<Item = PreviousAnchor> {
         self.inner
             .truststore
@@ -106,7 +111,7 @@ mod tests {
     use crate::PeerRole;
     use crate::tests::cert_builder::{CertBuilder, NOW, TestKey, node};
 
-    /// Returns a node with a CA and a certificate of this CA.
+    /// Returns a node whose certificate was issued by a fresh CA.
     fn issued(ca_name: &'static str, name: &'static str) -> TlsContext {
         let ca_key = TestKey::new();
         let key = TestKey::new();
@@ -135,8 +140,7 @@ mod tests {
         assert_eq!(new.previous_anchors().count(), 0);
     }
 
-    /// A node that has only new files meets a node that has them too, but still presents its
-    /// previous certificate.
+    /// Both nodes have the new files, but one of them is still presenting its previous certificate.
     #[test]
     fn handshake_announces_next_certificate_during_rotation() {
         let old = issued("old", "a");

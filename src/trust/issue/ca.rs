@@ -1,4 +1,4 @@
-//! [`Ca`]: a CA that issues certificates.
+//! A certificate authority for issuing node certificates.
 
 use std::path::Path;
 use std::time::Duration;
@@ -27,43 +27,44 @@ use crate::x509::peer_role::PeerRole;
 use crate::x509::pem;
 use phalanx_time::Timestamp;
 
-/// A CA with its key, in memory.
+/// A certificate authority and its private key, held in memory.
 pub struct Ca {
     issuer: Issuer<'static, KeyPair>,
-    /// Its own certificate, followed by the CAs above it in its file.
+    /// The CA's own certificate, followed by any parent CAs from its file.
     certificates: Vec<ParsedCertificate>,
 }
 
-/// The properties of a new CA.
+/// Parameters for a new CA.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CaRequest {
-    /// The common name of its subject.
+    /// The subject's common name.
     pub common_name: String,
-    /// The organization of its subject, if any.
+    /// The subject's organisation, if any.
     pub organization: Option<String>,
-    /// The time for which it is valid from now on.
+    /// How long the CA will be valid, starting now.
     pub lifetime: Duration,
 }
 
-/// A certificate that was issued.
+/// A newly issued certificate.
 pub struct IssuedCertificate {
-    /// The text for `certificateChainPath`. It has the certificate, the CA's, and the CAs above
-    /// that.
+    /// The contents for `certificateChainPath`: the new certificate, followed by its CA and any
+    /// parent CAs.
     pub chain_pem: String,
-    /// The text for `privateKeyPath`, or `None` if the certificate is for an existing key.
+    /// The contents for `privateKeyPath`, or `None` if the certificate was issued for an existing
+    /// key.
     pub key_pem: Option<Zeroizing<String>>,
-    /// The last second at which it is valid.
+    /// The end of the validity period (inclusive).
     pub not_after: Timestamp,
-    /// True if it ends earlier than requested, because its CA ends.
+    /// Whether the requested lifetime was shortened because the CA expires first.
     pub is_capped_by_ca: bool,
 }
 
 impl Ca {
-    /// Creates a CA. It is valid from an hour before `now`.
+    /// Creates a new CA, backdated by an hour to allow for clock skew.
     ///
     /// # Errors
     ///
-    /// [`IssueError`] if the name cannot be used, or the cryptography library refuses.
+    /// Returns an [`IssueError`] if the name is invalid or the crypto library fails.
     pub fn create(request: &CaRequest, now: Timestamp) -> Result<Self, IssueError> {
         let mut params = CertificateParams::default();
         set_subject(
@@ -83,13 +84,15 @@ impl Ca {
         })
     }
 
-    /// Loads a CA from the file of its certificate and the file of its key. More CAs may follow the
+    /// Loads a CA from its certificate and key files.
+    ///
+    /// The certificate may be followed by parent CAs. Expiry isn't checked until the CA issues a
     /// certificate.
     ///
     /// # Errors
     ///
-    /// [`IssueError`] if a file cannot be used, if the two do not belong together, or if the
-    /// certificate is not one of a CA. An expired CA is reported only when it signs.
+    /// Returns an [`IssueError`] if either file is unusable, the key doesn't match the certificate,
+    /// or the certificate isn't a CA.
     pub fn load(
         certificate: &Path,
         key: &Path,
@@ -113,12 +116,14 @@ impl Ca {
         })
     }
 
-    /// Issues a certificate for `key`. It is valid from an hour before `now`. Nodes that trust this
-    /// CA accept it, because the same rules check it here.
+    /// Issues a certificate for `key`, backdated by up to an hour to allow for clock skew.
+    ///
+    /// The result goes through the same verification that nodes perform, so any node that trusts
+    /// this CA will accept it.
     ///
     /// # Errors
     ///
-    /// [`IssueError`] if a name cannot be used, or if every node would refuse the certificate, for
+    /// Returns an [`IssueError`] if a name is invalid or nodes would refuse the certificate, for
     /// example because the CA has expired.
     pub fn issue(
         &self,
@@ -156,7 +161,7 @@ impl Ca {
         })
     }
 
-    /// Verifies a certificate like a node that trusts this CA.
+    /// Verifies `leaf` the way a node that trusts this CA would.
     fn verify_leaf(
         &self,
         leaf: &CertificateDer<'static>,
@@ -169,7 +174,8 @@ impl Ca {
             authority: self.subject(),
             cause: Box::new(cause),
         };
-        // An expired CA leaves the certificate no time to be valid in, which would hide the cause.
+        // Check the CA first. If it has expired, the leaf's validity period is empty, and that
+        // error would hide the real cause.
         path::check_dates(self.own(), now).map_err(refused)?;
         for role in [PeerRole::Server, PeerRole::Client] {
             path::verify(&truststore, chain, role, &PeerClaims::default(), now).map_err(refused)?;
@@ -181,19 +187,19 @@ impl Ca {
         &self.certificates[0]
     }
 
-    /// Returns the subject of its certificate, for display.
+    /// Returns the CA's subject, formatted for display.
     #[must_use]
     pub fn subject(&self) -> String {
         self.own().subject().to_string()
     }
 
-    /// Returns the last second at which its certificate is valid.
+    /// Returns the end of the CA's validity period (inclusive).
     #[must_use]
     pub fn not_after(&self) -> Timestamp {
         self.own().validity().not_after
     }
 
-    /// Returns its certificate and the CAs above it, as PEM.
+    /// Returns the CA's certificate and any parent CAs as PEM.
     #[must_use]
     pub fn certificates_pem(&self) -> String {
         self.certificates
@@ -203,21 +209,21 @@ impl Ca {
             .collect()
     }
 
-    /// Returns its private key as PEM. It is encrypted if there is a passphrase.
+    /// Returns the CA's private key as PEM, encrypted with `passphrase` if one is given.
     ///
     /// # Errors
     ///
-    /// [`IssueError::Generate`] if the key cannot be encrypted.
+    /// Returns [`IssueError::Generate`] if encryption fails.
     pub fn key_pem(&self, passphrase: Option<&Secret>) -> Result<Zeroizing<String>, IssueError> {
         key::to_pem(self.issuer.key(), passphrase)
     }
 }
 
-/// Creates a certificate for all nodes, signed by its own key. It cannot sign others.
+/// Creates a self-signed certificate for all nodes to share. It can't act as a CA.
 ///
 /// # Errors
 ///
-/// As [`Ca::issue`].
+/// Fails if a name is invalid or the crypto library fails.
 pub(crate) fn self_signed(
     request: &NodeCertRequest,
     now: Timestamp,
@@ -246,8 +252,10 @@ fn set_validity(params: &mut CertificateParams, not_before: Timestamp, not_after
     params.not_after = epoch + Duration::from_secs(not_after.as_secs());
 }
 
-/// Returns a random, positive number of 16 bytes. No two certificates of a CA may have the same
-/// number, even if they have the same key (RFC 5280 §4.1.2.2).
+/// Generates a random, positive 16-byte serial number.
+///
+/// Serial numbers must be unique per CA, even among certificates for the same key (RFC 5280
+/// §4.1.2.2).
 fn serial() -> SerialNumber {
     let mut bytes = [0; 16];
     rand::fill(&mut bytes).expect("failed to get random bytes");
@@ -255,6 +263,6 @@ fn serial() -> SerialNumber {
     SerialNumber::from_slice(&bytes)
 }
 
-/// The time by which the clocks of other nodes may be behind.
+/// How far certificates are backdated, in case other nodes' clocks are behind.
 const CLOCK_SKEW: Duration = Duration::from_secs(3_600);
 const CERTIFICATE: &str = "CERTIFICATE";

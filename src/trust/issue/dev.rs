@@ -1,8 +1,8 @@
-//! Certificates for a cluster on one machine. Their CA exists only while they are made.
+//! Throwaway certificates for running a development or demo cluster on one machine.
 //!
-//! They are for development and demonstrations. Their organization is [`DEV_ORGANIZATION`], and
-//! nodes that start with them log a warning. The CA's key is never written, so nobody can add a
-//! node to such a cluster later. To add one, make new certificates for all nodes.
+//! The certificates use [`DEV_ORGANIZATION`] as their organisation, which makes nodes log a warning
+//! at startup. The CA's key is never written to disk, so adding a node later means generating new
+//! certificates for the whole cluster.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,38 +14,38 @@ use crate::store::options::{InlinePem, TlsConfig};
 use crate::x509::certificate::DEV_ORGANIZATION;
 use phalanx_time::Timestamp;
 
-/// A development CA, in memory.
+/// An in-memory CA that issues certificates for development.
 pub struct DevCertificates {
     ca: Ca,
     lifetime: Duration,
     now: Timestamp,
 }
 
-/// The paths of a node's files.
+/// Paths to the files written for a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DevNodeFiles {
-    /// The path for `certificateChainPath`. The file has the node's certificate, followed by the
-    /// CA's.
+    /// The file to use as `certificateChainPath`. It contains the node's certificate followed by
+    /// the CA's.
     pub certificate_chain: PathBuf,
-    /// The path for `privateKeyPath`.
+    /// The file to use as `privateKeyPath`.
     pub private_key: PathBuf,
 }
 
 impl DevCertificates {
-    /// Creates a CA. It is valid from an hour before `now`, for 30 days.
+    /// Creates a CA that is valid from an hour before `now` until 30 days after.
     ///
     /// # Errors
     ///
-    /// [`IssueError::Generate`].
+    /// Returns [`IssueError::Generate`] if the crypto library fails.
     pub fn new(now: Timestamp) -> Result<Self, IssueError> {
         Self::with_lifetime(DEFAULT_LIFETIME, now)
     }
 
-    /// Like [`DevCertificates::new`], but the CA is valid for `lifetime`.
+    /// Like [`DevCertificates::new`], but with a custom `lifetime`.
     ///
     /// # Errors
     ///
-    /// [`IssueError::Generate`].
+    /// Returns [`IssueError::Generate`] if the crypto library fails.
     pub fn with_lifetime(lifetime: Duration, now: Timestamp) -> Result<Self, IssueError> {
         let request = CaRequest {
             common_name: "Phalanx development authority".to_owned(),
@@ -56,12 +56,13 @@ impl DevCertificates {
         Ok(Self { ca, lifetime, now })
     }
 
-    /// Creates a certificate and its key for one node, in memory. It has the same hosts as one from
-    /// [`DevCertificates::write_node`]. Pass the result to the builder of the node.
+    /// Issues a certificate and key in memory, returning a config you can pass to the node builder.
+    ///
+    /// The certificate covers the same hosts as those from [`DevCertificates::write_node`].
     ///
     /// # Errors
     ///
-    /// [`IssueError`].
+    /// Returns an [`IssueError`] if the certificate can't be issued.
     pub fn tls_config(&self, name: &str) -> Result<TlsConfig, IssueError> {
         let issued = self.issue(name)?;
         Ok(TlsConfig {
@@ -73,24 +74,27 @@ impl DevCertificates {
         })
     }
 
-    /// Writes `NAME.pem` and `NAME.key` below `directory`, and creates the directory if it does not
-    /// exist. The certificate has the hosts 127.0.0.1, ::1 and localhost, and can be used by
-    /// dialers and listeners. Only its owner can read the key.
+    /// Issues a certificate and writes `NAME.pem` and `NAME.key` to `directory`, creating it if
+    /// necessary.
+    ///
+    /// The certificate covers 127.0.0.1, ::1 and localhost, and is valid for both client and server
+    /// use. The key file is readable only by its owner.
     ///
     /// # Errors
     ///
-    /// [`IssueError`]. Existing files stay unchanged.
+    /// Returns an [`IssueError`] if the certificate can't be issued or written. Existing files are
+    /// never overwritten.
     pub fn write_node(&self, directory: &Path, name: &str) -> Result<DevNodeFiles, IssueError> {
         let mut nodes = self.write_nodes(directory, &[name.to_owned()])?;
         Ok(nodes.pop().expect("one certificate was requested"))
     }
 
-    /// Like [`DevCertificates::write_node`], but for several nodes. Either all files are written,
-    /// or none.
+    /// Like [`DevCertificates::write_node`], but for several nodes. If anything fails, no files are
+    /// left behind.
     ///
     /// # Errors
     ///
-    /// As [`DevCertificates::write_node`].
+    /// Returns the same errors as [`DevCertificates::write_node`].
     pub fn write_nodes(
         &self,
         directory: &Path,
@@ -111,12 +115,16 @@ impl DevCertificates {
     }
 }
 
-/// Writes `NAME.pem` and `NAME.key` below `directory`. They have one self-signed certificate, which
-/// all nodes share. It is valid from an hour before `now`, for `lifetime`, and cannot sign others.
+/// Writes a self-signed certificate for all nodes to share, as `NAME.pem` and `NAME.key` in
+/// `directory`.
+///
+/// The certificate is valid from an hour before `now` until `lifetime` has passed, and can't sign
+/// other certificates.
 ///
 /// # Errors
 ///
-/// [`IssueError`]. Existing files stay unchanged.
+/// Returns an [`IssueError`] if the certificate can't be issued or written. Existing files are
+/// never overwritten.
 pub fn write_shared(
     directory: &Path,
     name: &str,
@@ -165,7 +173,7 @@ mod tests {
 
     const NOW: Timestamp = Timestamp::from_secs(1_767_225_600);
 
-    /// Starts a node with these files. It must warn that they are for development.
+    /// Loads the files, asserting that they trigger the development warning.
     fn load(node: DevNodeFiles) -> TlsContext {
         let options = TlsConfig {
             certificate_chain: node.certificate_chain,

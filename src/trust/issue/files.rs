@@ -1,4 +1,4 @@
-//! [`FileBatch`]: writes several new files, or none of them. It never overwrites a file.
+//! All-or-nothing file creation that never overwrites an existing file.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 
 use super::IssueError;
 
-/// Files that are written together.
+/// A set of new files to be written together.
 #[derive(Default)]
 pub struct FileBatch(Vec<NewFile>);
 
@@ -20,12 +20,12 @@ struct NewFile {
 }
 
 impl FileBatch {
-    /// Adds a file that everybody may read, such as a certificate.
+    /// Adds a world-readable file, such as a certificate.
     pub fn add(&mut self, path: PathBuf, text: String) {
         self.push(path, Zeroizing::new(text), 0o644);
     }
 
-    /// Adds a file that only its owner may read, such as a key.
+    /// Adds a file that only its owner can read, such as a private key.
     pub fn add_secret(&mut self, path: PathBuf, text: Zeroizing<String>) {
         self.push(path, text, 0o600);
     }
@@ -34,12 +34,12 @@ impl FileBatch {
         self.0.push(NewFile { path, text, mode });
     }
 
-    /// Writes all files, and creates their directories.
+    /// Writes all of the files, creating parent directories as needed.
     ///
     /// # Errors
     ///
-    /// [`IssueError::Exists`] or [`IssueError::Write`]. No file and no directory of this call is
-    /// left.
+    /// Returns [`IssueError::Exists`] if a file is already there, or [`IssueError::Write`] on an
+    /// I/O error. Any files and directories created so far are removed again.
     pub fn write(&self) -> Result<(), IssueError> {
         let mut created = CreatedFiles::default();
         for file in &self.0 {
@@ -51,7 +51,7 @@ impl FileBatch {
     }
 }
 
-/// The files and directories that were created so far. They are removed when this is dropped.
+/// Tracks newly created files and directories, and removes them on drop.
 #[derive(Default)]
 struct CreatedFiles(Vec<PathBuf>);
 
@@ -89,7 +89,7 @@ impl CreatedFiles {
 
 impl Drop for CreatedFiles {
     fn drop(&mut self) {
-        // If somebody else already uses a directory, it stays.
+        // `remove_dir` leaves a directory alone if someone else has put files in it.
         for path in self.0.iter().rev() {
             let _ = fs::remove_file(path).or_else(|_| fs::remove_dir(path));
         }

@@ -1,4 +1,4 @@
-//! [`NodeKey`]: a new key, or an existing one.
+//! Generating, loading and encoding keys for new certificates.
 
 use std::path::Path;
 
@@ -15,22 +15,23 @@ use crate::load::secret::Secret;
 use crate::store::options::Passphrase;
 use crate::x509::pem;
 
-/// The key for a new certificate.
+/// The key to issue a certificate for.
 pub enum NodeKey {
-    /// An existing key, which stays unchanged.
+    /// Reuse an existing key.
     Existing(KeyPair),
-    /// A newly generated ECDSA P-256 key.
+    /// Generate a new ECDSA P-256 key.
     New,
-    /// The public key of a certificate signing request. Its private key is elsewhere.
+    /// Use the public key from a certificate signing request. The private key stays with the
+    /// requester.
     Requested(Box<SigningRequest>),
 }
 
 impl NodeKey {
-    /// Loads the private key of a file.
+    /// Loads an existing private key from a file.
     ///
     /// # Errors
     ///
-    /// [`CertLoadError`] if there is no usable key.
+    /// Returns a [`CertLoadError`] if the file doesn't contain a usable key.
     pub fn load(file: &Path, passphrase: Option<&Passphrase>) -> Result<Self, CertLoadError> {
         let input = LoadedPem::read(CertSource::PrivateKey, file)?;
         let secret = passphrase.map(Passphrase::secret).transpose()?;
@@ -43,21 +44,20 @@ pub(super) fn generate() -> Result<KeyPair, rcgen::Error> {
     KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
 }
 
-/// Reads the key pair of a file, to sign certificates or to get one.
 pub(super) fn read_key_pair(
     input: &LoadedPem,
     passphrase: Option<&Secret>,
 ) -> Result<KeyPair, CertLoadError> {
     let found = key::read(input, passphrase)?;
-    // A key that can sign a handshake can also sign a certificate. This check has better errors.
+    // Any key that can sign handshakes can sign certificates too, and this check gives better
+    // errors than rcgen's.
     key::parse(input, &found)?;
     KeyPair::try_from(&*found).map_err(|_| key::unsupported(input, "corrupt key".to_owned()))
 }
 
-/// Returns a key as PEM. If there is a passphrase, it is encrypted with PBES2, scrypt and
-/// AES-256-CBC.
+/// Encodes a key as PKCS#8 version 1 (RFC 5208) PEM, which every OpenSSL release can read.
 ///
-/// The format is version 1 of PKCS#8 (RFC 5208), which every version of openssl can read.
+/// If a passphrase is given, the key is encrypted using PBES2 with scrypt and AES-256-CBC.
 pub(super) fn to_pem(
     pair: &KeyPair,
     passphrase: Option<&Secret>,

@@ -1,10 +1,11 @@
-//! Creates or loads a CA, and issues certificates that nodes accept.
+//! Creating CAs and issuing node certificates.
 //!
-//! Each certificate is checked with the rules of `verify` before it is returned. Therefore no file
-//! is written that a node would refuse. Either all files are written or none, and no existing file
-//! is overwritten.
+//! Before a CA returns a certificate, it runs the same verification that nodes do, so it never
+//! hands out one they would refuse. Files are written all or nothing, and existing files are never
+//! overwritten.
 //!
-//! The sources are RFC 5280 §4.1 and §4.2, and X509-SVID §2 (one URI).
+//! See RFC 5280 §4.1 and §4.2 for the certificate format, and X509-SVID §2 for the limit of one
+//! URI.
 
 mod ca;
 pub(crate) mod dev;
@@ -28,83 +29,83 @@ pub use signing_request::SigningRequest;
 use crate::load::error::CertLoadError;
 use crate::verify::error::{NotCaReason, VerifyError};
 
-/// The reason why a certificate could not be issued or written. No file is left.
+/// Error returned when a certificate can't be issued or written. No files are left behind.
 #[derive(Error)]
 #[non_exhaustive]
 pub enum IssueError {
-    /// A file is not a usable certificate signing request.
+    /// The file isn't a usable certificate signing request.
     #[error("cannot sign {}: {detail}", .file.display())]
     BadRequest {
-        /// The path of the file.
+        /// The path to the request.
         file: PathBuf,
-        /// The problem with the request.
+        /// What is wrong with the request.
         detail: String,
     },
-    /// A file already exists where a new one should be written.
+    /// An output file already exists.
     #[error("{} already exists and will not be overwritten", .file.display())]
     Exists {
-        /// The path of the file.
+        /// The path to the existing file.
         file: PathBuf,
     },
-    /// The cryptography library returned an error.
+    /// The crypto library returned an error.
     #[error("failed to generate the certificate")]
     Generate(#[from] rcgen::Error),
-    /// A file of the CA, or a key, could not be loaded.
+    /// The CA or a key couldn't be loaded.
     #[error(transparent)]
     Load(#[from] CertLoadError),
-    /// A name is not possible in a certificate.
+    /// A name isn't valid for use in a certificate.
     #[error("`{name}` is not a valid {kind} for a certificate")]
     Name {
-        /// The name as it was given.
+        /// The name as given.
         name: String,
-        /// The part of the certificate.
+        /// The kind of name that was expected, such as a common name.
         kind: &'static str,
     },
-    /// The certificate is not that of a CA.
+    /// The issuing certificate isn't a CA.
     #[error("cannot issue certificates with {file} because {subject} is not a CA: {cause}")]
     NotCa {
-        /// The file that has the certificate.
+        /// The file containing the certificate.
         file: String,
-        /// The subject of the certificate.
+        /// The certificate's subject.
         subject: String,
-        /// Why it may not sign other certificates.
+        /// Why it isn't allowed to sign other certificates.
         cause: NotCaReason,
     },
-    /// A certificate signing request asks for the identity of another member.
+    /// A certificate signing request asks for a different identity from the one being issued.
     #[error(
         "{} requests the name `{asked}`, but the certificate would be issued to `{granted}`",
         .file.display()
     )]
     IdentityMismatch {
-        /// The file of the request.
+        /// The path to the request.
         file: PathBuf,
-        /// The option that would confirm the name.
+        /// The command-line option that would confirm the requested name.
         option: &'static str,
-        /// The name in the request.
+        /// The requested name.
         asked: String,
-        /// The name that the certificate would have.
+        /// The name the certificate would be issued to.
         granted: String,
     },
-    /// Every node would refuse the certificate.
+    /// Nodes would refuse the resulting certificate.
     #[error("nodes would refuse a certificate issued by {authority} with these names: {cause}")]
     Refused {
-        /// The subject of the CA.
+        /// The CA's subject.
         authority: String,
-        /// The error that a node would report.
+        /// The error that nodes would report.
         cause: Box<VerifyError>,
     },
-    /// A file or directory could not be written.
+    /// A file or directory couldn't be written.
     #[error("cannot write {}: {cause}", .file.display())]
     Write {
-        /// The path of the file.
+        /// The path that couldn't be written.
         file: PathBuf,
-        /// The error of the system.
+        /// The underlying I/O error.
         cause: io::Error,
     },
 }
 
 impl IssueError {
-    /// Returns how to fix the problem, unless the message already says so.
+    /// Returns advice on fixing the problem, or `None` if there is nothing to add to the message.
     #[must_use]
     pub fn remedy(&self) -> Option<String> {
         let remedy = match self {

@@ -1,4 +1,4 @@
-//! [`NodeCertRequest`]: the contents of a node's new certificate.
+//! The names and lifetime to put in a new node certificate.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -12,38 +12,39 @@ use super::{IssueError, SigningRequest};
 use crate::verify::identity::IdentityRuleKind;
 use crate::x509::names::server_name;
 
-/// The contents of a node's certificate.
+/// Parameters for a new node certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeCertRequest {
-    /// The common name of its subject.
+    /// The subject's common name.
     pub common_name: String,
-    /// The organization of its subject, if any.
+    /// The subject's organisation, if any.
     pub organization: Option<String>,
-    /// The DNS names and addresses, in addition to localhost, 127.0.0.1 and ::1. The first label of
-    /// a name may be an asterisk.
+    /// DNS names and IP addresses to include besides localhost, 127.0.0.1 and ::1. Names may start
+    /// with a `*.` wildcard.
     pub hosts: Vec<String>,
-    /// A URI, such as a SPIFFE id. There is at most one, because several do not identify a member.
+    /// An optional URI, such as a SPIFFE id. Only one is allowed, since several wouldn't identify a
+    /// single member.
     pub uri: Option<String>,
-    /// The time for which it is valid from now on. It does not end later than its CA.
+    /// How long the certificate will be valid, starting now. It never outlives its CA.
     pub lifetime: Duration,
 }
 
 impl NodeCertRequest {
-    /// Adds the DNS names and addresses that a certificate signing request asks for.
+    /// Adds the DNS names and IP addresses from a certificate signing request.
     ///
     /// # Errors
     ///
-    /// [`IssueError::IdentityMismatch`] if the common name or the URI differs from this request.
+    /// Returns [`IssueError::IdentityMismatch`] if `csr` asks for a different common name or URI.
     pub fn merge_csr(&mut self, csr: &SigningRequest) -> Result<(), IssueError> {
         csr.check_identity(self)?;
         let hosts = csr.names().hosts().iter();
-        // Every certificate already has the names of the host itself.
+        // Loopback names are always included anyway.
         let new = hosts.filter(|host| !LOOPBACK_HOSTS.contains(&host.as_str()));
         self.hosts.extend(new.cloned());
         Ok(())
     }
 
-    /// Returns the parameters for rcgen, without dates.
+    /// Builds the rcgen parameters, leaving the validity period to the caller.
     pub(super) fn params(&self) -> Result<CertificateParams, IssueError> {
         let mut params = CertificateParams::default();
         params.subject_alt_names = self.names()?;
@@ -72,7 +73,6 @@ impl NodeCertRequest {
     }
 }
 
-/// Sets the subject of a certificate.
 pub(super) fn set_subject(
     params: &mut CertificateParams,
     common_name: &str,
@@ -111,8 +111,8 @@ fn uri_name(uri: &str) -> Option<SanType> {
     uri.try_into().map(SanType::URI).ok().filter(|_| is_valid)
 }
 
-/// Returns whether this is a SPIFFE id without its scheme. It has a trust domain in lower case, and
-/// a path of segments that are not empty (SPIFFE-ID §2).
+/// Validates the part of a SPIFFE id after the scheme: a lowercase trust domain, followed by
+/// non-empty path segments (SPIFFE-ID §2).
 fn is_spiffe(rest: &str) -> bool {
     let (domain, path) = rest.split_once('/').unwrap_or((rest, ""));
     let is_domain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-._".contains(c);
@@ -123,5 +123,5 @@ fn is_spiffe(rest: &str) -> bool {
     !domain.is_empty() && domain.chars().all(is_domain) && is_path_valid
 }
 
-/// The names at which a node reaches itself and other nodes on its host.
+/// Included in every certificate so that a node can reach itself and other nodes on the same host.
 const LOOPBACK_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];

@@ -1,7 +1,5 @@
-//! [`SigningRequest`]: asks for a certificate for a public key, so that the private key stays on
-//! its node.
-//!
-//! The source is RFC 2986 (PKCS#10).
+//! Certificate signing requests (PKCS#10, RFC 2986), which let a node obtain a certificate without
+//! revealing its private key.
 
 use std::path::{Path, PathBuf};
 
@@ -20,8 +18,10 @@ use crate::x509::names::CertNames;
 use crate::x509::pem;
 use crate::x509::signature::{self, SignatureError};
 
-/// A certificate signing request, read from a file. Its signature proves that the sender has the
-/// private key. It proves none of the names.
+/// A certificate signing request loaded from a file.
+///
+/// Its signature proves that the requester holds the private key, but not that they are entitled to
+/// any of the requested names.
 pub struct SigningRequest {
     file: PathBuf,
     key: SubjectPublicKeyInfo,
@@ -29,12 +29,12 @@ pub struct SigningRequest {
 }
 
 impl SigningRequest {
-    /// Reads a request in PEM or DER, as written by `openssl req -new`.
+    /// Loads a PEM or DER request, such as one created by `openssl req -new`.
     ///
     /// # Errors
     ///
-    /// [`IssueError`] if the file cannot be read or has no request, if nodes could not use the key,
-    /// or if the signature does not belong to it.
+    /// Returns an [`IssueError`] if the file can't be read or contains no request, if nodes
+    /// couldn't use the key, or if the signature is invalid.
     pub fn load(file: &Path) -> Result<Self, IssueError> {
         let input = LoadedPem::read(CertSource::SigningRequest, file)?;
         let bad = |detail: String| IssueError::BadRequest {
@@ -81,9 +81,10 @@ impl SigningRequest {
         &self.names
     }
 
-    /// Returns an error if the request asks for another identity than `granted`. The common name
-    /// and the URI identify the member. Therefore the issuer decides about them, and not the
-    /// sender.
+    /// Fails if the request asks for an identity other than `granted`.
+    ///
+    /// The common name and URI identify the member, so they must be chosen by the issuer rather
+    /// than the requester.
     pub(super) fn check_identity(&self, granted: &NodeCertRequest) -> Result<(), IssueError> {
         let asked = [
             (
@@ -107,7 +108,7 @@ impl SigningRequest {
     }
 }
 
-/// Returns the DER of the first request in a file, or a description of the error.
+/// Extracts the first request in a file as DER.
 fn decode_csr(bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, String> {
     if bytes.first() == Some(&SEQUENCE) {
         return Ok(bytes.to_vec().into());
@@ -118,5 +119,5 @@ fn decode_csr(bytes: &[u8]) -> Result<Zeroizing<Vec<u8>>, String> {
     block.decode().map_err(|error| error.to_string())
 }
 
-/// Very old versions of OpenSSL wrote the second label, and some tools still do.
+/// The second label dates from early OpenSSL versions, but some tools still write it.
 const LABELS: [&str; 2] = ["CERTIFICATE REQUEST", "NEW CERTIFICATE REQUEST"];

@@ -14,7 +14,7 @@ use phalanx_time::Timestamp;
 const NOW: Timestamp = Timestamp::from_secs(1_767_225_600);
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// The two files of a CA.
+/// A temporary directory for a CA's certificate and key.
 struct CaDirectory {
     directory: TempDir,
 }
@@ -46,7 +46,6 @@ impl CaDirectory {
         )
     }
 
-    /// Returns the names of all files.
     fn files(&self) -> Vec<String> {
         let entries = fs::read_dir(self.directory.path()).unwrap();
         entries
@@ -279,7 +278,7 @@ fn new_files_are_written_all_or_nothing() {
     assert_eq!(found, ["a.key", "b.pem", "new"]);
 }
 
-/// The signature of a request proves that the sender has the private key.
+/// A request's signature is what proves that the requester holds the private key.
 #[test]
 fn tampered_csr_is_rejected() {
     let directory = CaDirectory::new();
@@ -291,7 +290,7 @@ fn tampered_csr_is_rejected() {
     asked
         .merge_csr(&SigningRequest::load(&file).unwrap())
         .unwrap();
-    // The operator names the member. The sender of the request does not.
+    // The operator chooses the member's name, not the requester.
     let granted = request("node-2").merge_csr(&SigningRequest::load(&file).unwrap());
     assert!(
         matches!(granted, Err(IssueError::IdentityMismatch { asked, .. }) if asked == "node-1")
@@ -305,8 +304,8 @@ fn tampered_csr_is_rejected() {
     assert!(error.to_string().contains("signature"), "{error}");
 }
 
-/// openssl creates every kind of key and signature that nodes accept, in PEM and in DER. The error
-/// for other kinds must not say that the request was forged.
+/// Uses OpenSSL to create PEM and DER requests for every supported key and signature type.
+/// Unsupported types must not be reported as forgeries.
 #[test]
 fn csr_is_signed_for_every_usable_key() {
     let directory = CaDirectory::new();

@@ -1,10 +1,10 @@
-//! Private keys that need a passphrase. They are in encrypted PKCS#8 (RFC 5958 §3), or in PKCS#12
-//! files (RFC 7292), which Zeebe calls key stores.
+//! Decrypts passphrase-protected keys in PKCS#8 (RFC 5958 §3) and PKCS#12 (RFC 7292) files. Zeebe
+//! calls the latter key stores.
 //!
-//! The supported encryption is PBES2 (RFC 8018 §6.2) with AES-CBC, and with keys that are derived
-//! by PBKDF2 or scrypt. openssl 3 and Java write it. Older encryption (PBES1, 3DES, RC2,
-//! `Proc-Type: 4,ENCRYPTED`) is too weak and not supported. The error has the command that converts
-//! it. The work that a file can cause is limited.
+//! We support PBES2 (RFC 8018 §6.2) with AES-CBC and either PBKDF2 or scrypt, which covers what
+//! OpenSSL 3 and Java write. Legacy schemes (PBES1, 3DES, RC2, `Proc-Type: 4,ENCRYPTED`) are too
+//! weak, so they are rejected with an error that shows how to convert the file. The cost of key
+//! derivation is capped.
 
 use p12_keystore::{Pkcs12Archive, error::Error as KeyStoreError};
 use pkcs8::EncryptedPrivateKeyInfoRef;
@@ -22,7 +22,8 @@ use crate::x509::signature::belongs_to;
 ///
 /// # Errors
 ///
-/// [`CertLoadErrorKind::UnsupportedEncryption`] or [`CertLoadErrorKind::WrongPassphrase`].
+/// Returns [`CertLoadErrorKind::UnsupportedEncryption`] if the scheme is too weak or too expensive,
+/// or [`CertLoadErrorKind::WrongPassphrase`] if decryption fails.
 pub(crate) fn pkcs8(der: &[u8], passphrase: &str) -> Result<Zeroizing<Vec<u8>>, CertLoadErrorKind> {
     let unsupported = |form: &str| CertLoadErrorKind::UnsupportedEncryption {
         form: form.to_owned(),
@@ -41,18 +42,20 @@ pub(crate) fn pkcs8(der: &[u8], passphrase: &str) -> Result<Zeroizing<Vec<u8>>, 
         Err(pkcs8::Error::EncryptedPrivateKey(
             error @ pkcs8::pkcs5::Error::UnsupportedAlgorithm { .. },
         )) => Err(unsupported(&error.to_string())),
-        // One wrong passphrase in 256 seems to be right, but the result is not a key.
+        // About one wrong passphrase in 256 passes the padding check and only fails when the key is
+        // parsed.
         Err(_) => Err(CertLoadErrorKind::WrongPassphrase),
     }
 }
 
-/// Opens a PKCS#12 file. Returns its private key and its certificates in PEM. The certificate of
-/// the key comes first, because such files have no fixed order.
+/// Decrypts a PKCS#12 file and returns its certificates and private key as PEM.
+///
+/// PKCS#12 doesn't define an order, so the certificate matching the key is moved to the front.
 ///
 /// # Errors
 ///
-/// [`CertLoadErrorKind`] if it is not PKCS#12, the passphrase is wrong, or it does not have exactly
-/// one private key.
+/// Fails if the file isn't PKCS#12, the passphrase is wrong, or there isn't exactly one private
+/// key.
 pub(crate) fn pkcs12(
     bytes: &[u8],
     passphrase: &str,
@@ -100,8 +103,8 @@ fn key_store_error(error: KeyStoreError) -> CertLoadErrorKind {
     }
 }
 
-/// Returns whether the derivation of the key needs more work than any common tool asks for. It
-/// could take seconds, or more memory than a node can spare.
+/// Returns whether the KDF parameters go beyond what any common tool uses. Deriving the key could
+/// then take seconds, or more memory than a node can spare.
 fn is_costly(kdf: &Kdf) -> bool {
     match kdf {
         Kdf::Pbkdf2(params) => params.iteration_count > ITERATIONS_MAX,

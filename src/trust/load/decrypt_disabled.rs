@@ -1,4 +1,4 @@
-//! Replaces `decrypt` in a build without the feature `pkcs12`, and refuses every encrypted key.
+//! Stands in for `decrypt` when the `pkcs12` feature is disabled, rejecting all encrypted keys.
 
 use zeroize::Zeroizing;
 

@@ -1,5 +1,4 @@
-//! [`CertLoadError`]: the reason why certificates or keys could not be loaded, with the file, the
-//! setting and the remedy.
+//! Errors from loading certificates and keys, which name the input, the problem and a remedy.
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -13,180 +12,181 @@ use crate::verify::identity::{IdentityRuleError, IdentityRuleKind};
 use crate::x509::certificate::CertificateError;
 use crate::x509::pem::PemError;
 
-/// The reason why certificates or keys could not be loaded. Nothing has changed, and a node that is
-/// starting ends.
+/// Error returned when certificates or keys can't be loaded.
+///
+/// At startup this error is fatal. On a reload, the node keeps its current certificates.
 #[non_exhaustive]
 pub struct CertLoadError {
-    /// The source that failed to load.
+    /// The input that failed to load.
     #[doc(hidden)]
     pub cert_source: CertSource,
-    /// Its file as an absolute path, or `None` for bytes in memory.
+    /// The absolute path of the offending file, or `None` if the input didn't come from a file.
     pub file: Option<PathBuf>,
-    /// The problem with the input.
+    /// What is wrong with the input.
     #[doc(hidden)]
     pub kind: CertLoadErrorKind,
 }
 
-/// The sources of certificates and keys.
+/// Identifies which TLS input an error refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum CertSource {
     /// The node's certificate, followed by its chain.
     CertificateChain,
-    /// Certificates that a command reads.
+    /// A certificate file passed to a command.
     Certificates,
-    /// The PKCS#12 file that has certificate and key.
+    /// A PKCS#12 file containing the certificate and key.
     KeyStore,
-    /// The passphrase of the private key.
+    /// The private key's passphrase.
     Passphrase,
     /// An identity rule.
     PeerIdentity(IdentityRuleKind),
-    /// The key that belongs to that certificate.
+    /// The private key for the node's certificate.
     PrivateKey,
-    /// Certificates that are refused.
+    /// The revocation file.
     RevokedCertificates,
-    /// A certificate signing request, which no setting names.
+    /// A certificate signing request, which has no corresponding setting.
     SigningRequest,
-    /// The machine's root certificates.
+    /// The system's root certificates.
     SystemRoots,
-    /// Further trusted certificates.
+    /// Additional trusted certificates.
     TrustedCertificates,
 }
 
-/// The problem with a file of certificates or keys.
+/// What went wrong while loading certificates or keys.
 #[derive(Error)]
 #[non_exhaustive]
 pub enum CertLoadErrorKind {
-    /// The key file has more than one private key.
+    /// The key file contains more than one private key.
     #[error("expected one private key, found {count}")]
     AmbiguousKey {
-        /// The number of keys.
+        /// The number of keys found.
         count: usize,
     },
-    /// The file is not PKCS#12.
+    /// The file isn't valid PKCS#12.
     #[error("not a valid PKCS#12 file: {found}")]
     BadKeyStore {
-        /// The format that was found, or the fault.
+        /// A description of the actual format or the parse error.
         found: String,
     },
-    /// The text is neither PEM nor PEM in base64.
+    /// An inline value is neither PEM nor base64-encoded PEM.
     #[error("expected PEM or base64-encoded PEM")]
     BadText,
-    /// A block has the label of a certificate, but is not a valid one.
+    /// A PEM block is labelled as a certificate but can't be parsed as one.
     #[error("certificate {position} at line {line} is invalid: {problem}")]
     BadCertificate {
-        /// Its position among the certificates of the file, from 1.
+        /// The certificate's position in the file, starting at 1.
         position: usize,
-        /// The line of its `BEGIN`, from 1.
+        /// The line number of its `BEGIN` marker, starting at 1.
         line: usize,
-        /// Why it cannot be parsed.
+        /// The parse error.
         problem: CertificateError,
     },
-    /// The file is not PEM.
+    /// The file isn't valid PEM.
     #[error(transparent)]
     BadPem(#[from] PemError),
-    /// A line of a revocation file is not a valid entry.
+    /// The revocation file contains an invalid line.
     #[error(
         "line {line} is not a SHA-256 public key hash (64 hex digits), or its comment contains \
          another hash"
     )]
     BadRevocation {
-        /// The line, counted from 1.
+        /// The line number, starting at 1.
         line: usize,
     },
-    /// An identity rule cannot be used.
+    /// An identity rule is invalid.
     #[error("`{rule}` is invalid: {cause}")]
     BadRule {
-        /// The rule as it was configured.
+        /// The rule as configured.
         rule: String,
-        /// The problem with the rule.
+        /// What is wrong with the rule.
         cause: IdentityRuleError,
     },
-    /// The private key is encrypted, and there is no passphrase.
+    /// The private key is encrypted, but no passphrase was given.
     #[error("the key is encrypted")]
     EncryptedKey,
-    /// Others may read the file of a private key, and the settings do not permit that.
+    /// Other users can read or modify the private key file, and the configured policy forbids this.
     #[error("other users can read or modify it (mode {mode:o})")]
     ExposedKey {
-        /// The Unix permission bits of the file.
+        /// The file's Unix permission bits.
         mode: u32,
     },
-    /// The path belongs to a directory.
+    /// The path refers to a directory.
     #[error("expected a file, found a directory")]
     IsDirectory,
-    /// The path belongs to a pipe.
+    /// The path refers to a pipe.
     #[error("pipes are not supported because the node rereads its files to detect changes")]
     IsPipe,
-    /// The private key does not belong to the first certificate of the chain file.
+    /// The private key doesn't match the first certificate in the chain file.
     #[error(
         "the key does not match the first certificate in {chain} ({subject}){}",
         KeyMismatchSuffix(.owner)
     )]
     KeyMismatch {
-        /// The certificate file.
+        /// The name of the chain file.
         chain: String,
-        /// The subject of its first certificate.
+        /// The first certificate's subject.
         subject: String,
-        /// The certificate of the chain file to which the key belongs, with its number from 1 and
-        /// its subject.
+        /// The position (starting at 1) and subject of the certificate that the key does match, if
+        /// there is one in the file.
         owner: Option<(usize, String)>,
     },
-    /// This program was built without the feature that reads such files.
+    /// Reading this file requires a Cargo feature that wasn't enabled.
     #[error("reading this file requires the `{feature}` feature, which phalanx was built without")]
     MissingFeature {
-        /// The feature to build with.
+        /// The feature to enable.
         feature: &'static str,
     },
     /// The file does not exist.
     #[error("file not found")]
     MissingFile,
-    /// The setting has no path.
+    /// No path was configured.
     #[error("no file is configured")]
     MissingSetting,
-    /// The file has no certificate.
+    /// The file contains no certificates.
     #[error("no PEM certificate found: {found}")]
     NoCertificate {
-        /// The format that was found.
+        /// A description of what the file contains instead.
         found: String,
     },
-    /// The file has no private key.
+    /// The file contains no private key.
     #[error("no PEM private key found: {found}")]
     NoKey {
-        /// The format that was found.
+        /// A description of what the file contains instead.
         found: String,
     },
-    /// System roots are switched on, but the machine has none that can be read.
+    /// System roots are enabled, but none could be loaded.
     #[error("failed to load any system root certificates ({detail})")]
     NoSystemRoots {
-        /// The error of the system.
+        /// The underlying error.
         detail: String,
     },
-    /// With system roots, any publicly trusted certificate could join, because there is neither an
-    /// identity rule nor the host name of a contact point.
+    /// System roots are enabled without an identity rule or a contact point host, which would let
+    /// anyone with a publicly trusted certificate join.
     #[error(
         "anyone can get a certificate from the system CAs, so trusting them requires an identity \
          rule or a contact point host name, and neither is set"
     )]
     SystemRootsWithoutContactPoints,
-    /// The file exists, but cannot be read.
+    /// The file exists but can't be read.
     #[error("cannot read the file")]
     UnreadableFile(#[source] io::Error),
     /// Other nodes would refuse the node's own certificate.
     #[error("{peers} would refuse it: {0}", peers = refusing_peers(.0))]
     Unusable(VerifyError),
-    /// The encryption of the key is too weak, or would need too much work.
+    /// The key's encryption is too weak, or too expensive to decrypt.
     #[error("the key is encrypted with an unsupported scheme ({form})")]
     UnsupportedEncryption {
-        /// The kind of encryption.
+        /// A description of the encryption scheme.
         form: String,
     },
-    /// The private key cannot sign a TLS 1.3 handshake.
+    /// The private key can't be used to sign TLS 1.3 handshakes.
     #[error("cannot use this {kind}")]
     UnsupportedKey {
-        /// The kind of the key.
+        /// The key type.
         kind: String,
     },
-    /// The passphrase does not open the key.
+    /// The passphrase doesn't decrypt the key.
     #[error("the passphrase is wrong or the key is corrupt")]
     WrongPassphrase,
 }
@@ -194,7 +194,7 @@ pub enum CertLoadErrorKind {
 phalanx_time::debug_as_text! { CertLoadError; CertLoadErrorKind; }
 
 impl CertLoadError {
-    /// Creates an error for bytes that are not from a file.
+    /// Creates an error that isn't tied to a file.
     pub(crate) const fn new(cert_source: CertSource, kind: CertLoadErrorKind) -> Self {
         Self {
             cert_source,
@@ -203,7 +203,7 @@ impl CertLoadError {
         }
     }
 
-    /// Creates the error of a node whose own certificate every other node would refuse.
+    /// Creates an error reporting that peers would refuse the node's own certificate.
     #[doc(hidden)]
     #[must_use]
     pub const fn unusable(cause: VerifyError) -> Self {
@@ -213,13 +213,13 @@ impl CertLoadError {
         )
     }
 
-    /// Returns the fixed name of this cause, for logs, metrics and tests.
+    /// Returns a stable name for the cause, for use in logs, metrics and tests.
     #[must_use]
     pub const fn reason(&self) -> &'static str {
         self.kind.reason()
     }
 
-    /// Returns how to fix the problem, which is also the last part of the message.
+    /// Returns advice on fixing the problem. The error message ends with the same text.
     #[must_use]
     pub fn remedy(&self) -> Option<String> {
         if !matches!(self.kind, CertLoadErrorKind::UnsupportedEncryption { .. }) {
@@ -239,7 +239,7 @@ impl CertLoadError {
         })
     }
 
-    /// Returns whether the files could be read, but nodes do not start with their contents.
+    /// Returns whether the files were readable but contain something a node can't start with.
     #[doc(hidden)]
     #[must_use]
     pub const fn is_unusable(&self) -> bool {
@@ -268,14 +268,14 @@ impl fmt::Display for CertLoadError {
 }
 
 impl StdError for CertLoadError {
-    /// Returns the cause of the problem. The text already has the problem itself.
+    /// Skips `kind` and returns its source, since the message already includes `kind`.
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
         self.kind.source()
     }
 }
 
 impl CertSource {
-    /// Returns the key of the setting in the `security` section.
+    /// Returns the name of the corresponding setting in the `security` section.
     #[must_use]
     pub const fn setting(self) -> &'static str {
         match self {
@@ -310,7 +310,7 @@ impl fmt::Display for CertSource {
 }
 
 impl CertLoadErrorKind {
-    /// Returns the fixed name of this cause.
+    /// Returns a stable name for the cause.
     #[must_use]
     pub const fn reason(&self) -> &'static str {
         match self {
@@ -395,7 +395,8 @@ const fn refusing_peers(cause: &VerifyError) -> &'static str {
     }
 }
 
-/// Returns the remedy for a flaw of the node's own certificate, unless its text already has one.
+/// Returns the remedy for a problem with the node's own certificate, unless the message already
+/// includes one.
 const fn own_certificate_remedy(cause: &VerifyError) -> Option<&'static str> {
     Some(match cause {
         VerifyError::Unsupported { .. } => {
@@ -420,7 +421,7 @@ const fn own_certificate_remedy(cause: &VerifyError) -> Option<&'static str> {
     })
 }
 
-/// The end of the text of a key mismatch. It names the certificate to which the key belongs.
+/// Completes a key mismatch message by naming the certificate that the key does match.
 struct KeyMismatchSuffix<'a>(&'a Option<(usize, String)>);
 
 impl fmt::Display for KeyMismatchSuffix<'_> {
@@ -434,7 +435,6 @@ impl fmt::Display for KeyMismatchSuffix<'_> {
     }
 }
 
-/// The remedy for a private key that others can read.
 pub(crate) const PERMISSIONS_HINT: &str = "restrict it to its owner and group with chmod go-rwx, \
     or with defaultMode: 0440 on a Kubernetes volume";
 

@@ -1,4 +1,4 @@
-//! Describes a file whose format differs from the one that its setting needs.
+//! Detects a file's actual format, to explain why it couldn't be loaded.
 
 use x509_parser::asn1_rs::Tag;
 
@@ -6,7 +6,7 @@ use crate::x509::certificate::ParsedCertificate;
 use crate::x509::der::DerFields;
 use crate::x509::pem;
 
-/// Describes a file that should be PEM with a certain block, or PKCS#12.
+/// Describes what a file contains, for use when it lacks the expected PEM block or isn't PKCS#12.
 pub(crate) fn describe_format(bytes: &[u8]) -> String {
     let blocks = pem::blocks(bytes).unwrap_or_default();
     let labels: Vec<&str> = blocks.iter().map(|block| block.label).collect();
@@ -32,14 +32,15 @@ pub(crate) fn describe_format(bytes: &[u8]) -> String {
     format.to_owned()
 }
 
-/// Returns the kind of a value in DER, or `None` if it is not a sequence of at least two values.
+/// Guesses what a DER file contains. Returns `None` unless it is a sequence with at least two
+/// elements.
 fn der_format(der: &[u8]) -> Option<&'static str> {
     if ParsedCertificate::from_der_with_trailer(der).is_ok() {
         return Some(
             "the file is a DER certificate, which `openssl x509 -inform DER` can convert to PEM",
         );
     }
-    // Windows writes PKCS#12 in BER. Such a file does not have its length at the beginning.
+    // Windows writes PKCS#12 as BER with an indefinite length.
     if let [0x30, 0x80, 0x02, 0x01, 0x03, ..] = der {
         return Some(PKCS12);
     }
@@ -56,13 +57,12 @@ fn der_format(der: &[u8]) -> Option<&'static str> {
     })
 }
 
-/// Returns whether a file is PKCS#12.
 pub(crate) fn is_pkcs12(bytes: &[u8]) -> bool {
     der_format(bytes) == Some(PKCS12)
 }
 
-/// Returns whether `text` is itself the content of a file of certificates or keys, possibly in
-/// base64, and not the path of such a file.
+/// Returns whether `text` looks like certificate or key data, possibly base64-encoded, rather than
+/// a file path.
 #[must_use]
 pub fn is_inline_pem_or_der(text: &str) -> bool {
     text.contains("-----BEGIN ")

@@ -1,4 +1,4 @@
-//! [`LoadedPem`]: the text of a file or variable with certificates and keys.
+//! Reads PEM data from files and inline values.
 
 use std::fs::{File, Metadata};
 use std::io::{self, Read};
@@ -13,19 +13,18 @@ use super::format;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::pem::{self, PemBlock};
 
-/// One input with its purpose, its source and its text.
+/// The contents of one input, along with where it came from for error reporting.
 #[derive(Clone)]
 pub(crate) struct LoadedPem {
     pub(crate) cert_source: CertSource,
     file: Option<PathBuf>,
-    /// The permissions of the file, if the system has such permissions.
+    /// The file's Unix permissions, if available.
     mode: Option<u32>,
-    /// The PEM text, which may have other text around it. It is zeroed when it is dropped.
+    /// PEM data, possibly surrounded by other text.
     bytes: Zeroizing<Vec<u8>>,
 }
 
 impl LoadedPem {
-    /// Creates an input from bytes that are not from a file.
     pub(crate) fn from_bytes(cert_source: CertSource, bytes: &[u8]) -> Self {
         Self {
             cert_source,
@@ -35,8 +34,8 @@ impl LoadedPem {
         }
     }
 
-    /// Reads PEM from the text of a variable. It may be encoded in base64 once or twice, or have
-    /// line ends written as `\n`.
+    /// Reads inline PEM, which may be base64-encoded up to twice or have its newlines escaped as
+    /// `\n`.
     pub(crate) fn from_text(cert_source: CertSource, text: &str) -> Result<Self, CertLoadError> {
         let mut bytes = Zeroizing::new(text.as_bytes().to_vec());
         for _ in 0..=ENCODED_TIMES_MAX {
@@ -51,7 +50,7 @@ impl LoadedPem {
         Err(CertLoadError::new(cert_source, CertLoadErrorKind::BadText))
     }
 
-    /// Reads a file, following links.
+    /// Reads a file, following symlinks.
     pub(crate) fn read(cert_source: CertSource, file: &Path) -> Result<Self, CertLoadError> {
         if file.as_os_str().is_empty() {
             return Err(CertLoadError::new(
@@ -59,8 +58,7 @@ impl LoadedPem {
                 CertLoadErrorKind::MissingSetting,
             ));
         }
-        // If somebody sets the text of a key where its path belongs, the error must not have that
-        // text.
+        // If someone pastes a key where its path should go, don't leak it in the error.
         let is_shown = !format::is_inline_pem_or_der(&file.to_string_lossy());
         let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
         match read_bounded(&file) {
@@ -85,7 +83,7 @@ impl LoadedPem {
         }
     }
 
-    /// Opens a key store. The result has its certificates and its key in PEM.
+    /// Decrypts a PKCS#12 key store, converting its certificates and key to PEM.
     pub(crate) fn open_store(self, passphrase: &str) -> Result<Self, CertLoadError> {
         if !format::is_pkcs12(&self.bytes) {
             let found = format::describe_format(&self.bytes);
@@ -101,16 +99,16 @@ impl LoadedPem {
         &self.bytes
     }
 
-    /// Returns the permissions of the file if they are too wide. This is the case if others than
-    /// the owner can change it, or others than the owner and group can read it. Orchestrators make
-    /// secrets readable for a group.
+    /// Returns the file's mode if it is writable by anyone but the owner, or world-readable.
+    ///
+    /// Group read access is allowed because orchestrators rely on it when mounting secrets.
     pub(crate) fn exposed_mode(&self) -> Option<u32> {
         self.mode
             .map(|mode| mode & 0o777)
             .filter(|mode| mode & 0o026 != 0)
     }
 
-    /// Returns the file's path, or a description if there is no file.
+    /// Returns the file's path, or a description of the input if it isn't a file.
     pub(crate) fn name(&self) -> String {
         self.file.as_ref().map_or_else(
             || format!("the {}", self.cert_source),
@@ -118,7 +116,6 @@ impl LoadedPem {
         )
     }
 
-    /// Creates an error of this input.
     pub(crate) fn error(&self, kind: impl Into<CertLoadErrorKind>) -> CertLoadError {
         CertLoadError {
             cert_source: self.cert_source,
@@ -127,12 +124,11 @@ impl LoadedPem {
         }
     }
 
-    /// Returns the blocks of the file, with any label.
     pub(crate) fn blocks(&self) -> Result<Vec<PemBlock<'_>>, CertLoadError> {
         pem::blocks(self.bytes()).map_err(|problem| self.error(problem))
     }
 
-    /// Returns the certificates of the file, at least one.
+    /// Parses the input's certificates, failing if there are none.
     pub(crate) fn certificates(&self) -> Result<Vec<ParsedCertificate>, CertLoadError> {
         let blocks = self.blocks()?;
         let mut certificates = Vec::new();
@@ -146,7 +142,7 @@ impl LoadedPem {
         Ok(certificates)
     }
 
-    /// Returns the certificate in a block. `position` is its number in the file, from 1.
+    /// Parses one certificate block. `position` starts at 1 and is only used in errors.
     pub(crate) fn certificate(
         &self,
         block: &PemBlock<'_>,
@@ -168,21 +164,22 @@ impl LoadedPem {
     }
 }
 
-/// Reads the certificates of a file in their order. There must be at least one.
+/// Reads all certificates from a PEM file, in order.
 ///
 /// # Errors
 ///
-/// [`CertLoadError`] with the name of the file.
+/// Returns a [`CertLoadError`] naming the file if it is unreadable, invalid or contains no
+/// certificates.
 pub fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, CertLoadError> {
     let input = LoadedPem::read(CertSource::Certificates, file)?;
     ders_of(&input)
 }
 
-/// Reads the certificates of a PEM text in their order. There must be at least one.
+/// Parses all certificates in `pem`, in order.
 ///
 /// # Errors
 ///
-/// [`CertLoadError`] if there is no certificate, or if one cannot be read.
+/// Returns a [`CertLoadError`] if there are no certificates or any of them is invalid.
 pub fn certificates_from_pem(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, CertLoadError> {
     ders_of(&LoadedPem::from_bytes(CertSource::Certificates, pem))
 }
@@ -195,13 +192,13 @@ fn ders_of(input: &LoadedPem) -> Result<Vec<CertificateDer<'static>>, CertLoadEr
         .collect())
 }
 
-/// Returns PEM with real line ends, if they are written as `\n`, as in JSON.
+/// Replaces JSON-style `\n` escapes with real newlines.
 fn unescape_newlines(bytes: Zeroizing<Vec<u8>>) -> Zeroizing<Vec<u8>> {
     if !bytes.windows(6).any(|window| window == br"-----\") {
         return bytes;
     }
-    // A backslash has no meaning in PEM. The buffer never grows, because that would leave a copy of
-    // a key in memory.
+    // Backslashes never occur in valid PEM. Preallocate, since reallocating would leave a copy of
+    // the key in memory.
     let mut text = Zeroizing::new(Vec::with_capacity(bytes.len()));
     let mut rest = &bytes[..];
     while let Some((byte, after)) = rest.split_first() {
@@ -218,8 +215,8 @@ fn unescape_newlines(bytes: Zeroizing<Vec<u8>>) -> Zeroizing<Vec<u8>> {
     text
 }
 
-/// Reads a whole file and its permissions. The buffer has the right size from the start, because a
-/// growing buffer would leave copies in memory.
+/// Reads a file's contents and permissions. The buffer is sized up front so that reallocation
+/// doesn't leave copies of a key in memory.
 fn read_bounded(file: &Path) -> io::Result<(Zeroizing<Vec<u8>>, Option<u32>)> {
     let open = File::open(file)?;
     let metadata = open.metadata()?;
@@ -244,9 +241,8 @@ const fn mode(_: &Metadata) -> Option<u32> {
     None
 }
 
-/// The longest accepted file. The root certificates of a machine have about a quarter of a
-/// megabyte.
+/// The maximum file size. For comparison, a typical system root bundle is about 250 kB.
 const FILE_LEN_MAX: u64 = 8 << 20;
-/// The most times that a value is decoded. Kubernetes encodes values, and people may have encoded
-/// them before.
+/// How many layers of base64 are decoded. Kubernetes encodes values that the user may have encoded
+/// already.
 const ENCODED_TIMES_MAX: usize = 2;

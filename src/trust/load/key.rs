@@ -1,8 +1,8 @@
-//! Reads the only private key of a file.
+//! Loads a private key from a PEM file, which must contain exactly one.
 //!
-//! The format may be PKCS#8, encrypted or not, PKCS#1 or SEC1, which may follow an `EC PARAMETERS`
-//! block. The key may be RSA with at least 2048 bits, EC P-256, P-384, P-521, or Ed25519. Other
-//! keys are refused here, at the start of the node, because every handshake with them would fail.
+//! The supported formats are PKCS#8 (optionally encrypted), PKCS#1 and SEC1 (optionally preceded by
+//! `EC PARAMETERS`). The key must be RSA of at least 2048 bits, P-256, P-384, P-521 or Ed25519. Any
+//! other key would fail every handshake, so it is rejected at startup.
 
 use std::mem::take;
 use std::sync::Arc;
@@ -21,15 +21,15 @@ use crate::x509::der::DerFields;
 use crate::x509::pem::PemBlock;
 use crate::x509::signature;
 
-/// A decrypted private key, in the format of its file.
+/// A decrypted private key, still in its original format.
 type DecryptedKey = Zeroizing<PrivateKeyDer<'static>>;
 
-/// Loads the private key of a file.
+/// Loads a private key for signing.
 ///
 /// # Errors
 ///
-/// [`CertLoadError`] if there is not exactly one key, if the passphrase is wrong, or if the key
-/// cannot sign a TLS 1.3 handshake.
+/// Fails unless there is exactly one key, the passphrase is correct, and the key can sign TLS 1.3
+/// handshakes.
 pub(crate) fn load(
     input: &LoadedPem,
     passphrase: Option<&Secret>,
@@ -38,11 +38,11 @@ pub(crate) fn load(
     parse(input, &key)
 }
 
-/// Reads the private key of a file. It may be of any kind.
+/// Reads and decrypts a private key without checking its algorithm.
 ///
 /// # Errors
 ///
-/// [`CertLoadError`] if there is not exactly one key, or if the passphrase is wrong.
+/// Fails unless there is exactly one key and the passphrase is correct.
 pub(crate) fn read(
     input: &LoadedPem,
     passphrase: Option<&Secret>,
@@ -83,7 +83,7 @@ pub(crate) fn read(
     })
 }
 
-/// Returns the key in a form that can sign handshakes.
+/// Converts a key into a rustls signing key.
 pub(crate) fn parse(
     input: &LoadedPem,
     key: &PrivateKeyDer<'_>,
@@ -91,17 +91,16 @@ pub(crate) fn parse(
     any_supported_type(key).map_err(|_| unsupported(input, kind_of(key)))
 }
 
-/// Returns the error for a key that no node can use.
 pub(crate) fn unsupported(input: &LoadedPem, kind: String) -> CertLoadError {
     input.error(CertLoadErrorKind::UnsupportedKey { kind })
 }
 
-/// Converts a key. The bytes are moved, because a copy would stay in memory.
+/// Moves the bytes rather than copying them, so that no stray copy stays in memory.
 fn pkcs8(mut der: Zeroizing<Vec<u8>>) -> DecryptedKey {
     Zeroizing::new(PrivatePkcs8KeyDer::from(take(&mut *der)).into())
 }
 
-/// Returns the name of a key's algorithm (RFC 5208 §5).
+/// Describes a key by its algorithm (RFC 5208 §5).
 fn kind_of(key: &PrivateKeyDer<'_>) -> String {
     let algorithm = match key {
         PrivateKeyDer::Pkcs8(key) => {

@@ -1,4 +1,5 @@
-//! Reads certificates and private keys from files or inline text, and decrypts protected keys.
+//! Loads certificates and private keys from files or inline values, decrypting keys where
+//! necessary.
 
 #[cfg(feature = "pkcs12")]
 mod decrypt;

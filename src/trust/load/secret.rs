@@ -1,15 +1,17 @@
-//! [`Secret`]: a text that is never printed, and is zeroed when it is dropped.
+//! A string wrapper that keeps secrets out of logs.
 
 use std::fmt;
 
 use zeroize::Zeroizing;
 
-/// A passphrase, or a private key as text. Its printed form is `******`.
+/// A sensitive string, such as a passphrase or private key.
+///
+/// It is formatted as `******` and zeroed on drop.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secret(Zeroizing<String>);
 
 impl Secret {
-    /// Returns the text.
+    /// Returns the secret value.
     #[must_use]
     pub fn expose(&self) -> &str {
         &self.0

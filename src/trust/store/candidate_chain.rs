@@ -1,4 +1,4 @@
-//! [`CandidateChain`]: a new chain file that is tested before a node uses it.
+//! Lets a node test a new chain file before switching to it.
 
 use std::fmt;
 
@@ -16,15 +16,15 @@ use crate::x509::certificate::ParsedCertificate;
 use crate::x509::peer_role::PeerRole;
 use phalanx_time::Timestamp;
 
-/// A chain file that is not in use yet. It replaces the current one in the checks.
+/// A prospective chain file, which can be checked as if it had replaced the current one.
 pub struct CandidateChain {
     path: Vec<CertificateDer<'static>>,
     truststore: Truststore,
 }
 
 impl CandidateChain {
-    /// Reads a chain file. It replaces the certificates that `current` has from the current chain
-    /// file, and keeps all others.
+    /// Parses a chain file and substitutes it for the one in `current`, keeping the trusted
+    /// certificates from other sources.
     pub(crate) fn new(
         current: &Truststore,
         pem: &[u8],
@@ -43,17 +43,17 @@ impl CandidateChain {
         })
     }
 
-    /// Returns the certificates that the node would send. See [`crate::TlsContext::chain`].
+    /// Returns the chain that the node would present. See [`crate::TlsContext::chain`].
     #[must_use]
     pub fn chain(&self) -> &[CertificateDer<'static>] {
         &self.path
     }
 
-    /// Checks whether the node would trust these certificates of a member that makes these claims.
+    /// Checks whether the node would still trust a member with the given chain and claims.
     ///
     /// # Errors
     ///
-    /// [`VerifyError`] if the node would not trust them.
+    /// Returns a [`VerifyError`] if the member would be refused.
     pub fn verify(
         &self,
         chain: &[CertificateDer<'_>],

@@ -1,7 +1,7 @@
-//! [`NodeCredentials`]: the node's own certificate, the path that it presents, and its private key.
+//! The node's own certificate chain and private key.
 //!
-//! The chain file also lists trusted certificates, so it may have some that do not belong to the
-//! node's own path. The node sends only its own certificate and the CAs above it.
+//! Since the chain file doubles as a truststore, it may contain certificates unrelated to the
+//! node's own. The node presents only its own certificate and the CAs above it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,24 +20,22 @@ use crate::x509::peer_role::PeerRole;
 use crate::x509::signature::{self, belongs_to};
 use phalanx_time::Timestamp;
 
-/// The certificate and the key with which a node authenticates itself.
+/// The certificate and key that a node authenticates with.
 #[derive(Clone)]
 pub(crate) struct NodeCredentials {
     leaf: ParsedCertificate,
     path: Vec<CertificateDer<'static>>,
-    /// The presented path and the key. If another certificate will soon replace this one, it
-    /// follows the path.
+    /// The key and the chain sent in handshakes: `path`, followed by the next chain during a
+    /// rotation.
     certified: Arc<CertifiedKey>,
 }
 
 impl NodeCredentials {
-    /// Reads the certificates of a chain file and the private key. The first certificate must be
-    /// the node's own.
+    /// Reads the private key and the chain file, which must start with the node's own certificate.
     ///
     /// # Errors
     ///
-    /// [`CertLoadError`] like [`read_pair`], or if every other node would refuse the certificate
-    /// `now`.
+    /// Fails if [`read_pair`] does, or if every peer would refuse the certificate at `now`.
     pub(crate) fn read(
         chain: &LoadedPem,
         key: &LoadedPem,
@@ -57,8 +55,7 @@ impl NodeCredentials {
         Ok((credentials, certificates))
     }
 
-    /// Returns the same credentials, but the TLS chain also has the next certificate, if there is
-    /// one.
+    /// Returns a copy that appends `next`'s chain, if any, to its own in handshakes.
     pub(crate) fn with_next(&self, next: Option<&Self>) -> Self {
         let next = next.map(|next| next.path.clone()).unwrap_or_default();
         let tls_chain = [self.path.clone(), next].concat();
@@ -73,18 +70,16 @@ impl NodeCredentials {
         &self.leaf
     }
 
-    /// Returns the certificates that authenticate the node, its own first.
+    /// Returns the node's certificate, followed by the CAs above it.
     pub(crate) fn chain(&self) -> &[CertificateDer<'static>] {
         &self.path
     }
 
-    /// Returns the certificates that the node sends in the TLS handshake. These are the same,
-    /// followed by the next ones if there are any.
+    /// Returns the chain sent in handshakes, including the next chain during a rotation.
     pub(crate) fn tls_chain(&self) -> &[CertificateDer<'static>] {
         &self.certified.cert
     }
 
-    /// Returns chain and key in the form that rustls needs.
     pub(crate) fn certified(&self) -> Arc<CertifiedKey> {
         self.certified.clone()
     }
@@ -102,11 +97,11 @@ impl fmt::Debug for NodeCredentials {
     }
 }
 
-/// Reads the certificates of a file, at least one, and the private key of the first one.
+/// Reads a non-empty list of certificates and the private key for the first one.
 ///
 /// # Errors
 ///
-/// [`CertLoadError`] if a file cannot be used, or if the key belongs to another certificate.
+/// Fails if either input is unusable or the key doesn't match.
 pub(crate) fn read_pair(
     chain: &LoadedPem,
     key: &LoadedPem,
@@ -115,8 +110,8 @@ pub(crate) fn read_pair(
     let certificates = chain.certificates()?;
     let signer = key::load(key, passphrase)?;
     let own = &certificates[0];
-    // A key with explicit curve parameters never equals the key in its certificate byte for byte.
-    // It would seem to belong to another certificate.
+    // A key with explicit curve parameters never matches its certificate byte for byte, so don't
+    // misreport it as a mismatch.
     if belongs_to(&*signer, own) || signature::has_explicit_curve(own.spki()) {
         return Ok((certificates, signer));
     }
@@ -130,12 +125,11 @@ pub(crate) fn read_pair(
     }))
 }
 
-/// Returns the certificates that a node with this chain file sends. These are the first one and all
-/// CAs above it, in the order of the file. Self-signed CAs are left out, because a node that trusts
-/// them already has them.
+/// Selects the certificates that a node presents: the first in the chain file, and every CA above
+/// it. Self-signed CAs are omitted, since any node that trusts them already has them.
 ///
-/// There may be several certificates of one CA. While a company replaces its root, both the old and
-/// the new root have signed the CA, and some nodes know only one of them.
+/// A CA can appear more than once. While an organisation is replacing its root, an intermediate may
+/// be signed by both the old and the new root, and some nodes will know only one of them.
 pub(crate) fn presented_chain(chain: &[ParsedCertificate]) -> Vec<CertificateDer<'static>> {
     let mut path = vec![&chain[0]];
     let mut next = 0;
@@ -159,5 +153,5 @@ pub(crate) fn presented_chain(chain: &[ParsedCertificate]) -> Vec<CertificateDer
         .collect()
 }
 
-/// The most certificates that a signed identity may have.
+/// The maximum number of certificates in a signed identity.
 const PRESENTED_MAX: usize = 16;

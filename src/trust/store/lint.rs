@@ -1,4 +1,4 @@
-//! Checks of loaded certificates and rules, most of which only produce a [`TlsWarning`].
+//! Sanity checks for loaded certificates and identity rules. Most only produce a [`TlsWarning`].
 
 use super::credentials::NodeCredentials;
 use super::warning::TlsWarning;
@@ -11,7 +11,7 @@ use crate::x509::certificate::ParsedCertificate;
 use crate::x509::signature;
 use phalanx_time::Timestamp;
 
-/// Returns whether the truststore has a CA for the node's own certificate, if it needs one.
+/// Returns whether `leaf` is self-signed or its issuer is in the truststore.
 pub(crate) fn lists_issuer(
     truststore: &Truststore,
     leaf: &ParsedCertificate,
@@ -30,8 +30,9 @@ pub(crate) fn check_supported(
     leaf: &ParsedCertificate,
     now: Timestamp,
 ) -> Result<(), VerifyError> {
-    // A certificate that peers list needs no path. They have to list a self-signed one, and the
-    // chain file always contains the leaf, so only the other file shows that it is shared.
+    // A certificate that peers list directly needs no path, and self-signed certificates always
+    // have to be listed. The leaf is in the chain file regardless, so only its presence in the
+    // trusted certificates file tells us that it is shared.
     let is_shared = (truststore.find_by_der(leaf.der()))
         .any(|listed| listed.origin() == AnchorOrigin::TrustedCertificates);
     match check_issuer(truststore, leaf, now) {
@@ -42,8 +43,7 @@ pub(crate) fn check_supported(
     }
 }
 
-/// Returns the warnings about the node's own certificate. Other nodes with the same files would
-/// have these problems with it.
+/// Warns about problems that identically configured peers would have with the node's certificate.
 pub(crate) fn own_issuer_warnings(
     credentials: &NodeCredentials,
     truststore: &Truststore,
@@ -63,7 +63,6 @@ pub(crate) fn own_issuer_warnings(
     unlisted.into_iter().chain(public).collect()
 }
 
-/// Returns the warnings about identity rules.
 pub(crate) fn rule_warnings(rules: &IdentityRules) -> Vec<TlsWarning> {
     let partial = rules.binds_ids_partially();
     let loose = rules
@@ -75,7 +74,7 @@ pub(crate) fn rule_warnings(rules: &IdentityRules) -> Vec<TlsWarning> {
     partial.into_iter().chain(loose).collect()
 }
 
-/// Returns the warning about certificates for development. One warning is enough.
+/// Warns about the first development certificate found, if any.
 pub(crate) fn development_warning(truststore: &Truststore) -> Option<TlsWarning> {
     let found = truststore
         .anchors()
@@ -87,8 +86,8 @@ pub(crate) fn development_warning(truststore: &Truststore) -> Option<TlsWarning>
     })
 }
 
-/// Returns the node's own certificate and the known CAs above it. If a CA has several certificates,
-/// the one that expires last counts.
+/// Returns the node's certificate and the known CAs above it. If a CA has several certificates, the
+/// one that expires last is used.
 pub(crate) fn own_path(
     credentials: &NodeCredentials,
     truststore: &Truststore,
@@ -113,8 +112,8 @@ pub(crate) fn own_path(
     path
 }
 
-/// Returns the warnings about dates, first for the node's own path and then for the trusted
-/// certificates.
+/// Warns if the node's own path expires soon, or if a trusted certificate is outside its validity
+/// period.
 pub(crate) fn expiry_warnings(
     credentials: &NodeCredentials,
     truststore: &Truststore,

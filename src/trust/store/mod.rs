@@ -1,5 +1,5 @@
-//! The configured certificates of a node: its own credentials, the system roots, candidate chains,
-//! and warnings about them.
+//! A node's TLS configuration: its credentials, system roots, candidate chains and related
+//! warnings.
 
 pub(crate) mod candidate_chain;
 pub(crate) mod credentials;

@@ -1,4 +1,4 @@
-//! [`TlsConfig`]: the paths of a node's certificates and key, and rules for other certificates.
+//! Configuration for a node's certificates and for verifying its peers.
 
 use std::path::{Path, PathBuf};
 
@@ -10,9 +10,9 @@ use crate::load::secret::Secret;
 use crate::verify::identity::PeerIdentityConfig;
 use crate::x509::certificate;
 
-/// The paths of a node's certificates and key, and rules for other certificates.
+/// Configures a node's certificate and key, and which peers it trusts.
 ///
-/// Build it with `..TlsConfig::default()`, because later versions add fields.
+/// Fields may be added in future versions, so construct it with `..TlsConfig::default()`.
 ///
 /// # Examples
 ///
@@ -20,7 +20,7 @@ use crate::x509::certificate;
 /// # use phalanx_trust as phalanx;
 /// # fn example() -> Result<(), Box<dyn std::error::Error>> {
 /// let tls = phalanx::TlsConfig {
-///     // The node's certificate, and then the certificates that it trusts.
+///     // The node's certificate, followed by the certificates it trusts.
 ///     certificate_chain: "node1.pem".into(),
 ///     private_key: "node1.key".into(),
 ///     ..Default::default()
@@ -31,48 +31,57 @@ use crate::x509::certificate;
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsConfig {
-    /// A PEM file with the node's own certificate, followed by its chain. All of them are trusted
-    /// certificates. Relative paths begin at the working directory.
+    /// Path to a PEM file containing the node's certificate, followed by its chain.
+    ///
+    /// Every certificate in the file is trusted. Relative paths are resolved against the working
+    /// directory.
     #[doc(alias = "certificateChainPath")]
     pub certificate_chain: PathBuf,
-    /// A PEM file with the private key of that certificate. It may be the same file.
+    /// Path to a PEM file containing the certificate's private key. This may be the chain file
+    /// itself.
     #[doc(alias = "privateKeyPath")]
     pub private_key: PathBuf,
-    /// Certificate chain and private key as texts, instead of the two files.
+    /// The certificate chain and private key as strings, to be used instead of files.
     pub inline: InlinePem,
-    /// Certificate chain and private key in one PKCS#12 file, instead of the two files.
+    /// A PKCS#12 file to use instead of separate chain and key files.
     pub key_store: Option<KeyStore>,
-    /// The password of the private key, if it is encrypted.
+    /// The passphrase for the private key, if it is encrypted.
     #[doc(alias = "privateKeyPassword")]
     pub passphrase: Option<Passphrase>,
-    /// The policy if others can read the file of the private key.
+    /// What to do if other users can access the private key file.
     #[doc(alias = "filePermissions")]
     pub key_permissions: KeyPermissionPolicy,
-    /// A PEM file with further trusted certificates, or `None`.
+    /// Optional path to a PEM file with additional trusted certificates.
     #[doc(alias = "trustedCertificatesPath")]
     pub trusted_certificates: Option<PathBuf>,
-    /// A file with certificates that are refused, or `None`. All certificates that they have issued
-    /// are refused too. Its entries are hashes of public keys, as `phalanx certs revoke` prints
-    /// them.
+    /// Optional path to a revocation file, which lists public key hashes as printed by
+    /// `phalanx certs revoke`.
+    ///
+    /// A peer is refused if a revoked key belongs to its own certificate or to any CA on its path.
+    /// The path ends at the first trusted certificate, so revoking a CA doesn't affect certificates
+    /// below it that this node trusts directly. Revoke or remove those as well.
     #[doc(alias = "revokedCertificatesPath")]
     pub revoked_certificates: Option<PathBuf>,
-    /// The setting for the CAs of the system.
+    /// Whether to trust the system's root CAs.
     pub system_roots: SystemRoots,
-    /// The hosts of the configured contact points, without ports. If `peer_identity` has no rule, the
-    /// node accepts certificates of system roots only for these names.
+    /// The hosts of the configured contact points, without ports.
+    ///
+    /// Unless `peer_identity` contains rules, publicly trusted certificates are accepted only if
+    /// they cover one of these hosts.
     pub contact_hosts: Vec<String>,
-    /// The identity rules.
+    /// Rules that restrict which trusted certificates may join, and under which member ids.
     #[doc(alias = "peerIdentity")]
     pub peer_identity: PeerIdentityConfig,
-    /// The policy for client certificates (mutual TLS) in the TLS handshake.
+    /// Whether to request client certificates (mutual TLS) during the handshake.
     pub client_auth: ClientAuth,
-    /// True if connections need a hybrid key exchange with ML-KEM.
+    /// Whether connections must use a hybrid post-quantum key exchange with ML-KEM.
     pub require_post_quantum: bool,
 }
 
-/// Certificate chain and private key as texts for variables. Each is PEM, or PEM in base64.
+/// A certificate chain and private key given as strings, typically from environment variables.
 ///
-/// Build it with `..InlinePem::default()`, because later versions add fields.
+/// Each value may be PEM or base64-encoded PEM. Fields may be added in future versions, so
+/// construct it with `..InlinePem::default()`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InlinePem {
     /// See [`TlsConfig::certificate_chain`].
@@ -81,58 +90,61 @@ pub struct InlinePem {
     pub private_key: Option<Secret>,
 }
 
-/// A PKCS#12 file with exactly one private key. All its certificates are trusted certificates.
+/// A PKCS#12 file containing exactly one private key. Every certificate in the file is trusted.
 ///
-/// Build it with `..KeyStore::default()`, because later versions add fields.
+/// Fields may be added in future versions, so construct it with `..KeyStore::default()`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyStore {
-    /// The path of the file.
+    /// The path to the file.
     pub file: PathBuf,
-    /// The password of the file and of its key. It may be empty.
+    /// The password for both the file and its key, which may be empty.
     pub password: Secret,
 }
 
-/// The password of a private key.
+/// The passphrase for an encrypted private key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Passphrase {
-    /// The password is the first line of this file.
+    /// Read the passphrase from the first line of this file.
     File(PathBuf),
-    /// The password itself.
+    /// Use this value as the passphrase.
     Literal(Secret),
 }
 
-/// The policy if others than the owner can change the file of a private key, or others than the
-/// owner and group can read it. This has no effect on systems without such permissions.
+/// What to do when a private key file has unsafe permissions.
+///
+/// Permissions are unsafe if the file is world-readable, or writable by anyone but its owner. The
+/// policy has no effect on platforms without Unix permissions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum KeyPermissionPolicy {
-    /// Ignore it.
+    /// Use the key without a warning.
     Ignore,
     /// Refuse to start.
     Refuse,
-    /// Log a warning.
+    /// Use the key, but log a warning.
     #[default]
     Warn,
 }
 
-/// The policy for client certificates (mutual TLS) in the TLS handshake. The signed identity
-/// authenticates a client in any case. With mutual TLS, unauthenticated peers are refused one step
-/// earlier.
+/// Whether to request client certificates (mutual TLS) during the handshake.
+///
+/// Clients are always authenticated by their signed identity. Mutual TLS lets a node refuse
+/// unauthenticated peers one step earlier.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ClientAuth {
-    /// A listener does not ask for a certificate.
+    /// Don't request a client certificate.
     #[default]
     None,
-    /// A listener asks for a certificate. Clients may have none, but if they have one, it must be
-    /// valid.
+    /// Request a client certificate and verify it if one is sent, but also accept clients without
+    /// one.
     Optional,
-    /// A listener asks for a certificate, and refuses clients without one.
+    /// Refuse clients that don't present a valid certificate.
     Required,
 }
 
-/// The same as [`TlsConfig`], but as bytes, for example from a secret manager.
+/// An in-memory counterpart to [`TlsConfig`], useful when certificates come from a secret manager.
 #[derive(Clone, Debug, Default)]
 pub struct TlsPem<'a> {
     /// See [`TlsConfig::certificate_chain`].
@@ -141,10 +153,12 @@ pub struct TlsPem<'a> {
     pub private_key: &'a [u8],
     /// See [`TlsConfig::trusted_certificates`].
     pub trusted_certificates: Option<&'a [u8]>,
-    /// The password of the private key, if it is encrypted.
+    /// The passphrase for the private key, if it is encrypted.
     pub passphrase: Option<&'a str>,
-    /// See [`TlsConfig::peer_identity`]. Certificates of public CAs need a rule here, because there
-    /// are no contact points.
+    /// See [`TlsConfig::peer_identity`].
+    ///
+    /// There are no contact hosts to fall back on here, so certificates from public CAs are
+    /// accepted only if they match a rule.
     pub identity: PeerIdentityConfig,
     /// See [`TlsConfig::client_auth`].
     pub client_auth: ClientAuth,
@@ -153,11 +167,11 @@ pub struct TlsPem<'a> {
 }
 
 impl Passphrase {
-    /// Returns the password. It is read if it is in a file.
+    /// Returns the passphrase, reading it from its file if necessary.
     ///
     /// # Errors
     ///
-    /// [`CertLoadError`] if the file cannot be read.
+    /// Returns a [`CertLoadError`] if the file can't be read.
     #[doc(hidden)]
     pub fn secret(&self) -> Result<Secret, CertLoadError> {
         let file = match self {
@@ -176,8 +190,9 @@ impl Passphrase {
 }
 
 impl TlsConfig {
-    /// Returns the SHA-256 of the contents of all files, which changes if any of them changes. A
-    /// file that cannot be read counts as empty.
+    /// Returns a SHA-256 hash over the contents of all configured files, for detecting changes.
+    ///
+    /// An unreadable file contributes a fixed value instead of causing an error.
     #[doc(hidden)]
     #[must_use]
     pub fn contents_sha256(&self) -> [u8; 32] {
@@ -188,12 +203,13 @@ impl TlsConfig {
         certificate::sha256(&digests.collect::<Vec<_>>().concat())
     }
 
-    /// Checks that no file is a pipe. A node reads its files again to find changes, but a pipe has
-    /// its content only once.
+    /// Checks that none of the files is a pipe.
+    ///
+    /// Nodes reread their files to detect changes, and a pipe can only be read once.
     ///
     /// # Errors
     ///
-    /// [`CertLoadError`] for the first pipe.
+    /// Returns a [`CertLoadError`] for the first pipe found.
     #[doc(hidden)]
     pub fn check_no_pipes(&self) -> Result<(), CertLoadError> {
         match self.files().find(|(_, file)| is_pipe(file)) {
@@ -206,7 +222,6 @@ impl TlsConfig {
         }
     }
 
-    /// Returns all files, each with its purpose.
     fn files(&self) -> impl Iterator<Item = (CertSource, &PathBuf)> {
         let passphrase = match &self.passphrase {
             Some(Passphrase::File(file)) => Some(file),
@@ -231,7 +246,7 @@ impl TlsConfig {
         .filter_map(|(source, file)| Some((source, file?)))
     }
 
-    /// Returns the file in which an operator lists CAs.
+    /// Returns the file that an operator should add CAs to.
     #[doc(hidden)]
     #[must_use]
     pub fn ca_file(&self) -> &Path {
@@ -240,7 +255,8 @@ impl TlsConfig {
         file.unwrap_or(&self.certificate_chain)
     }
 
-    /// Returns the certificate chain and the private key, from any source.
+    /// Loads the chain and key from the key store, inline values or files, in that order of
+    /// preference.
     pub(crate) fn credentials(&self) -> Result<(LoadedPem, LoadedPem), CertLoadError> {
         if let Some(KeyStore { file, password }) = &self.key_store {
             let store =

@@ -1,8 +1,9 @@
-//! The CAs of the system.
+//! Decides whether to trust the system's root CAs, and loads them.
 //!
-//! Anybody can get a certificate from a public CA. Therefore the node trusts these CAs only if no
-//! file has a self-signed certificate, or if they are switched on. Even then, a peer must match an
-//! identity rule or have the host of a contact point ([`crate::verify::path`]).
+//! Anyone can get a certificate from a public CA, so the system roots are used only if they are
+//! explicitly enabled or none of the node's files contains a self-signed certificate. Even then, a
+//! peer must match an identity rule or, if there are no rules, have a certificate for a contact
+//! point's host (see [`crate::verify::path`]).
 
 use std::path::PathBuf;
 
@@ -14,42 +15,48 @@ use crate::verify::truststore::{TrustedCertificate, Truststore, is_self_signed};
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::signature;
 
-/// The setting for the CAs of the system.
+/// Whether to trust the system's root CAs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SystemRoots {
-    /// The node trusts them only if its files have no self-signed certificate, and either a CA of
-    /// the system has signed one of them or the files have only the node's own certificate.
-    /// Otherwise, nodes with certificates from different intermediates of one public CA would
-    /// refuse each other.
+    /// Trust the system roots only as a fallback.
+    ///
+    /// They are used if the node's files contain no self-signed certificate, and either a system CA
+    /// signed one of the listed certificates or the node's own certificate is the only one listed.
+    /// An identity rule or contact host must also be configured.
+    ///
+    /// Without this fallback, nodes with certificates from different intermediates of the same
+    /// public CA would refuse each other.
     #[default]
     Auto,
-    /// The node trusts the CAs in this PEM file, instead of those of the machine.
+    /// Use the CAs in this PEM file in place of the system roots.
     Bundle(PathBuf),
-    /// The node does not trust them.
+    /// Never trust the system roots.
     Off,
-    /// The node trusts them. `SSL_CERT_FILE` and `SSL_CERT_DIR` set their locations. If both are
-    /// set, both are read.
+    /// Always trust the system roots.
+    ///
+    /// Set `SSL_CERT_FILE` or `SSL_CERT_DIR` to override their location. If both are set, both are
+    /// read.
     On,
 }
 
-/// The inputs for the decision whether to trust the CAs of the system.
+/// Decides whether the system roots should be trusted.
 pub(crate) struct SystemRootsSelector<'a> {
     pub(crate) option: &'a SystemRoots,
-    /// The certificates of the chain file and the trusted ones.
+    /// The certificates from the chain file and the trusted certificates file.
     pub(crate) listed: &'a [&'a ParsedCertificate],
-    /// True if there are identity rules, or contact points with host names.
+    /// Whether any identity rules or contact hosts are configured.
     pub(crate) is_restricted: bool,
 }
 
 impl SystemRootsSelector<'_> {
-    /// Loads the system roots if they are used. Adds a warning if they are used, or if they should
-    /// be but cannot.
+    /// Loads the system roots if they should be trusted, adding a warning when they are used or
+    /// have to be skipped.
     ///
     /// # Errors
     ///
-    /// [`CertLoadError`] if they are switched on and there are none, or if there is neither an
-    /// identity rule nor a contact point.
+    /// Fails if the roots are explicitly enabled but none can be loaded, or if there is no identity
+    /// rule or contact host to restrict them.
     pub(crate) fn load(
         &self,
         warnings: &mut Vec<TlsWarning>,
@@ -77,7 +84,7 @@ impl SystemRootsSelector<'_> {
         }
     }
 
-    /// Makes the decision of [`SystemRoots::Auto`] about the machine's roots.
+    /// Implements [`SystemRoots::Auto`], given the result of reading the system roots.
     pub(crate) fn choose(
         &self,
         read: Result<Vec<ParsedCertificate>, CertLoadError>,
@@ -106,7 +113,7 @@ impl SystemRootsSelector<'_> {
 }
 
 impl SystemRoots {
-    /// Reads the roots, even if they are not used.
+    /// Reads the roots, whether or not they will be trusted.
     fn read(&self) -> Result<Vec<ParsedCertificate>, CertLoadError> {
         match self {
             Self::Bundle(file) => LoadedPem::read(CertSource::SystemRoots, file)?.certificates(),
@@ -115,9 +122,10 @@ impl SystemRoots {
         }
     }
 
-    /// Returns a warning about trusted CAs that were signed by CAs of the system, unless there are
-    /// identity rules. The CA of a company may be among those of the system. In that case, many
-    /// people in the company have such certificates.
+    /// Warns if a listed CA chains up to a system root and there are no identity rules.
+    ///
+    /// This also catches a corporate CA installed in the system store, which has usually issued
+    /// certificates to many people in the company.
     pub(crate) fn public_ca_warning(&self, truststore: &Truststore) -> Option<TlsWarning> {
         if !truststore.identity().is_empty() {
             return None;
@@ -151,15 +159,13 @@ impl SystemRoots {
     }
 }
 
-/// Returns whether one of these CAs has signed the certificate.
 fn has_signer(certificate: &ParsedCertificate, authorities: &[ParsedCertificate]) -> bool {
     authorities.iter().any(|ca| {
         ca.subject() == certificate.issuer() && signature::verify_issued(certificate, ca).is_ok()
     })
 }
 
-/// Returns whether a CA is a system root, or was signed by one, directly or through other listed
-/// CAs.
+/// Returns whether `ca` is a system root or chains up to one, possibly through other listed CAs.
 fn leads_to_root(
     ca: &ParsedCertificate,
     listed: &[&TrustedCertificate],
@@ -186,7 +192,7 @@ fn load_native_roots() -> Result<Vec<ParsedCertificate>, CertLoadErrorKind> {
     Err(CertLoadErrorKind::NoSystemRoots { detail })
 }
 
-/// Returns the CAs of this machine, except those that cannot be read.
+/// Loads the system's CAs, skipping any that can't be parsed.
 #[cfg(feature = "system-roots")]
 fn load_native_roots() -> Result<Vec<ParsedCertificate>, CertLoadErrorKind> {
     let found = rustls_native_certs::load_native_certs();
@@ -207,7 +213,7 @@ fn load_native_roots() -> Result<Vec<ParsedCertificate>, CertLoadErrorKind> {
     Ok(certificates)
 }
 
-/// The most listed CAs between a CA and a system root.
+/// How many listed CAs to follow when looking for a system root.
 const DEPTH_MAX: usize = 4;
-/// The most CAs that a warning names.
+/// The maximum number of CAs named in a warning.
 const SHOWN_MAX: usize = 3;

@@ -1,5 +1,5 @@
-//! Certificates for tests, written byte by byte. Some have version 1, errors or malicious contents
-//! that no library would write.
+//! Builds test certificates byte by byte, including version 1, malformed and malicious ones that no
+//! library would produce.
 
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair};
@@ -9,7 +9,7 @@ use crate::x509::der::{SEQUENCE, tlv};
 use crate::{CertLoadError, TlsContext, TlsPem, TlsWarning};
 use phalanx_time::Timestamp;
 
-/// 2026-01-01, the current time in these tests.
+/// The current time in these tests, 2026-01-01.
 pub(crate) const NOW: Timestamp = Timestamp::from_secs(1_767_225_600);
 
 /// A P-256 key.
@@ -36,25 +36,25 @@ impl TestKey {
     }
 }
 
-/// The contents of a certificate. [`CertBuilder::sign`] signs it.
+/// A certificate template. Call [`CertBuilder::sign`] to turn it into a certificate.
 #[derive(Clone)]
 pub(crate) struct CertBuilder {
     pub(crate) version: u8,
     pub(crate) subject: &'static str,
     pub(crate) issuer: &'static str,
-    /// The first date, as UTCTime. The default dates are in 2025 and 2026.
+    /// A UTCTime string. By default, certificates are valid throughout 2025 and 2026.
     pub(crate) not_before: &'static str,
     pub(crate) not_after: &'static str,
     pub(crate) extensions: Vec<Vec<u8>>,
-    /// The inner algorithm, if it is not ecdsa-with-SHA256.
+    /// The inner signature algorithm. Defaults to ecdsa-with-SHA256.
     pub(crate) inner_algorithm: &'static [u8],
-    /// The outer algorithm, if it is not ecdsa-with-SHA256.
+    /// The outer signature algorithm. Defaults to ecdsa-with-SHA256.
     pub(crate) outer_algorithm: &'static [u8],
     pub(crate) serial: u8,
 }
 
 impl CertBuilder {
-    /// Returns a version 3 certificate without extensions.
+    /// Starts a version 3 certificate with no extensions.
     pub(crate) fn v3(subject: &'static str, issuer: &'static str) -> Self {
         Self {
             version: 3,
@@ -69,7 +69,7 @@ impl CertBuilder {
         }
     }
 
-    /// Returns a version 1 certificate, like those of `openssl x509 -req`.
+    /// Starts a version 1 certificate, as created by `openssl x509 -req`.
     pub(crate) fn v1(subject: &'static str, issuer: &'static str) -> Self {
         Self {
             version: 1,
@@ -77,7 +77,7 @@ impl CertBuilder {
         }
     }
 
-    /// Returns a version 3 CA.
+    /// Starts a version 3 CA certificate.
     pub(crate) fn ca(subject: &'static str, issuer: &'static str) -> Self {
         Self::v3(subject, issuer).with(ca_constraints(None))
     }
@@ -112,7 +112,7 @@ impl CertBuilder {
         self
     }
 
-    /// Returns the certificate of `key`, signed by `issuer_key`.
+    /// Issues a certificate for `key`, signed by `issuer_key`.
     pub(crate) fn sign(&self, key: &TestKey, issuer_key: &TestKey) -> CertificateDer<'static> {
         let name = |text: &str| {
             let attribute = sequence(&[&[0x06, 3, 0x55, 4, 3], &tlv(0x0c, text.as_bytes())]);
@@ -165,7 +165,6 @@ pub(crate) enum Criticality {
 }
 pub(crate) use Criticality::{Critical, NonCritical};
 
-/// Returns an extension, which may be critical.
 pub(crate) fn extension(oid: &[u8], criticality: Criticality, value: &[u8]) -> Vec<u8> {
     let critical: &[u8] = match criticality {
         Critical => &[0x01, 1, 0xff],
@@ -174,7 +173,7 @@ pub(crate) fn extension(oid: &[u8], criticality: Criticality, value: &[u8]) -> V
     sequence(&[&tlv(0x06, oid), critical, &tlv(0x04, value)])
 }
 
-/// Returns basicConstraints with `CA:TRUE`, with or without a path length.
+/// Encodes basicConstraints with `CA:TRUE` and an optional path length.
 pub(crate) fn ca_constraints(path_len: Option<u8>) -> Vec<u8> {
     let path_len = path_len.map_or_else(Vec::new, |len| tlv(0x02, &[len]));
     extension(
@@ -184,25 +183,25 @@ pub(crate) fn ca_constraints(path_len: Option<u8>) -> Vec<u8> {
     )
 }
 
-/// Returns basicConstraints with `CA:FALSE`.
+/// Encodes basicConstraints with `CA:FALSE`.
 pub(crate) fn not_ca_constraints() -> Vec<u8> {
     extension(&[0x55, 0x1d, 19], Critical, &sequence(&[]))
 }
 
-/// Returns a subjectKeyIdentifier, which OpenSSL 3.2 and later add to every certificate.
+/// Encodes a subjectKeyIdentifier, which OpenSSL 3.2 and later add to every certificate.
 pub(crate) fn key_identifier() -> Vec<u8> {
     extension(&[0x55, 0x1d, 14], NonCritical, &tlv(0x04, &[7; 20]))
 }
 
-/// Returns a key usage. `bits` is the first byte of the bit string. digitalSignature is 0x80, and
-/// keyCertSign is 0x04.
+/// Encodes a key usage from the first byte of its bit string, where 0x80 is digitalSignature and
+/// 0x04 is keyCertSign.
 pub(crate) fn key_usage(bits: u8) -> Vec<u8> {
     let unused = u8::try_from(bits.trailing_zeros()).unwrap();
     extension(&[0x55, 0x1d, 15], Critical, &[0x03, 2, unused, bits])
 }
 
-/// Returns an extended key usage. 1 is serverAuth, 2 is clientAuth, 4 is emailProtection, and 0
-/// stands for any usage.
+/// Encodes an extended key usage, where 0 is any usage, 1 is serverAuth, 2 is clientAuth and 4 is
+/// emailProtection.
 pub(crate) fn extended_key_usage(usages: &[u8]) -> Vec<u8> {
     let usages: Vec<Vec<u8>> = usages
         .iter()
@@ -218,8 +217,7 @@ pub(crate) fn extended_key_usage(usages: &[u8]) -> Vec<u8> {
     )
 }
 
-/// Returns certificate policies. Each value is the encoded contents of an object
-/// identifier.
+/// Encodes certificatePolicies from a list of raw OIDs.
 pub(crate) fn policies(policies: &[&[u8]], criticality: Criticality) -> Vec<u8> {
     let policies: Vec<Vec<u8>> = policies
         .iter()
@@ -229,7 +227,7 @@ pub(crate) fn policies(policies: &[&[u8]], criticality: Criticality) -> Vec<u8> 
     extension(&[0x55, 0x1d, 32], criticality, &sequence(&policies))
 }
 
-/// Returns a subjectAltName with one DNS name.
+/// Encodes a subjectAltName with one DNS name.
 pub(crate) fn dns_name(name: &str) -> Vec<u8> {
     extension(
         &[0x55, 0x1d, 17],
@@ -238,7 +236,7 @@ pub(crate) fn dns_name(name: &str) -> Vec<u8> {
     )
 }
 
-/// Returns a subjectAltName with one IP address.
+/// Encodes a subjectAltName with one IP address.
 pub(crate) fn ip_address(address: &[u8]) -> Vec<u8> {
     extension(
         &[0x55, 0x1d, 17],
@@ -247,12 +245,12 @@ pub(crate) fn ip_address(address: &[u8]) -> Vec<u8> {
     )
 }
 
-/// Returns name constraints that permit one DNS name and all names below it.
+/// Encodes name constraints that permit `name` and its subdomains.
 pub(crate) fn permitted_dns(name: &str) -> Vec<u8> {
     name_constraint(0xa0, name)
 }
 
-/// Returns name constraints that exclude one DNS name and all names below it.
+/// Encodes name constraints that exclude `name` and its subdomains.
 pub(crate) fn excluded_dns(name: &str) -> Vec<u8> {
     name_constraint(0xa1, name)
 }
@@ -262,7 +260,6 @@ fn name_constraint(subtrees: u8, name: &str) -> Vec<u8> {
     extension(&[0x55, 0x1d, 30], Critical, &sequence(&[&subtrees]))
 }
 
-/// Returns the text of a chain file.
 pub(crate) fn chain_file(certificates: &[&CertificateDer<'_>]) -> String {
     certificates
         .iter()
@@ -270,12 +267,12 @@ pub(crate) fn chain_file(certificates: &[&CertificateDer<'_>]) -> String {
         .collect()
 }
 
-/// Returns a node whose chain file has these certificates.
+/// Creates a node with `certificates` as its chain file.
 pub(crate) fn node(certificates: &[&CertificateDer<'_>], key: &TestKey) -> TlsContext {
     load(&chain_file(certificates), &key.pem()).unwrap().0
 }
 
-/// Loads a chain file and a key file, at the current time of these tests.
+/// Loads a PEM chain and key at `NOW`.
 pub(crate) fn load(chain: &str, key: &str) -> Result<(TlsContext, Vec<TlsWarning>), CertLoadError> {
     let pem = TlsPem {
         certificate_chain: chain.as_bytes(),
@@ -293,9 +290,9 @@ fn sequence(parts: &[&[u8]]) -> Vec<u8> {
     tlv(SEQUENCE, &parts.concat())
 }
 
-/// 2.23.140.1.2.1, the policy of a CA that has checked only the domain.
+/// 2.23.140.1.2.1, the policy for domain-validated certificates.
 pub(crate) const PUBLIC_POLICY: &[u8] = &[0x67, 0x81, 0x0c, 1, 2, 1];
-/// 2.5.29.32.0, which stands for any policy.
+/// 2.5.29.32.0, anyPolicy.
 pub(crate) const ANY_POLICY: &[u8] = &[0x55, 0x1d, 32, 0];
 pub(crate) const ECDSA_SHA256: &[u8] = &[0x06, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 2];
 pub(crate) const ECDSA_SHA384: &[u8] = &[0x06, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 4, 3, 3];

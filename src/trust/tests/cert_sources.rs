@@ -1,18 +1,17 @@
-//! Certificates and keys from other sources than two plain files.
+//! Tests for inline PEM, passphrase files, key file permissions and files in the wrong format.
 
 use std::fs;
 
 use super::*;
 use crate::x509::pem;
 
-/// Returns a node's certificate and key. The certificate is self-signed.
+/// Returns a self-signed certificate and its key as PEM.
 fn own() -> (String, String) {
     let key = TestKey::new();
     let own = CertBuilder::v3("own", "own").self_signed(&key);
     (chain_file(&[&own]), key.pem())
 }
 
-/// The texts of variables are PEM, or PEM in base64.
 #[test]
 fn inline_pem_accepts_base64_and_escaped_newlines() {
     let (chain, key) = own();
@@ -31,9 +30,9 @@ fn inline_pem_accepts_base64_and_escaped_newlines() {
         (chain.clone(), key.clone()),
         (encoded(&chain), encoded(&key)),
         (chain.clone(), encoded(&key)),
-        // Kubernetes encodes a value that somebody has already encoded.
+        // Kubernetes may encode a value that was already encoded.
         (encoded(&encoded(&chain)), encoded(&encoded(&key))),
-        // In YAML and in JSON, a line end within quotes may stay as it was written.
+        // Newlines may stay escaped inside quoted YAML or JSON strings.
         (chain.replace('\n', "\\n"), key.replace('\n', "\\r\\n")),
         (format!("\"{}\"", chain.replace('\n', "\\n")), key.clone()),
         (chain.replace('\n', " "), key.replace('\n', " ")),
@@ -47,7 +46,6 @@ fn inline_pem_accepts_base64_and_escaped_newlines() {
     );
 }
 
-/// The passphrase is the first line of a file, with any line end.
 #[test]
 fn passphrase_is_read_from_first_line_of_file() {
     let directory = tempfile::tempdir().unwrap();
@@ -102,8 +100,6 @@ fn readable_key_file_follows_permission_policy() {
     }
 }
 
-/// The error names the actual format of a file that should have a certificate, a key or a key
-/// store.
 #[test]
 fn load_error_names_actual_file_format() {
     let directory = tempfile::tempdir().unwrap();
@@ -165,7 +161,7 @@ fn load_error_names_actual_file_format() {
             }
         }
     }
-    // Docker creates a directory if the file to be mounted does not exist.
+    // Docker creates a directory when asked to mount a file that doesn't exist.
     let mut options = files();
     options.certificate_chain = directory.path().to_owned();
     let error = TlsContext::load(&options, NOW).unwrap_err();
@@ -176,7 +172,7 @@ fn load_error_names_actual_file_format() {
     );
 }
 
-/// These keys exist, but no node can use them.
+/// Each file does contain a key, but not one that a node can use.
 #[test]
 fn unusable_key_error_states_reason() {
     let (chain, _) = own();
@@ -203,7 +199,7 @@ fn unusable_key_error_states_reason() {
     assert_eq!(unset.reason(), "missing-setting");
 }
 
-/// JSON has such line ends, and people copy them.
+/// People often copy PEM out of JSON with its newlines still escaped.
 #[test]
 fn pem_files_accept_escaped_newlines() {
     let directory = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! The limits of the exception for version 1 and `CA:TRUE` leaves.
+//! Tests the limits of the exception for version 1 and `CA:TRUE` leaves.
 
 use super::*;
 

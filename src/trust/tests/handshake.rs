@@ -1,4 +1,5 @@
-//! Handshakes between bare rustls connections, without any caller that checks the verdict.
+//! Runs handshakes between bare rustls connections, to show that bad certificates are refused even
+//! if nobody checks the verdict.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,9 +1,9 @@
-//! The member ids that a certificate may use, before and after its owner has sent its signed
-//! identity.
+//! Tests for identity rules, both during the handshake and once the peer's signed identity has
+//! arrived.
 
 use super::*;
 
-/// Returns a node of the cluster whose certificate has this common name and these extensions.
+/// Creates a peer with the given common name and optional subjectAltName.
 fn peer(pki: &TestPki, name: &'static str, san: Option<Vec<u8>>) -> TlsContext {
     let key = TestKey::new();
     let builder = san
@@ -31,8 +31,7 @@ fn common_name(rules: &[&str]) -> PeerIdentityConfig {
     }
 }
 
-/// A rule with the member id cannot be checked before the peer has sent its id, and is checked
-/// then.
+/// A `{memberId}` rule can't be enforced until the peer has sent its id.
 #[test]
 fn identity_rule_binds_certificate_to_member_id() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));
@@ -57,7 +56,7 @@ fn identity_rule_binds_certificate_to_member_id() {
             expected,
             "{id}"
         );
-        // The id is not known during the handshake.
+        // The id isn't known yet during the handshake.
         let chain: Vec<_> = peer.chain().iter().collect();
         assert_accepted(verifier, &chain);
     }
@@ -109,7 +108,7 @@ fn hostname_check_can_be_off_optional_or_required() {
     }
 }
 
-/// The error has the expected and the actual names, and nothing that could break a log line.
+/// The names must also be escaped so that they can't break a log line.
 #[test]
 fn identity_mismatch_shows_expected_and_actual_names() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));
@@ -124,7 +123,7 @@ fn identity_mismatch_shows_expected_and_actual_names() {
     assert!(!text.contains('\n'), "{text}");
 }
 
-/// Errors in a rule are reported at the start, and so are probable mistakes.
+/// Invalid rules and likely mistakes are both reported at startup.
 #[test]
 fn identity_rules_are_validated_on_load() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));
@@ -151,7 +150,8 @@ fn identity_rules_are_validated_on_load() {
     assert_eq!(load(&["node-{memberId}", r"x\.{memberId}"]).unwrap(), []);
 }
 
-/// DNS ignores the case, and a wildcard matches many names. Member ids must match exactly.
+/// Member ids must match exactly, even though DNS names are case-insensitive and may contain
+/// wildcards.
 #[test]
 fn certificate_matches_exactly_one_member_id() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));

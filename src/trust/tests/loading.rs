@@ -1,10 +1,10 @@
-//! Loading of certificates. The tests check the presented certificates, the refusals at the start,
-//! and the errors.
+//! Tests for loading certificates: which ones are presented, which are refused at startup, and how
+//! errors are reported.
 
 use super::*;
 
-/// The chain file may list other trusted certificates. The node sends only those that belong to its
-/// own certificate, in any order.
+/// The chain file can be in any order and may list unrelated trusted certificates, which must not
+/// be sent.
 #[test]
 fn presented_chain_has_only_issuers_of_leaf() {
     let old_key = TestKey::new();
@@ -38,7 +38,7 @@ fn presented_chain_has_only_issuers_of_leaf() {
     assert_eq!(node(&[&alone, &other], &own_key).chain(), [alone]);
 }
 
-/// This is the most that a signed identity may have.
+/// A signed identity can't hold more than sixteen.
 #[test]
 fn at_most_sixteen_certificates_are_presented() {
     let root_key = TestKey::new();
@@ -53,7 +53,6 @@ fn at_most_sixteen_certificates_are_presented() {
     assert_eq!(context.chain().len(), 16);
 }
 
-/// OpenSSL's trust settings after the certificate are not sent.
 #[test]
 fn openssl_trust_settings_are_stripped_from_chain() {
     let key = TestKey::new();
@@ -65,7 +64,6 @@ fn openssl_trust_settings_are_stripped_from_chain() {
     assert_eq!(load(&file, &key.pem()).unwrap().0.chain(), [own]);
 }
 
-/// The error names the certificate to which the key belongs.
 #[test]
 fn key_mismatch_error_names_matching_certificate() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));
@@ -112,8 +110,8 @@ fn load_rejects_unusable_own_certificate() {
     }
 }
 
-/// Orchestrators mount secrets in this way. The file is a link to a file in a directory that is
-/// itself a link, and is replaced as a whole.
+/// Mimics how orchestrators mount secrets: each file is a symlink into a symlinked directory, which
+/// is swapped out as a whole.
 #[cfg(unix)]
 #[test]
 fn certificate_files_are_read_through_symlinks() {

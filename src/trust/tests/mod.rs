@@ -1,5 +1,6 @@
-//! Tests of the single rules with hand-built certificates. If a rule accepts more than stock
-//! webpki, its test shows that and the limits.
+//! Tests each verification rule against hand-built certificates.
+//!
+//! Where we accept more than stock webpki does, the tests show both the difference and its limits.
 
 use proptest::prelude::*;
 use rustls::NamedGroup;
@@ -49,7 +50,7 @@ fn assert_refused(
     error
 }
 
-/// A CA, and the certificate of the node that verifies.
+/// A CA, and the certificate it issued to the verifying node.
 struct TestPki {
     root_key: TestKey,
     root: CertificateDer<'static>,
@@ -74,7 +75,6 @@ impl TestPki {
         node(&[&self.own, &self.root], &self.own_key)
     }
 
-    /// Returns the same node with identity rules.
     fn verifier_with_rules(&self, identity: PeerIdentityConfig) -> TlsContext {
         let chain = chain_file(&[&self.own, &self.root]);
         let key = self.own_key.pem();
@@ -88,8 +88,8 @@ impl TestPki {
     }
 }
 
-/// webpki refuses end-entity certificates of version 1. They have no extensions, and therefore no
-/// subjectAltName and no usages.
+/// webpki refuses version 1 leaves, which have no extensions and hence no subjectAltName or key
+/// usages.
 #[test]
 fn v1_leaf_signed_by_ca_is_accepted() {
     for root in [
@@ -104,8 +104,8 @@ fn v1_leaf_signed_by_ca_is_accepted() {
     }
 }
 
-/// If a certificate is in the truststore, its owner is accepted, even if it has `CA:TRUE`, is
-/// self-signed, or has no subjectAltName.
+/// A certificate listed in the truststore is accepted even if it is self-signed, has `CA:TRUE` or
+/// lacks a subjectAltName.
 #[test]
 fn pinned_certificate_is_accepted_as_peer() {
     for shared in [
@@ -164,7 +164,7 @@ fn extended_key_usage_must_allow_role() {
     }
 }
 
-/// An intermediate without its root can be a trusted certificate, as in webpki.
+/// As in webpki, an intermediate can be trusted without its root.
 #[test]
 fn intermediate_without_root_can_be_anchor() {
     let int_key = TestKey::new();
@@ -175,8 +175,8 @@ fn intermediate_without_root_can_be_anchor() {
     assert_accepted(&node(&[&own, &int], &own_key), &[&leaf]);
 }
 
-/// Returns both forms of certificate that `openssl x509 -req` creates, before and since OpenSSL 3.2.
-/// With the default answers, the CA and all nodes share one name.
+/// Returns the two forms of certificate that `openssl x509 -req` creates, before and since OpenSSL
+/// 3.2. With the default answers, the CA and all nodes share one name.
 fn openssl_forms() -> [CertBuilder; 2] {
     [
         CertBuilder::v1("same", "same"),
@@ -218,7 +218,7 @@ fn root_with_usages_or_alt_names_needs_ca_flag() {
     }
 }
 
-/// Unlike in webpki, a trusted certificate may sign others only if it is a CA.
+/// Unlike webpki, we only let a trusted certificate sign others if it is a CA.
 #[test]
 fn certificate_signed_by_leaf_is_rejected() {
     for root in openssl_forms() {
@@ -239,8 +239,8 @@ fn certificate_signed_by_leaf_is_rejected() {
     }
 }
 
-/// Returns copies of a certificate with one error each, and the reason for the refusal. The
-/// position in the path does not matter.
+/// Returns variants of a certificate with one flaw each, paired with the expected refusal. The
+/// flaws apply at any position in the path.
 fn invalid_variants(valid: &CertBuilder) -> [(CertBuilder, &'static str); 4] {
     let with = |extension| valid.clone().with(extension);
     let critical = extension(&[0x2a, 3], Critical, &[5, 0]);
@@ -252,8 +252,8 @@ fn invalid_variants(valid: &CertBuilder) -> [(CertBuilder, &'static str); 4] {
     ]
 }
 
-/// Unlike in webpki, keyCertSign, dates, usages, path length and unknown critical extensions of
-/// trusted certificates count.
+/// Unlike webpki, we check trust anchors for keyCertSign, dates, usages, path length and unknown
+/// critical extensions.
 #[test]
 fn anchor_dates_and_extensions_are_enforced() {
     let valid = CertBuilder::ca("root", "root");
@@ -304,7 +304,7 @@ fn intermediate_dates_and_extensions_are_enforced() {
     }
 }
 
-/// Unlike in Java, a trusted certificate must obey all rules.
+/// Unlike Java, we don't exempt a directly trusted certificate from any checks.
 #[test]
 fn pinned_certificate_dates_and_extensions_are_enforced() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));
@@ -317,7 +317,6 @@ fn pinned_certificate_dates_and_extensions_are_enforced() {
     }
 }
 
-/// The first and the last second belong to the period.
 #[test]
 fn validity_period_is_inclusive() {
     let key = TestKey::new();
@@ -330,8 +329,7 @@ fn validity_period_is_inclusive() {
     }
 }
 
-/// Every trusted certificate with the right name is tried, because subjects and serial numbers may
-/// be equal.
+/// Different CAs can have the same subject and serial number.
 #[test]
 fn all_anchors_with_issuer_name_are_tried() {
     let pki = TestPki::new(&CertBuilder::v1("same", "same"));
@@ -399,12 +397,11 @@ fn path_allows_at_most_five_intermediates() {
     }
 }
 
-/// A peer cannot make the search longer, or make the node read more.
+/// A peer can't prolong the path search or make the node parse an unlimited number of certificates.
 #[test]
 fn path_building_work_is_bounded() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));
-    // Two CAs have signed each other many times. Therefore the number of paths multiplies at each
-    // step.
+    // Two CAs cross-sign each other many times, so the number of paths grows exponentially.
     let left = TestKey::new();
     let right = TestKey::new();
     let mut sent = vec![CertBuilder::v3("peer", "left").sign(&TestKey::new(), &left)];
@@ -475,7 +472,8 @@ fn name_constraints_are_enforced() {
 /// anyone under a `commonName` rule.
 #[test]
 fn constrained_common_name_needs_matching_alt_name() {
-    // The common name, the alternative name, and whether a rule for common names admits the peer.
+    // Each row lists the common name, the alternative name, and the result under a `commonName`
+    // rule.
     let rows = [
         ("n.a.test", Some("n.a.test"), Ok(())),
         ("N.A.test", Some("n.a.test"), Ok(())),
@@ -516,7 +514,7 @@ fn constrained_common_name_needs_matching_alt_name() {
                 let case = format!("CN={name}, subjectAltName {alternative:?}");
                 let result = verify(&[".*"], &[]).map(drop);
                 assert_eq!(result.map_err(|error| error.reason()), expected, "{case}");
-                // An unchecked common name does no harm as long as no rule needs it.
+                // An unconstrained common name is harmless as long as no rule relies on it.
                 let is_permitted = expected != Err("name-constraint");
                 assert_eq!(verify(&[], &[]).is_ok(), is_permitted, "{case}");
                 if alternative == Some("x.a.test") {
@@ -588,8 +586,7 @@ fn malformed_certificates_are_rejected() {
     }
 }
 
-/// Each bit is changed, even outside the signed part. Otherwise one certificate could have many
-/// fingerprints.
+/// Bits outside the signed portion matter too, or one certificate could have many fingerprints.
 #[test]
 fn certificate_with_any_flipped_bit_is_rejected() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));
@@ -626,7 +623,7 @@ proptest! {
     }
 }
 
-/// Another node has chosen the text that gets into the log.
+/// These names are chosen by the peer and end up in the log.
 #[test]
 fn certificate_names_in_errors_are_escaped() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));

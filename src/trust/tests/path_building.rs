@@ -1,10 +1,10 @@
-//! Paths of companies and clouds, with CAs that replace each other, critical extensions and missing
-//! CAs.
+//! Tests path building in the situations found in corporate and cloud PKIs, such as CA rollovers,
+//! critical extensions and missing CAs.
 
 use super::*;
 
-/// This is the most common mistake with tutorials that accept openssl's defaults. The chain files
-/// lack the CA, and all certificates have the same name.
+/// This is the most common mistake when following a tutorial with OpenSSL's defaults: every
+/// certificate has the same name, and the CA is left out of the chain files.
 #[test]
 fn missing_ca_is_reported_despite_equal_subjects() {
     let root_key = TestKey::new();
@@ -26,12 +26,12 @@ fn missing_ca_is_reported_despite_equal_subjects() {
             matches!(&error, VerifyError::UnknownIssuer { issuer: named, .. } if *named == issuer)
         );
     }
-    // A CA with the same name but another key is still recognized.
+    // A CA with the same name but a different key is still reported as a bad signature.
     let other = CertBuilder::v1("same", "same").self_signed(&TestKey::new());
     assert_refused(&node(&[&one, &other], &one_key), &[&two], "bad-signature");
 }
 
-/// The error must name the missing CA, and not a CA that the peer has sent.
+/// The error must name the CA that is missing, not an intermediate that the peer sent.
 #[test]
 fn unknown_issuer_error_names_first_missing_ca() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));
@@ -53,8 +53,8 @@ fn unknown_issuer_error_names_first_missing_ca() {
     }
 }
 
-/// While a CA is replaced, the old CA has also signed the new CA's certificate. Members know only
-/// one of the two.
+/// During a rollover, the old CA cross-signs the new one, and each member may know only one of
+/// them.
 #[test]
 fn cross_signed_chain_verifies_under_either_root() {
     let old = TestPki::new(&CertBuilder::ca("old", "old"));
@@ -81,8 +81,8 @@ fn cross_signed_chain_verifies_under_either_root() {
     }
 }
 
-/// These are extensions that CAs of companies and clouds mark as critical. The test sets them on
-/// each certificate of the path.
+/// Corporate and cloud CAs mark these extensions as critical. Each is tried at every position in
+/// the path.
 #[test]
 fn unsupported_critical_extension_is_rejected_with_remedy() {
     let rows = [
@@ -129,8 +129,8 @@ fn unsupported_critical_extension_is_rejected_with_remedy() {
     }
 }
 
-/// The CA below the one with policyConstraints can be a trusted certificate, as the error suggests.
-/// No CA above it counts then.
+/// Follows the error's advice by trusting the CA below the one with policyConstraints, after which
+/// the CAs above it no longer matter.
 #[test]
 fn certificates_above_anchor_are_ignored() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));
@@ -255,7 +255,8 @@ fn renewed_anchor_is_preferred_to_its_expired_predecessor() {
     }
 }
 
-/// Members survive a date error, so it must not mask a problem that only webpki can find.
+/// Members aren't expelled for a date error, so it must not mask a problem that only webpki can
+/// find.
 #[test]
 fn date_error_is_reported_only_for_an_otherwise_valid_path() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root").with(permitted_dns("a.test")));

@@ -1,8 +1,9 @@
-//! Certificates that anybody can get do not admit their owners, whichever file lists the CA.
+//! Tests that a publicly trusted certificate isn't enough to join, no matter which file lists its
+//! CA.
 
 use super::*;
 
-/// A public CA, and a node that trusts it. Its chain file is like `fullchain.pem` of certbot.
+/// A public CA and a node that trusts it through a chain file like certbot's `fullchain.pem`.
 struct PublicCaFixture {
     int_key: TestKey,
     int: CertificateDer<'static>,
@@ -22,8 +23,8 @@ impl PublicCaFixture {
         }
     }
 
-    /// Returns a node with these certificates in its chain file, others in the file of trusted
-    /// certificates, and these contact points.
+    /// Creates a node with the given chain file, trusted certificates, contact hosts and identity
+    /// rules.
     fn verifier(
         &self,
         chain: &[&CertificateDer<'_>],
@@ -83,7 +84,7 @@ fn public_ca_certificate_must_name_contact_point_host() {
             let outsider = leaf("evil", san).sign(&TestKey::new(), &public.int_key);
             assert_refused(&context, &[&outsider], "name-mismatch");
         }
-        // This certificate of the same CA does not have the policy of public certificates.
+        // This certificate comes from the same CA but lacks the policy that marks it as public.
         let private = CertBuilder::v3("node", "R12")
             .with(policies(&[ANY_POLICY], NonCritical))
             .sign(&TestKey::new(), &public.int_key);
@@ -91,8 +92,7 @@ fn public_ca_certificate_must_name_contact_point_host() {
     }
 }
 
-/// Another path to another trusted certificate changes nothing, because the policy is in the
-/// certificate itself.
+/// The policy is in the leaf itself, so finding a path to a different anchor makes no difference.
 #[test]
 fn cross_signing_cannot_bypass_public_ca_rule() {
     let public = PublicCaFixture::new();
@@ -130,8 +130,8 @@ fn public_ca_certificate_is_accepted_if_pinned_or_allowlisted() {
     assert_refused(&context, &[&outsider], "identity");
 }
 
-/// A rule with the member id lets a certificate pass the handshake. The signed identity is checked
-/// later.
+/// A `{memberId}` rule lets the certificate through the handshake, but is enforced on the signed
+/// identity.
 #[test]
 fn publicly_trusted_certificate_must_match_member_id_rule() {
     let public = PublicCaFixture::new();
@@ -164,7 +164,8 @@ fn own_publicly_trusted_certificate_causes_warning() {
     assert_eq!(warnings(&["node-0.example"]), []);
 }
 
-/// The system's roots have signed trusted CAs directly or through another one, or are the same CAs.
+/// Covers listed CAs that are system roots themselves, or that chain up to one directly or
+/// indirectly.
 #[test]
 fn trusting_publicly_signed_ca_warns_with_its_name() {
     let root_key = TestKey::new();

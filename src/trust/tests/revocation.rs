@@ -1,5 +1,4 @@
-//! Revoked public keys. The tests check which lines of a file are entries, and which certificates
-//! are refused.
+//! Tests for parsing revocation files and refusing revoked certificates.
 
 use std::fs;
 
@@ -79,7 +78,7 @@ fn every_revocation_entry_format_revokes_only_its_key() {
         ),
         format!("# {}  CN=restored\n{key}", key_of(&other)),
         format!("{}\n{key}", key_of(&node.issue())),
-        // People may take the hash of the certificate for the hash of its key.
+        // It's easy to list the certificate's hash instead of the key's by mistake.
         Fingerprint::of(&leaked).to_string(),
     ] {
         let (context, _) = node
@@ -143,7 +142,7 @@ fn revoked_ca_invalidates_every_path_through_it() {
     let middle = CertBuilder::ca("middle", "root").sign(&key, root_key);
     let below = CertBuilder::v3("peer", "middle").sign(&TestKey::new(), &key);
     let direct = node.issue();
-    // Also listing one of the CA's certificates changes nothing.
+    // Listing one of the CA's leaves as well makes no difference.
     let laptop = CertBuilder::v3("laptop", "middle").sign(&TestKey::new(), &key);
     let file = format!("{}\n{}", key_of(&middle), key_of(&laptop));
     let (context, _) = node.load(file).unwrap();
@@ -151,7 +150,7 @@ fn revoked_ca_invalidates_every_path_through_it() {
     assert_accepted(&context, &[&direct]);
     assert_eq!(context.check_not_revoked(), Ok(()));
 
-    // This revokes the CA of all nodes.
+    // Revoke the root that all nodes depend on.
     let (context, warnings) = node.load(key_of(&node.cluster.root).to_string()).unwrap();
     assert_refused(&context, &[&below, &middle], "revoked");
     assert_refused(&context, &[&direct], "revoked");
@@ -160,7 +159,8 @@ fn revoked_ca_invalidates_every_path_through_it() {
     assert!(warnings.into_iter().any(is_own));
 }
 
-/// A trusted certificate is accepted without a path, and so is a copy of the node's own.
+/// Listed certificates, including the node's own, skip path validation but must still be checked
+/// for revocation.
 #[test]
 fn pinned_certificate_can_be_revoked() {
     let node = RevocationFixture::new();
@@ -204,7 +204,7 @@ fn validity_period_hides_no_revoked_or_removed_ca() {
             let (context, _) = node.load(key_of(revoked).to_string()).unwrap();
             assert_refused(&context, &[&leaf, &ca], "revoked");
         }
-        // The other root has the same name, but another key.
+        // The other root has the same name but a different key.
         assert_refused(&other_root, &[&leaf, &ca], "bad-signature");
     }
 }

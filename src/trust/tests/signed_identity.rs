@@ -1,4 +1,4 @@
-//! Signed identities with each kind of key that a node may have.
+//! Tests signed identities with every supported key type.
 
 use rcgen::{CertificateParams, KeyPair, SignatureAlgorithm};
 
@@ -58,7 +58,7 @@ fn identity_signature_fails_with_other_scheme_or_certificate() {
     let one = shared(&rcgen::PKCS_RSA_SHA256);
     let other = shared(&rcgen::PKCS_RSA_SHA256);
     let signed = one.sign_identity(b"fields").unwrap();
-    // These are SHA-512, PKCS#1, SHA-1 and an unknown number.
+    // RSA-PSS with SHA-512, PKCS#1 with SHA-256 and SHA-1, and an unknown scheme.
     for scheme in [0x0806, 0x0401, 0x0201, 0xfefe] {
         let altered = IdentitySignature {
             scheme,
@@ -87,14 +87,15 @@ fn identity_signature_fails_with_other_scheme_or_certificate() {
     assert_eq!(verdict.unwrap_err().reason(), "bad-signature");
     let verdict =
         other.verify_identity(b"fields", one.chain(), &signed, &PeerClaims::default(), NOW);
-    // The identity signature is valid here, but the certificate only shares the trusted one's name.
+    // The identity signature is valid, but the certificate merely has the same name as the trusted
+    // one.
     assert!(
         matches!(verdict, Err(VerifyError::BadSignature { .. })),
         "{verdict:?}"
     );
 }
 
-/// The certificates are verified as those of a server, even if the peer has dialed.
+/// Signed identities are verified in the server role even if the peer was the dialer.
 #[test]
 fn signed_identity_needs_server_auth_usage() {
     let pki = TestPki::new(&CertBuilder::ca("root", "root"));

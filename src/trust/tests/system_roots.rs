@@ -1,4 +1,5 @@
-//! System roots. Their certificates are accepted only for the hosts of contact points.
+//! Tests when the system roots are used, and that they only admit peers matching a contact host or
+//! identity rule.
 
 use std::fs;
 
@@ -12,8 +13,8 @@ struct SystemRootsFixture {
 }
 
 impl SystemRootsFixture {
-    /// Creates a node with a single certificate of a public CA. The CA's root replaces those of the
-    /// machine.
+    /// Creates a node whose only certificate comes from a public CA. That CA's root stands in for
+    /// the system roots.
     fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let public_key = TestKey::new();
@@ -100,8 +101,7 @@ fn system_roots_trust_only_certificates_naming_contact_points() {
     assert_refused(&context, &[&v1], "name-mismatch");
 }
 
-/// An identity rule also restricts publicly trusted certificates, with or without contact points.
-/// In that case, only the rule decides.
+/// Once there is an identity rule, it alone decides, whether or not contact hosts are configured.
 #[test]
 fn system_roots_trust_only_certificates_matching_identity_rule() {
     let setup = SystemRootsFixture::new();
@@ -123,7 +123,7 @@ fn system_roots_trust_only_certificates_matching_identity_rule() {
     }
 }
 
-/// Certificates in the node's files are tried first, and need no host name.
+/// Certificates from the node's own files are tried first and don't need to cover a contact host.
 #[test]
 fn listed_anchors_take_precedence_over_system_roots() {
     let setup = SystemRootsFixture::new();
@@ -143,8 +143,8 @@ fn explicit_system_roots_require_contact_point() {
     assert_eq!(error.reason(), "system-roots-without-contact-points");
 }
 
-/// Returns whether system roots are used, and the warning. The chain file has the certificates
-/// `listed`, and the machine has the roots `roots`.
+/// Returns whether the system roots would be used, and any warning, given the chain file `listed`
+/// and the system store `roots`.
 fn chosen(
     listed: &[&CertificateDer<'_>],
     roots: &[&CertificateDer<'_>],
@@ -163,8 +163,8 @@ fn chosen(
         listed: &listed,
         is_restricted,
     };
-    // With a self-signed certificate, the decision does not depend on the roots. Otherwise the test
-    // must not read the roots of this machine.
+    // `load` is only safe to call with a self-signed certificate, as it would otherwise read this
+    // machine's real roots.
     if listed.iter().any(|one| is_self_signed(one)) {
         assert!(selector.load(&mut warnings).unwrap().is_empty());
         return (false, warnings.pop());
@@ -223,7 +223,6 @@ fn disabled_system_roots_are_not_loaded() {
     assert_eq!((context.anchor_count(), warnings), (1, expected));
 }
 
-/// The certificates of two nodes come from two intermediates of one public CA.
 #[test]
 fn intermediates_of_one_public_ca_trust_each_other() {
     let directory = tempfile::tempdir().unwrap();

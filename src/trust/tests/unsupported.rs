@@ -1,4 +1,5 @@
-//! Certificate forms that X.509 allows but webpki doesn't. Each error names a workaround.
+//! Tests certificates that X.509 allows but webpki doesn't support. Each error must suggest a
+//! workaround.
 
 use super::*;
 use crate::x509::der::{SEQUENCE, tlv};

@@ -20,9 +20,9 @@ use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 
 use crate::{PeerIdentityConfig, PeerRole, TlsContext, TlsPem};
 
-/// The time for cases without a time: 2026-01-01.
+/// The default time for cases that don't specify one, 2026-01-01.
 const NOW: Timestamp = Timestamp::from_secs(1_767_225_600);
-/// The features that a case may need, but a node does not have.
+/// Suite features that nodes don't support.
 const INAPPLICABLE: [&str; 2] = ["has-crl", "max-chain-depth"];
 
 #[test]
@@ -40,7 +40,6 @@ fn verifier_accepts_no_severe_limbo_case() {
     assert!(results.severe.is_empty(), "{:#?}", results.severe);
 }
 
-/// One case of the suite.
 struct LimboCase<'a> {
     id: &'a str,
     is_severe: bool,
@@ -49,9 +48,9 @@ struct LimboCase<'a> {
     role: PeerRole,
     now: Timestamp,
     trusted: String,
-    /// The chain, with the peer's own certificate first.
+    /// The peer's chain, leaf first.
     chain: Vec<CertificateDer<'static>>,
-    /// The kind of the expected name, and the name.
+    /// The expected peer name, as a kind and a value.
     name: Option<(&'a str, &'a str)>,
 }
 
@@ -83,8 +82,8 @@ impl<'a> LimboCase<'a> {
         }
     }
 
-    /// Returns whether a node that trusts these certificates accepts the chain. If the node cannot
-    /// read the trusted certificates, it does not.
+    /// Returns whether a node would accept the chain. Failing to load the trusted certificates
+    /// counts as a refusal.
     fn is_accepted(&self) -> bool {
         let own = rcgen::generate_simple_self_signed(["limbo".to_owned()]).expect("it can be made");
         let certificate = own.cert.pem();
@@ -131,19 +130,18 @@ impl<'a> LimboCase<'a> {
     }
 }
 
-/// The results of the cases.
 #[derive(Default)]
 struct LimboResults<'a> {
-    /// The number of cases by the expected and the real result. `true` means accepted.
+    /// Case counts, keyed by expected and actual result. `true` means accepted.
     counts: BTreeMap<(bool, bool), usize>,
-    /// The cases that a node accepts, but should refuse.
+    /// Cases that were wrongly accepted.
     accepted: Vec<&'a str>,
-    /// Those of them that are rated as critical or high.
+    /// Wrongly accepted cases that the suite rates as critical or high.
     severe: Vec<&'a str>,
     laxer_than_webpki: Vec<&'a str>,
     stricter_than_webpki: Vec<&'a str>,
     inapplicable: usize,
-    /// Those of them that a node accepts, but should refuse.
+    /// Inapplicable cases that were wrongly accepted.
     inapplicable_accepted: Vec<&'a str>,
 }
 
@@ -206,8 +204,7 @@ impl<'a> LimboResults<'a> {
     }
 }
 
-/// Reads a time such as `2024-03-01T00:00:00.999+00:00`. It is always in UTC. Fractions of a second
-/// are ignored.
+/// Parses a UTC time such as `2024-03-01T00:00:00.999+00:00`, ignoring fractional seconds.
 fn timestamp(text: &str) -> Timestamp {
     UtcDateTime::parse(&format!("{}Z", &text[..19])).expect("an RFC 3339 time")
 }

@@ -1,9 +1,9 @@
-//! Certificates for clients of servers other than nodes, such as the management port. These servers
-//! have their own list of CAs.
+//! Client certificate authentication for servers outside the cluster protocol, such as the
+//! management port.
 //!
-//! The trusted certificates of the cluster do not count here, nor does the chain that the server
-//! itself presents. The rules are the usual ones of rustls (RFC 5280, RFC 8446 §4.4.2), which
-//! accept no certificates of version 1.
+//! These servers have their own list of CAs, and trust neither the cluster's certificates nor the
+//! chain they present themselves. Verification follows the standard rustls rules (RFC 5280, RFC
+//! 8446 §4.4.2), so version 1 certificates are refused.
 
 use std::io;
 use std::path::Path;
@@ -24,11 +24,13 @@ use crate::verify::truststore::Truststore;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::signature::provider;
 
-/// Returns a verifier for the certificates of clients, with the CAs in `file` (PEM). Unless
-/// `is_required` is true, clients need no certificate.
+/// Builds a client certificate verifier that trusts the CAs in the PEM file `file`.
+///
+/// Clients without a certificate are accepted unless `is_required` is set.
 ///
 /// # Errors
-/// [`CertLoadError`] if the file has no usable CA.
+///
+/// Returns a [`CertLoadError`] if the file doesn't contain a usable CA.
 pub fn client_verifier(
     file: &Path,
     is_required: bool,
@@ -53,8 +55,7 @@ pub fn client_verifier(
     builder.build().map_err(|error| unusable(error.to_string()))
 }
 
-/// Applies the usual rules. It also refuses revoked certificates, and certificates that anybody can
-/// get.
+/// Wraps a verifier to also refuse revoked and publicly trusted certificates.
 #[derive(Debug)]
 pub(crate) struct RevocationVerifier {
     pub(crate) inner: Arc<dyn ClientCertVerifier>,
@@ -80,7 +81,7 @@ impl ClientCertVerifier for RevocationVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
-        // Anybody can get a certificate from a public CA.
+        // Anyone can get a certificate from a public CA.
         if ParsedCertificate::from_der(end_entity)
             .is_ok_and(|client| client.extensions().is_publicly_trusted)
         {
@@ -121,17 +122,19 @@ impl ClientCertVerifier for RevocationVerifier {
     }
 }
 
-/// The reason why the TLS handshake of a client failed.
+/// Explains why a client's TLS handshake failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClientHandshakeFailure {
-    /// The client's error.
+    /// What went wrong.
     pub cause: &'static str,
-    /// The action with which an operator can fix it.
+    /// How an operator can fix it.
     pub remedy: &'static str,
 }
 
 impl ClientHandshakeFailure {
-    /// Returns why a handshake has failed, or `None` if the client only closed the connection.
+    /// Diagnoses a handshake error.
+    ///
+    /// Returns `None` if the client just closed the connection or the error isn't recognised.
     #[must_use]
     pub fn from_io_error(error: &io::Error) -> Option<Self> {
         let error: &rustls::Error = error.get_ref()?.downcast_ref()?;

@@ -1,10 +1,12 @@
-//! The configurations of rustls, which use the verifier of this package. They allow only TLS 1.3,
-//! without resumption and early data.
+//! Builds rustls configurations that use this crate's verifier.
 //!
-//! Resumption would skip the verifier, because a ticket stays valid after the truststore has
-//! changed. Therefore there are no tickets and no session cache. A resolver returns the node's own
-//! certificate, because rustls would otherwise parse it with webpki, which refuses version 1. Each
-//! connection has its own configuration, because it has its own [`PeerVerdict`].
+//! Only TLS 1.3 is allowed, and early data is disabled. So are session tickets and the session
+//! cache, because a resumed session would bypass the verifier even after the truststore had
+//! changed.
+//!
+//! The node's certificate is supplied through a resolver, as rustls would otherwise parse it with
+//! webpki, which rejects version 1. Each connection needs its own configuration to hold its
+//! [`PeerVerdict`].
 
 use std::sync::Arc;
 
@@ -29,13 +31,14 @@ use crate::x509::peer_role::PeerRole;
 use crate::x509::signature::{algorithms, post_quantum_provider, provider};
 use phalanx_time::Timestamp;
 
-/// The application protocol (RFC 7301) that both ends of a cluster connection must have agreed on.
-/// rustls accepts peers that offer none, so check `alpn_protocol()` after each handshake.
+/// The ALPN protocol (RFC 7301) that both ends of a cluster connection must negotiate.
+///
+/// rustls accepts peers that don't offer ALPN at all, so check `alpn_protocol()` after every
+/// handshake.
 pub const ALPN: &[u8] = b"phalanx/1";
-/// The application protocol over QUIC, where TLS itself requires one (RFC 9001 §8.1).
+/// The ALPN protocol for QUIC connections, where negotiating one is mandatory (RFC 9001 §8.1).
 pub const ALPN_QUIC: &[u8] = b"phalanx-quic/1";
 
-/// The transport below TLS.
 #[derive(Clone, Copy)]
 pub(crate) enum TlsTransport {
     Quic,
@@ -50,9 +53,10 @@ impl TlsTransport {
         }
     }
 
-    /// Returns the cryptography provider. For QUIC, there is only one key exchange and one cipher
-    /// suite, because quinn does not report which ones were agreed. A peer without them is reached
-    /// over TCP.
+    /// Returns the crypto provider for this transport.
+    ///
+    /// quinn doesn't report the negotiated key exchange or cipher suite, so QUIC offers just one of
+    /// each. Peers that don't support them are reached over TCP.
     pub(crate) fn provider(self, random: Option<&'static dyn SecureRandom>) -> Arc<CryptoProvider> {
         let provider = match self {
             Self::Quic => post_quantum_provider(),
@@ -68,21 +72,20 @@ impl TlsTransport {
     }
 }
 
-/// Applies the rules of this package to the certificates that the other end of one connection
-/// presents. rustls calls it.
+/// The rustls verifier for a single connection, which applies this crate's rules to the peer's
+/// chain.
 #[derive(Debug)]
 pub(crate) struct PeerVerifier {
     pub(crate) truststore: Arc<Truststore>,
-    /// The host names at which the peer was found.
+    /// The host names that resolved to the peer's address.
     pub(crate) hosts: Vec<String>,
     pub(crate) verdict: PeerVerdict,
-    /// For a listener, true if a handshake without a client certificate must fail with the alert
-    /// `certificate_required`.
+    /// Whether a client without a certificate is refused with a `certificate_required` alert.
     pub(crate) is_required: bool,
 }
 
 impl PeerVerifier {
-    /// Verifies the certificates and records the verdict. An error fails the handshake.
+    /// Verifies the chain and records the verdict. Returning an error fails the handshake.
     fn verify(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -99,9 +102,11 @@ impl PeerVerifier {
     }
 }
 
-/// Checks the signature of a handshake with the key of a certificate, which may have version 1. A
-/// wrong signature ends the handshake (RFC 8446 §4.4.3), because the peer has not proven that it
-/// has the certificate's key.
+/// Verifies the handshake signature against the certificate's raw key, which also works for
+/// version 1.
+///
+/// This is the peer's proof that it holds the private key, so a bad signature aborts the handshake
+/// (RFC 8446 §4.4.3).
 fn verify_handshake(
     message: &[u8],
     certificate: &CertificateDer<'_>,
@@ -114,8 +119,8 @@ fn verify_handshake(
 }
 
 impl ServerCertVerifier for PeerVerifier {
-    /// Verifies the server's certificates. The name is only an address, because rustls needs one.
-    /// The dialer itself knows which node should answer.
+    /// Ignores the server name, which is just an address passed in to satisfy rustls. The dialer
+    /// checks for itself that the right node answered.
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -151,14 +156,12 @@ impl ServerCertVerifier for PeerVerifier {
     }
 }
 
-/// Does the same for a listener, where the client may have no certificate.
 impl ClientCertVerifier for PeerVerifier {
     fn client_auth_mandatory(&self) -> bool {
         self.is_required
     }
 
-    /// Returns no names. If all names in a cluster are the same, such a hint does not help a
-    /// client.
+    /// Sends no hints, as they wouldn't help in a cluster whose certificates all share a name.
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }
@@ -196,8 +199,7 @@ impl ClientCertVerifier for PeerVerifier {
     }
 }
 
-/// Returns a server's configuration. It asks for client certificates if there is a
-/// `client_verifier`.
+/// Builds a server configuration, which requests client certificates if `client_verifier` is set.
 pub(crate) fn server_config(
     credentials: &NodeCredentials,
     client_verifier: Option<Arc<dyn ClientCertVerifier>>,
@@ -220,7 +222,7 @@ pub(crate) fn server_config(
     config
 }
 
-/// Returns a client's configuration. It presents the node's certificate if the server asks for it.
+/// Builds a client configuration, which presents the node's certificate on request.
 pub(crate) fn client_config(
     credentials: &NodeCredentials,
     verifier: PeerVerifier,
@@ -236,8 +238,7 @@ pub(crate) fn client_config(
     config.alpn_protocols = transport.alpn();
     config.resumption = Resumption::disabled();
     config.enable_early_data = false;
-    // Each peer has only one certificate. A name would only show observers which peer this node is
-    // looking for.
+    // Each node has a single certificate, so SNI would only tell eavesdroppers who we're dialing.
     config.enable_sni = false;
     config
 }

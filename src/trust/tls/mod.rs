@@ -1,4 +1,4 @@
-//! The rustls configurations, client authentication for other servers, and signed identities.
+//! rustls configuration, client authentication for non-cluster servers, and signed identities.
 
 #[cfg(feature = "issue")]
 pub(crate) mod client_auth;

@@ -1,17 +1,16 @@
-//! Signed identities: the claims of a node about itself, signed with the key of its certificate.
+//! Signed identities, in which a node signs claims about itself with its certificate's private key.
 //!
-//! This module sees only the bytes of the fields. Admission decodes and checks them. The signature
-//! covers
+//! The claims are opaque bytes here; admission decodes and validates them. The signed message is:
 //!
 //! | length | bytes |
 //! |---|---|
-//! | 64 | 0x20 each |
+//! | 64 | 0x20, repeated |
 //! | 23 | `Phalanx introduction v1` |
 //! | 1 | 0x00 |
 //! | 32 | SHA-256 of the fields |
 //!
-//! This is the structure of handshake signatures in RFC 8446 §4.4.3, but with another context.
-//! Therefore neither kind of signature can be used as the other.
+//! This follows the layout of TLS handshake signatures (RFC 8446 §4.4.3) with a different context
+//! string, so neither kind of signature can be passed off as the other.
 
 use rustls::SignatureScheme;
 use rustls::pki_types::CertificateDer;
@@ -28,22 +27,23 @@ use crate::x509::peer_role::PeerRole;
 use crate::x509::signature::{TLS13_SCHEMES, verify_message};
 use phalanx_time::Timestamp;
 
-/// The signature over a node's identity claims, made with the key of its certificate.
+/// A signature over a node's identity claims, made with its certificate's private key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdentitySignature {
-    /// The SignatureScheme of TLS (RFC 8446 §4.2.3). TLS 1.3 must allow it for handshakes.
+    /// The TLS `SignatureScheme` (RFC 8446 §4.2.3), which must be valid for TLS 1.3 handshakes.
     pub scheme: u16,
     /// The signature, encoded as in TLS.
     pub bytes: Vec<u8>,
 }
 
-/// The node's own key could not sign. Nothing was sent. If the key is outside the process, another
-/// attempt may help.
+/// Error returned when signing with the node's private key fails.
+///
+/// Nothing has been sent. If the key is held outside the process, retrying may help.
 #[derive(Debug, Error)]
 #[error("failed to sign with the private key")]
 pub struct SignError(#[source] Option<rustls::Error>);
 
-/// Proof that a signed identity was verified. This includes its certificates and its signature.
+/// Proof that a signed identity's certificate chain and signature have both been verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VerifiedIdentitySignature {
     fields_sha256: [u8; 32],
@@ -52,26 +52,26 @@ pub struct VerifiedIdentitySignature {
 }
 
 impl VerifiedIdentitySignature {
-    /// Returns the SHA-256 of the verified fields. A reader of the fields must check it.
+    /// Returns the SHA-256 hash of the verified fields. Check it before trusting any decoded
+    /// fields.
     #[must_use]
     pub const fn fields_sha256(&self) -> &[u8; 32] {
         &self.fields_sha256
     }
 
-    /// Returns whether these fields were verified.
+    /// Returns whether `fields` are the bytes that were verified.
     #[must_use]
     pub fn covers(&self, fields: &[u8]) -> bool {
         sha256(fields) == self.fields_sha256
     }
 
-    /// Returns whether an identity rule with `{memberId}` allows the certificate for this member
-    /// id.
+    /// Returns whether a `{memberId}` identity rule ties the certificate to the claimed member id.
     #[must_use]
     pub const fn is_id_bound(&self) -> bool {
         self.is_id_bound
     }
 
-    /// Returns the verified certificate.
+    /// Returns the details of the verified certificate.
     #[must_use]
     pub const fn peer(&self) -> &VerifiedPeer {
         &self.peer
@@ -95,8 +95,7 @@ pub(crate) fn sign(
     })
 }
 
-/// Verifies the certificates as those of a server, and then the signature with the key of the first
-/// one.
+/// Verifies the chain in the server role, then checks the signature against the leaf's key.
 pub(crate) fn verify_signed(
     truststore: &Truststore,
     fields: &[u8],
@@ -131,7 +130,6 @@ pub(crate) fn verify_signed(
     })
 }
 
-/// Returns the bytes that are signed.
 fn signed_message(fields: &[u8]) -> Vec<u8> {
     [&[0x20; 64][..], CONTEXT, &[0], &sha256(fields)].concat()
 }

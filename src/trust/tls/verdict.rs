@@ -1,4 +1,4 @@
-//! The outcome of verifying a peer during a TLS handshake, and the alert that a refused peer gets.
+//! The outcome of verifying a peer during a TLS handshake, and the alert sent if it is refused.
 
 use std::sync::{Arc, OnceLock};
 
@@ -17,45 +17,47 @@ use phalanx_time::Timestamp;
 /// How far into a chain to look for the peer's next certificate.
 const NEXT_SEARCH_MAX: usize = 8;
 
-/// The result of verifying one connection's peer. Clones share it.
+/// The result of verifying a connection's peer, shared between clones.
 ///
-/// A refused certificate fails the handshake whether or not anyone looks here. The verdict adds
-/// what rustls doesn't report: the verified peer, or the exact reason for refusing it.
+/// A refused certificate fails the handshake whether or not anyone checks the verdict. The verdict
+/// only supplies what rustls doesn't report: the verified peer, or the exact reason it was refused.
 #[derive(Clone, Debug, Default)]
 pub struct PeerVerdict(Arc<OnceLock<Result<VerifiedPeer, CertRefusal>>>);
 
 impl PeerVerdict {
-    /// Returns the verdict, or `None` if the peer hasn't presented a certificate. The peer has only
-    /// proven that it owns the certificate once the handshake succeeds.
+    /// Returns the verdict, or `None` if the peer hasn't presented a certificate.
+    ///
+    /// The peer hasn't proven that it owns the certificate until the handshake succeeds.
     #[must_use]
     pub fn get(&self) -> Option<Result<VerifiedPeer, CertRefusal>> {
         self.0.get().cloned()
     }
 
-    /// Stores the first verdict. A TLS 1.3 handshake needs at most one.
+    /// Records the verdict. A TLS 1.3 handshake produces at most one, so later calls are ignored.
     pub(crate) fn set(&self, verdict: Result<VerifiedPeer, CertRefusal>) {
         let _ = self.0.set(verdict);
     }
 }
 
-/// Why a certificate failed a TLS handshake.
+/// Why a certificate was refused during a TLS handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertRefusal {
-    /// The exact reason, for this node's log only.
+    /// The exact reason, which may be logged locally but must not be sent to the peer.
     pub error: VerifyError,
-    /// Whether the peer announced a next certificate that would be trusted. That proves nothing,
-    /// but makes it worth retrying.
+    /// Whether the peer announced an upcoming certificate that would be trusted.
+    ///
+    /// This doesn't authenticate the peer, but suggests that a later retry may succeed.
     pub is_outdated: bool,
 }
 
 impl CertRefusal {
-    /// Returns the alert that the refused peer receives.
+    /// Returns the TLS alert sent to the refused peer.
     #[must_use]
     pub fn alert(&self) -> AlertDescription {
         self.to_rustls().into()
     }
 
-    /// quinn sends the error's text to the peer, so these must be variants without any details.
+    /// quinn sends the error message to the peer, so only use variants that carry no details.
     pub(crate) const fn to_rustls(&self) -> CertificateError {
         match self.error {
             _ if self.is_outdated => CertificateError::UnknownIssuer,
@@ -73,7 +75,8 @@ impl CertRefusal {
     }
 }
 
-/// Verifies the certificates of a handshake. `hosts` are the names under which the peer was found.
+/// Verifies a handshake's certificate chain. `hosts` lists the names that resolved to the peer's
+/// address.
 pub(crate) fn verify_tls_chain(
     truststore: &Truststore,
     chain: &[CertificateDer<'_>],
@@ -94,7 +97,7 @@ pub(crate) fn verify_tls_chain(
     }
 }
 
-/// During a rotation, a node sends its next chain after its current one.
+/// Returns whether we would trust the next chain, which a rotating node appends to its current one.
 fn would_trust_next(
     truststore: &Truststore,
     chain: &[CertificateDer<'_>],

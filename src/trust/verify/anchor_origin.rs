@@ -1,15 +1,15 @@
-//! [`AnchorOrigin`]: the file or store from which a trusted certificate comes.
+//! Tracks where each trusted certificate came from.
 
 use std::fmt;
 
-/// The source of a trusted certificate, in the order in which they are tried.
+/// Where a trusted certificate was loaded from. Sources are tried in the order listed here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum AnchorOrigin {
     /// The node's own chain file.
     ChainFile,
     /// The file at `trustedCertificatesPath`.
     TrustedCertificates,
-    /// The machine's root certificates.
+    /// The system's root certificates.
     SystemRoots,
 }
 

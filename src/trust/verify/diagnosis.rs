@@ -1,8 +1,8 @@
-//! Explains why a chain was refused. Nothing here can accept one.
+//! Explains why a chain was refused. Nothing in this module can cause a chain to be accepted.
 //!
-//! webpki's errors don't name a certificate, and when certificates share a name they often concern
-//! the wrong one. To find the culprit, we follow the signatures up from the leaf and report the
-//! first problem on the way.
+//! webpki's errors don't say which certificate is at fault, and when several share a name the error
+//! often comes from the wrong one. To find the culprit, we follow the signatures up from the leaf
+//! and report the first problem along the way.
 
 use super::error::{NotCaReason, VerifyError, unsupported};
 use super::exceptions;
@@ -14,10 +14,10 @@ use crate::x509::signature::{self, SignatureError};
 /// Limits the signature checks spent on finding each certificate's issuer.
 const CANDIDATES_MAX: usize = 6;
 
-/// The certificates that followed the peer's own.
+/// The certificates that the peer sent after its own.
 type Sent = [Result<ParsedCertificate, CertificateError>];
 
-/// A certificate that may have signed another.
+/// A possible issuer.
 struct Candidate<'a> {
     certificate: &'a ParsedCertificate,
     ca_status: Result<(), NotCaReason>,
@@ -110,7 +110,8 @@ fn find_issuer<'a>(
             Err(SignatureError::Weak(algorithm)) => {
                 error = Some(VerifyError::WeakSignature { subject, algorithm });
             }
-            // Nodes often share their CA's name, so only a CA's key is expected to match.
+            // Node certificates often share their CA's name, so a bad signature only matters if the
+            // candidate is a CA.
             Err(SignatureError::Bad) if candidate.ca_status.is_err() => {}
             Err(SignatureError::Bad) => {
                 let issuer = child.issuer().to_string();
@@ -131,7 +132,7 @@ fn missing_issuer(
         let problem = problem.clone();
         return VerifyError::BadCertificate { position, problem };
     }
-    // Skip a root that the peer sent along, so that the error names it as the missing CA.
+    // If the peer included its root, skip it so that the error names that root as the missing CA.
     let above = path[1..].iter().rev().find(|ca| !ca.is_self_issued());
     let child = above.map_or(leaf, |ca| *ca);
     let renamed = (anchors.iter().map(|anchor| anchor.certificate()))

@@ -1,5 +1,4 @@
-//! [`VerifyError`]: the reason why a peer's certificates were refused, with a fixed name for
-//! programs and details for the log.
+//! Errors from verifying a peer, each with a stable name and a detailed log message.
 
 use std::fmt;
 
@@ -10,91 +9,91 @@ use crate::x509::fingerprint::Fingerprint;
 use crate::x509::peer_role::PeerRole;
 use phalanx_time::{Timestamp, UtcDateTime};
 
-/// The reason why a peer's certificates or its signature were refused.
+/// Error returned when a peer's certificate chain or signature is refused.
 ///
-/// The text is only for the log of this node. An unauthenticated peer gets at most
+/// The message is meant for the local log only. An unauthenticated peer should be told no more than
 /// [`VerifyError::reason`].
 #[derive(Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum VerifyError {
-    /// The bytes are not a certificate.
+    /// One of the peer's certificates is malformed.
     #[error("the peer's certificate {position} is invalid: {problem}")]
     BadCertificate {
-        /// Its position among the sent certificates, counted from 1. The peer's own is the first.
+        /// Its position in the chain, where 1 is the peer's own certificate.
         position: usize,
-        /// Why it cannot be parsed.
+        /// The parse error.
         problem: CertificateError,
     },
     /// webpki refused the path for a reason that no other variant covers.
     #[error("the path from {subject} to a trusted CA is invalid: {cause}")]
     BadPath {
-        /// The subject of the peer's own certificate.
+        /// The peer certificate's subject.
         subject: String,
-        /// webpki's reason.
+        /// The reason given by webpki.
         cause: String,
     },
-    /// A signature is not valid, although the issuer's name is right.
+    /// A CA with the right name is known, but its key doesn't verify the certificate's signature.
     #[error(
         "the signature on {subject} does not match the known key for {issuer}. Either another CA \
          has the same name or the certificate was modified"
     )]
     BadSignature {
-        /// The subject of the certificate.
+        /// The certificate's subject.
         subject: String,
-        /// The issuer in the certificate.
+        /// The issuer named in the certificate.
         issuer: String,
     },
-    /// The peer does not have the private key of its certificate.
+    /// The peer's signed identity wasn't signed with its certificate's key.
     #[error("the peer's signature does not match the key in its certificate {subject}")]
     BadIdentitySignature {
-        /// The subject of the certificate.
+        /// The certificate's subject.
         subject: String,
     },
-    /// A certificate on the path, or the trusted certificate, has expired.
+    /// A certificate on the path has expired. This may be the trust anchor itself.
     #[error("certificate {subject} expired at {}", UtcDateTime(*.not_after))]
     Expired {
-        /// The subject of the certificate.
+        /// The certificate's subject.
         subject: String,
-        /// The last second at which it was valid.
+        /// When the certificate expired.
         not_after: Timestamp,
     },
-    /// The certificate has none of the hosts at which the peer is reached.
+    /// The certificate doesn't cover any of the peer's host names.
     #[error("{subject} is reached as {hosts}, but its certificate lists {names}")]
     HostMismatch {
-        /// The subject of the certificate.
+        /// The certificate's subject.
         subject: String,
         /// The names in the certificate.
         names: String,
         /// The expected hosts.
         hosts: String,
     },
-    /// The certificate matches no identity rule.
+    /// The certificate doesn't match any identity rule.
     #[error("{subject} matches no identity rule: it lists {names}, but the rules require {rules}")]
     IdentityMismatch {
-        /// The subject of the certificate.
+        /// The certificate's subject.
         subject: String,
         /// The names in the certificate.
         names: String,
         /// The rules that were tried.
         rules: String,
     },
-    /// A CA on the path may not sign one of the names.
+    /// The certificate violates the name constraints of a CA on its path.
     #[error("the names in {subject} violate the name constraints of {issuer}")]
     NameConstraint {
-        /// The subject of the certificate.
+        /// The certificate's subject.
         subject: String,
-        /// The CA with the constraints.
+        /// The CA that imposes the constraints.
         issuer: String,
     },
-    /// Anybody can get such a certificate from a public CA, and it has the host of no contact
-    /// point.
+    /// The certificate comes from a public CA, no identity rules are configured, and it doesn't
+    /// cover any contact point's host.
     #[error(
         "{root} is a public CA, so anyone can get a certificate like {subject}. To be accepted, it \
          must match a peerIdentity (peer_identity in Rust) rule or list a contact point host in \
          its subjectAltName"
     )]
     NameMismatch {
-        /// The subject of the certificate.
+        /// The certificate's subject.
         subject: String,
         /// The public CA.
         root: String,
@@ -102,58 +101,57 @@ pub enum VerifyError {
     /// The peer sent no certificate.
     #[error("the peer sent no certificate")]
     NoCertificate,
-    /// A certificate has signed another one, although it is not the certificate of a CA.
+    /// A certificate was signed by an issuer that isn't a CA.
     #[error("{issuer} signed {subject} but is not a CA: {cause}")]
     NotCa {
-        /// The subject of the certificate.
+        /// The signed certificate's subject.
         subject: String,
-        /// The name of the certificate that has signed.
+        /// The issuer's name.
         issuer: String,
-        /// Why it may not sign other certificates.
+        /// Why the issuer isn't allowed to sign certificates.
         cause: NotCaReason,
     },
-    /// The key usage does not have `digitalSignature`, which RFC 8446 §4.4.2.2 requires.
+    /// The key usage lacks `digitalSignature`, which RFC 8446 §4.4.2.2 requires.
     #[error("the key usage of {subject} lacks digitalSignature, which is required for handshakes")]
     NotForHandshake {
-        /// The subject of the certificate.
+        /// The certificate's subject.
         subject: String,
     },
-    /// A certificate on the path, or the trusted certificate, is not valid yet.
+    /// A certificate on the path isn't valid yet. This may be the trust anchor itself.
     #[error("certificate {subject} is not valid until {}. This machine's clock is probably \
         behind", UtcDateTime(*.not_before))]
     NotYetValid {
-        /// The subject of the certificate.
+        /// The certificate's subject.
         subject: String,
-        /// The first second at which it is valid.
+        /// When the certificate becomes valid.
         not_before: Timestamp,
     },
-    /// There are more CAs between the peer and the trusted certificate than a CA on the path
-    /// permits.
+    /// The path has more intermediates than a CA's path length constraint allows.
     #[error(
         "the path from {subject} exceeds the limit of {len_max} intermediates set by {limited_by}"
     )]
     PathLength {
-        /// The subject of the certificate at the end of the path.
+        /// The peer certificate's subject.
         subject: String,
-        /// The number of allowed intermediates.
+        /// The maximum number of intermediates allowed.
         len_max: usize,
-        /// The CA with the limit.
+        /// The CA that imposes the limit.
         limited_by: String,
     },
-    /// The public key of a certificate is in the revocation file.
+    /// A certificate's public key is listed in the revocation file.
     #[error("certificate {subject} is revoked (public key {key})")]
     Revoked {
-        /// The subject of the certificate.
+        /// The certificate's subject.
         subject: String,
-        /// The SHA-256 of the key.
+        /// The key's SHA-256 fingerprint.
         key: Fingerprint,
     },
-    /// The peer sent more certificates than this node reads.
+    /// The peer sent too many certificates.
     #[error("the peer sent {count} certificates, but the limit is {count_max}")]
     TooManyCertificates {
-        /// The number of certificates.
+        /// The number of certificates sent.
         count: usize,
-        /// The most certificates that this node reads.
+        /// The maximum number allowed.
         count_max: usize,
     },
     /// The peer's path depends on too many CAs that this node doesn't list.
@@ -162,66 +160,67 @@ pub enum VerifyError {
          every node's chain file"
     )]
     TooManyIntermediates {
-        /// The subject of the peer's own certificate.
+        /// The peer certificate's subject.
         subject: String,
         /// The maximum number of intermediates that this node considers.
         count_max: usize,
     },
-    /// A certificate has an unknown critical extension.
+    /// A certificate contains an unknown critical extension.
     #[error("{subject} has the unsupported critical extension {}", ExtensionHelp(.oid))]
     UnknownCriticalExtension {
-        /// The subject of the certificate.
+        /// The certificate's subject.
         subject: String,
-        /// The object identifier of the extension.
+        /// The extension's OID.
         oid: String,
     },
-    /// Neither the trusted certificates nor the sent ones have a CA with the issuer's name.
+    /// The issuer is neither trusted nor among the certificates that the peer sent.
     #[error(
         "{subject} was signed by {issuer}, which is not among the {anchors} trusted certificates"
     )]
     UnknownIssuer {
-        /// The subject of the last certificate of the path. It is the peer's own, or a CA above it.
+        /// The subject of the certificate whose issuer is missing, which may be the peer's own or
+        /// an intermediate.
         subject: String,
-        /// The unknown issuer of that certificate.
+        /// The name of the missing issuer.
         issuer: String,
-        /// The number of trusted certificates.
+        /// How many certificates this node trusts.
         anchors: usize,
     },
-    /// A certificate uses a feature of X.509 that nodes don't support.
+    /// A certificate uses an X.509 feature that nodes don't support.
     #[error("{subject} {problem}")]
     Unsupported {
-        /// The subject of the certificate.
+        /// The certificate's subject.
         subject: String,
-        /// The feature, and a workaround.
+        /// A description of the feature and a workaround.
         problem: &'static str,
     },
-    /// The peer's own key is too weak, or cannot sign a TLS 1.3 handshake.
+    /// The peer's key is too weak or can't sign TLS 1.3 handshakes.
     #[error(
         "the key in {subject} cannot sign handshakes ({key}). Use an RSA (2048 to 8192 bits), \
          P-256, P-384, P-521 or Ed25519 key"
     )]
     WeakKey {
-        /// The subject of the certificate.
+        /// The certificate's subject.
         subject: String,
-        /// The kind of the key.
+        /// The key type.
         key: String,
     },
-    /// A signature algorithm or key that is too weak or not supported.
+    /// A certificate was signed with a weak or unsupported algorithm or key.
     #[error(
         "the signature on {subject} is weak or unsupported ({algorithm}). Reissue it with SHA-256 \
          and a key of at least 2048 bits (RSA) or 256 bits (EC); for RSASSA-PSS, the salt must be \
          as long as the hash"
     )]
     WeakSignature {
-        /// The subject of the certificate.
+        /// The certificate's subject.
         subject: String,
-        /// The algorithm or the key.
+        /// The offending algorithm or key type.
         algorithm: String,
     },
-    /// The extended key usage does not have the role.
+    /// A certificate's extended key usage doesn't allow the peer's role.
     #[error("the extended key usage of {subject} lacks {}", .role.usage())]
     WrongUsage {
-        /// The subject of the certificate.
+        /// The certificate's subject.
         subject: String,
         /// The role in which the peer presented the certificate.
         role: PeerRole,
@@ -231,7 +230,7 @@ pub enum VerifyError {
 phalanx_time::debug_as_text! { VerifyError; }
 
 impl VerifyError {
-    /// Returns the fixed name of this cause, for logs, metrics, refusals and tests.
+    /// Returns a stable name for the cause, for use in logs, metrics, refusals and tests.
     #[must_use]
     pub const fn reason(&self) -> &'static str {
         match self {
@@ -265,7 +264,7 @@ pub(super) fn unsupported(certificate: &ParsedCertificate, problem: &'static str
     VerifyError::Unsupported { subject, problem }
 }
 
-/// The problems that [`VerifyError::Unsupported`] reports.
+/// Messages for [`VerifyError::Unsupported`].
 pub(super) mod unsupported {
     pub(crate) const ANY_USAGE: &str = "relies on anyExtendedKeyUsage, which is not supported. \
         Reissue it with serverAuth and clientAuth";
@@ -287,7 +286,7 @@ pub(super) mod unsupported {
         issued under, or reissue it";
 }
 
-/// A critical extension with its remedy.
+/// Formats a critical extension's OID along with a remedy.
 struct ExtensionHelp<'a>(&'a str);
 
 impl fmt::Display for ExtensionHelp<'_> {
@@ -317,22 +316,22 @@ impl fmt::Display for ExtensionHelp<'_> {
     }
 }
 
-/// The reason why a certificate may not sign others.
+/// Why a certificate isn't allowed to sign other certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum NotCaReason {
-    /// The certificate has no basicConstraints, or they have `CA:FALSE`.
+    /// The basicConstraints extension is missing or says `CA:FALSE`.
     #[error("it lacks basicConstraints CA:TRUE")]
     NoBasicConstraints,
-    /// The certificate has a key usage without `keyCertSign`.
+    /// The key usage extension is present but lacks `keyCertSign`.
     #[error("its key usage lacks keyCertSign")]
     NoKeyCertSign,
-    /// The certificate is trusted but has no basicConstraints, so it could only be a CA if it were
-    /// self-signed.
+    /// The certificate is trusted but has no basicConstraints, so it would have to be self-signed
+    /// to act as a CA.
     #[error("it has no basicConstraints and is not self-signed")]
     NotSelfSigned,
-    /// The certificate has version 1, and comes from the peer. With version 1, only a trusted
-    /// certificate can be a CA.
+    /// The peer sent a version 1 intermediate. Version 1 certificates can only act as CAs if they
+    /// are trusted directly.
     #[error("it is a version 1 certificate and is not directly trusted")]
     Version1Intermediate,
 }

@@ -26,7 +26,8 @@ pub(super) fn find_listed<'a>(
         .find(|listed| listed.origin() != AnchorOrigin::SystemRoots)
 }
 
-/// Returns whether `leaf` has one of the two forms that webpki refuses for an end entity.
+/// Returns whether `leaf` is version 1 or `CA:TRUE`, neither of which webpki accepts as an end
+/// entity.
 pub(super) fn needs_listed_issuer(leaf: &ParsedCertificate) -> bool {
     let constraints = leaf.extensions().basic_constraints;
     leaf.version() == CertVersion::V1 || constraints.is_some_and(|it| it.is_ca)

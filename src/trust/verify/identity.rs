@@ -1,16 +1,16 @@
-//! [`IdentityRules`]: decide which member ids a trusted certificate may use.
+//! Identity rules, which decide what member ids a trusted certificate may use.
 //!
-//! Without rules, any trusted certificate can take any free member id. With rules, a certificate
-//! must match one of them. Therefore you can change names step by step, with rules for the old and
-//! the new form. Names without a rule are not checked.
+//! Without rules, any trusted certificate can claim any unused member id. Once rules are
+//! configured, a certificate must match at least one, so a naming scheme can be migrated gradually
+//! by listing both the old and new forms. Names that no rule applies to are ignored.
 //!
-//! `{memberId}` in a rule stands for the id that the peer claims. The id is escaped, so that its
-//! characters have no special meaning. The peer sends its id in its signed identity, after the
-//! handshake. A rule with `{memberId}` cannot be checked earlier. Therefore a certificate passes
-//! the handshake if only such a rule could match it, and the signed identity is checked later.
+//! A rule may contain the placeholder `{memberId}`, which is replaced with the peer's claimed id,
+//! escaped so that none of its characters has a special meaning. The id only arrives after the
+//! handshake, in the peer's signed identity. Until then these rules are assumed to match, and they
+//! are enforced when the identity is verified.
 //!
-//! The sources are RFC 6125 §6.4 (host names), SPIFFE X509-SVID §2 (one URI) and RFC 3986 §2.3
-//! (characters that need no escape in a URI).
+//! See RFC 6125 §6.4 (host names), SPIFFE X509-SVID §2 (a single URI) and RFC 3986 §2.3 (unreserved
+//! URI characters).
 
 use std::fmt;
 
@@ -21,28 +21,30 @@ use thiserror::Error;
 use super::error::VerifyError;
 use crate::x509::names::{CertNames, server_name};
 
-/// Rules that a peer's certificate must match, in addition to being trusted.
+/// Rules that a peer's certificate must satisfy in addition to being trusted.
 ///
-/// Build it with `..PeerIdentityConfig::default()`, because later versions add fields.
+/// If any rules are given, the certificate must match at least one of them, from any of the lists.
+/// Fields may be added in future versions, so construct it with `..PeerIdentityConfig::default()`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerIdentityConfig {
-    /// Regular expressions. One must match the whole common name of the subject, and there must be
+    /// Regular expressions matched against the subject's entire common name. The subject must have
     /// exactly one common name.
     pub common_name: Vec<String>,
-    /// DNS names. The subjectAltName must have one of them, literally or by a wildcard in the
-    /// certificate.
+    /// DNS names to look for in the subjectAltName. Wildcard certificates match too, unless the
+    /// rule contains `{memberId}`.
     pub dns: Vec<String>,
-    /// IP addresses. The subjectAltName must have one of them.
+    /// IP addresses to look for in the subjectAltName.
     pub ip: Vec<String>,
-    /// URIs, such as SPIFFE ids. One must be the only URI in the subjectAltName.
+    /// URIs, such as SPIFFE ids, to look for in the subjectAltName. The certificate must contain
+    /// exactly one URI.
     pub uri: Vec<String>,
-    /// The rule for the host name at which a peer is reached. This is the host of the contact
-    /// point, and the host that the peer advertises.
+    /// Whether a peer's certificate must cover its host name. This applies both to a contact
+    /// point's host and to the host that a peer advertises.
     pub hostname_verification: HostnameVerification,
 }
 
 impl PeerIdentityConfig {
-    /// Returns whether a rule binds certificates to member ids.
+    /// Returns whether any rule binds certificates to member ids.
     #[doc(hidden)]
     #[must_use]
     pub fn binds_ids(&self) -> bool {
@@ -54,63 +56,64 @@ impl PeerIdentityConfig {
     }
 }
 
-/// The rule for the host name at which a peer is reached.
+/// Whether a peer's certificate must cover the host name used to reach it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum HostnameVerification {
-    /// A certificate needs no host name. Certificates of a cluster's own CA often have none.
+    /// Don't check host names. Certificates from a cluster's private CA often don't contain any.
     #[default]
     Off,
-    /// A certificate must have the peer's host name if it has any host name.
+    /// Check the host name only if the certificate lists any DNS names or IP addresses.
     IfPresent,
-    /// A certificate must have the peer's host name.
+    /// Always require the certificate to cover the peer's host name.
     Require,
 }
 
-/// The part of a certificate that a rule checks.
+/// Which part of a certificate an identity rule applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum IdentityRuleKind {
     /// The subject's common name.
     CommonName,
-    /// A DNS name of the subjectAltName.
+    /// A DNS name in the subjectAltName.
     Dns,
-    /// An IP address of the subjectAltName.
+    /// An IP address in the subjectAltName.
     Ip,
-    /// The URI of the subjectAltName.
+    /// The URI in the subjectAltName.
     Uri,
 }
 
-/// The reason why an identity rule is invalid.
+/// Error returned when an identity rule is invalid.
 #[derive(Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum IdentityRuleError {
-    /// The rule is not a DNS name.
+    /// The rule isn't a valid DNS name.
     #[error("expected a DNS name")]
     Dns,
-    /// The rule is not an IP address.
+    /// The rule isn't a valid IP address.
     #[error("expected an IP address")]
     Ip,
-    /// The regular expression is not valid, or too large.
+    /// The regular expression is invalid or too large.
     #[error("not a valid regular expression: {0}")]
     Pattern(String),
-    /// The rule is not a URI.
+    /// The rule isn't a valid URI.
     #[error("expected a URI such as spiffe://trust.domain/path")]
     Uri,
 }
 
 phalanx_time::debug_as_text! { IdentityRuleError; }
 
-/// The claims of a peer about itself, as far as they are known.
+/// What is known so far about who a peer claims to be.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PeerClaims<'a> {
-    /// Its member id, or `None` before its signed identity.
+    /// The claimed member id, or `None` if the signed identity hasn't arrived yet.
     pub member_id: Option<&'a str>,
-    /// The hosts at which it is reached. If host names are verified, its certificate must have one
-    /// of them. An empty list means that none is known.
+    /// The hosts used to reach the peer, or an empty list if they aren't known.
+    ///
+    /// When hostname verification is enabled, the certificate must cover one of them.
     pub hosts: &'a [String],
 }
 
-/// The rules, compiled.
+/// A compiled [`PeerIdentityConfig`].
 #[derive(Clone, Debug, Default)]
 pub(crate) struct IdentityRules {
     rules: Vec<IdentityRule>,
@@ -121,12 +124,12 @@ pub(crate) struct IdentityRules {
 struct IdentityRule {
     kind: IdentityRuleKind,
     text: String,
-    /// The compiled pattern, if the rule is one without `{memberId}`.
+    /// The precompiled regex, for common name rules that don't contain `{memberId}`.
     pattern: Option<Regex>,
 }
 
 impl IdentityRuleKind {
-    /// Returns the key of its list in the `security` section.
+    /// Returns the name of the corresponding setting in the `security` section.
     #[must_use]
     pub const fn setting(self) -> &'static str {
         match self {
@@ -137,11 +140,11 @@ impl IdentityRuleKind {
         }
     }
 
-    /// Checks a rule of this kind.
+    /// Validates a rule of this kind.
     ///
     /// # Errors
     ///
-    /// [`IdentityRuleError`] if it could never match.
+    /// Returns an [`IdentityRuleError`] if the rule is malformed and could never match.
     pub fn check(self, rule: &str) -> Result<(), IdentityRuleError> {
         IdentityRule::new(self, rule).map(|_| ())
     }
@@ -159,11 +162,7 @@ impl fmt::Display for IdentityRuleKind {
 }
 
 impl IdentityRules {
-    /// Compiles the rules.
-    ///
-    /// # Errors
-    ///
-    /// The invalid rule and its error.
+    /// Compiles the rules, returning the first invalid one along with its error.
     pub(crate) fn new(
         options: &PeerIdentityConfig,
     ) -> Result<Self, (IdentityRuleKind, String, IdentityRuleError)> {
@@ -189,15 +188,14 @@ impl IdentityRules {
         self.rules.is_empty()
     }
 
-    /// Returns whether only some rules bind certificates to member ids. In that case, the other
-    /// rules weaken them.
+    /// Returns whether only some of the rules contain `{memberId}`, in which case the rest offer a
+    /// way around them.
     pub(crate) fn binds_ids_partially(&self) -> bool {
         let binding = self.rules.iter().filter(|rule| rule.has_member_id());
         (1..self.rules.len()).contains(&binding.count())
     }
 
-    /// Returns the patterns with a dot that matches any character. The author probably meant a
-    /// literal dot.
+    /// Returns the patterns containing an unescaped dot, which was probably meant literally.
     pub(crate) fn unescaped_dot_patterns(&self) -> impl Iterator<Item = &str> {
         self.rules
             .iter()
@@ -206,7 +204,7 @@ impl IdentityRules {
             .filter(|text| has_unescaped_dot(text))
     }
 
-    /// Checks whether the certificate of `subject` may be used by this member.
+    /// Checks a certificate's names against the rules and the peer's claims.
     pub(crate) fn authorize(
         &self,
         subject: &str,
@@ -253,7 +251,7 @@ impl IdentityRules {
         })
     }
 
-    /// Returns the rules that allow these names for this member, as in the settings.
+    /// Returns the rules that match for `member_id`, formatted as `setting: rule`.
     pub(crate) fn matching(&self, names: &CertNames, member_id: &str) -> Vec<String> {
         self.rules
             .iter()
@@ -262,7 +260,7 @@ impl IdentityRules {
             .collect()
     }
 
-    /// Returns whether a rule with `{memberId}` allows these names for this id.
+    /// Returns whether a `{memberId}` rule matches these names for `member_id`.
     pub(crate) fn binds_id(&self, names: &CertNames, member_id: &str) -> bool {
         self.rules
             .iter()
@@ -326,14 +324,15 @@ impl IdentityRule {
             IdentityRuleKind::CommonName => {
                 names.common_name().is_some_and(|name| match &self.pattern {
                     Some(pattern) => pattern.is_match(name),
-                    // If a pattern ignored the case, one name would match many ids.
+                    // Require the exact id, since a case-insensitive pattern would let one name
+                    // match several ids.
                     None => {
                         member_id.is_some_and(|id| name.contains(id))
                             && compile_anchored(&rule).is_ok_and(|pattern| pattern.is_match(name))
                     }
                 })
             }
-            // A wildcard would match all ids.
+            // Ignore wildcards, which would match every id.
             IdentityRuleKind::Dns if self.has_member_id() => names.lists_host(&rule),
             IdentityRuleKind::Dns | IdentityRuleKind::Ip => {
                 server_name(&rule).is_some_and(|host| names.has_host(&host))
@@ -342,12 +341,14 @@ impl IdentityRule {
         }
     }
 
-    /// Returns the rule with the escaped id, or `None` if the id is not possible at this position.
+    /// Substitutes the escaped id into the rule, or returns `None` if the id can't be used in this
+    /// kind of name.
     fn expand(&self, id: &str) -> Option<String> {
         let escaped = match self.kind {
             IdentityRuleKind::CommonName => regex_lite::escape(id),
-            // A dot would add another label, and an asterisk would match several names. DNS ignores
-            // case, but ids do not. Therefore, with capitals, one certificate would match many ids.
+            // A dot would add a label and an asterisk would act as a wildcard. Uppercase is
+            // rejected too: ids are case-sensitive but DNS isn't, so one certificate would match
+            // several ids.
             IdentityRuleKind::Dns if !id.bytes().all(|byte| LABEL.contains(&byte)) => return None,
             IdentityRuleKind::Dns | IdentityRuleKind::Ip => id.to_owned(),
             IdentityRuleKind::Uri => utf8_percent_encode(id, ESCAPED).to_string(),
@@ -356,10 +357,10 @@ impl IdentityRule {
     }
 }
 
-/// Compiles a pattern that must match the whole value, even if it has alternatives.
+/// Compiles a pattern that must match the entire input, even if it contains alternations.
 fn compile_anchored(pattern: &str) -> Result<Regex, IdentityRuleError> {
-    // The pattern is first compiled alone. Otherwise, an unpaired bracket in it could match a
-    // bracket that is added here.
+    // Compile the pattern on its own first, so that an unbalanced parenthesis can't pair up with
+    // the ones we add.
     let compile = |pattern: &str| {
         RegexBuilder::new(pattern)
             .size_limit(PATTERN_LEN_MAX)
@@ -381,7 +382,8 @@ fn is_uri(text: &str) -> bool {
     is_valid && scheme.is_some_and(|scheme| scheme.starts_with(|c: char| c.is_ascii_alphabetic()))
 }
 
-/// Returns whether a pattern has a dot outside brackets that is neither escaped nor repeated.
+/// Returns whether a pattern contains a dot that isn't escaped, quantified or inside a character
+/// class.
 fn has_unescaped_dot(pattern: &str) -> bool {
     let bytes = pattern.as_bytes();
     let mut index = 0;
@@ -404,17 +406,16 @@ fn has_unescaped_dot(pattern: &str) -> bool {
     false
 }
 
-/// The bytes that are encoded: all but the unreserved characters of RFC 3986 §2.3.
+/// Percent-encodes everything except the unreserved characters of RFC 3986 §2.3.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'.')
     .remove(b'_')
     .remove(b'~');
-/// The characters that an id may have in a DNS name.
+/// The characters allowed in an id that is substituted into a DNS name.
 const LABEL: &[u8] = b"abcdefghijklmnopqrstuvwxyz0123456789-";
-/// The placeholder for the member id in a rule.
 const MEMBER_ID: &str = "{memberId}";
-/// The greatest size of a compiled pattern, in bytes. Names never need that much.
+/// Size limit for a compiled pattern, in bytes. This is far more than any name needs.
 const PATTERN_LEN_MAX: usize = 1 << 20;
 
 #[cfg(test)]
@@ -442,7 +443,6 @@ mod tests {
         }
     }
 
-    /// An id is escaped in a rule, whatever characters it has.
     #[test]
     fn member_id_is_escaped_when_substituted_into_identity_rule() {
         let expand = |kind, rule: &str, id| IdentityRule::new(kind, rule).unwrap().expand(id);

@@ -1,5 +1,4 @@
-//! Verification of a peer's certificate chain: trust anchors, path validation, revocation and
-//! the rules for member ids.
+//! Peer certificate verification: trust anchors, path validation, revocation and identity rules.
 
 pub(crate) mod anchor_origin;
 mod diagnosis;

@@ -1,7 +1,7 @@
-//! Verifies a peer's certificate chain, as a pure function of truststore, chain, role and time.
+//! Verifies a peer's certificate chain, as a pure function of the truststore, chain, role and time.
 //!
-//! webpki builds and validates the path, unless one of the two [`exceptions`] applies. It takes
-//! trust anchors on faith, though, and knows nothing of revoked keys or identity rules, so every
+//! webpki builds and validates the path, unless one of the two [`exceptions`] applies. However, it
+//! doesn't check trust anchors and knows nothing about revoked keys or identity rules, so every
 //! path must also pass [`PathVerifier::check_path`].
 
 use std::cell::RefCell;
@@ -25,21 +25,24 @@ use phalanx_time::Timestamp;
 
 /// The maximum number of certificates that a peer may send, including its own.
 const SENT_MAX: usize = 48;
-/// The maximum number of intermediates passed to webpki. It tries every order of CAs that share a
-/// name before checking a signature, so its work grows with the factorial of this number.
+/// The maximum number of intermediates passed to webpki.
+///
+/// When CAs share a name, webpki tries every ordering of them before checking a signature, so its
+/// work grows factorially with this number.
 pub(super) const INTERMEDIATES_MAX: usize = 5;
 
-/// A peer's own certificate, and the proof that it was verified.
+/// A peer's certificate, together with proof that it was verified.
 pub(crate) struct VerifiedLeaf {
     pub(crate) leaf: ParsedCertificate,
     pub(crate) peer: VerifiedPeer,
 }
 
-/// Verifies the certificates that a peer has presented. Its own must come first, and the rest may
-/// be in any order.
+/// Verifies a peer's chain. The peer's own certificate must come first, but the rest can be in any
+/// order.
 ///
-/// A validity period is reported as the error only if nothing else is wrong. Callers tolerate that
-/// error in existing members, so it must not hide a revoked or removed CA.
+/// An expired or not-yet-valid certificate is reported only if nothing else is wrong. Callers
+/// tolerate date errors for existing members, so a date error must never mask a revoked or removed
+/// CA.
 pub(crate) fn verify(
     truststore: &Truststore,
     chain: &[CertificateDer<'_>],
@@ -101,7 +104,6 @@ pub(crate) fn check_end_entity(
     check_dates(leaf, now)
 }
 
-/// The inputs for verifying one peer.
 pub(super) struct PathVerifier<'a> {
     pub(super) truststore: &'a Truststore,
     pub(super) leaf: &'a ParsedCertificate,
@@ -138,8 +140,8 @@ impl PathVerifier<'_> {
             }
             Err(PathError::Invalid(cause)) => Err(diagnosis::explain(self, &sent, &cause)),
             Err(PathError::Refused(error)) if is_date_error(&error) => {
-                // webpki only finds paths that are valid at one instant, so it may have skipped
-                // one through a revoked CA.
+                // webpki only finds paths whose certificates are all valid at the same time, so it
+                // may have missed a path through a revoked CA.
                 let chain = [self.leaf].into_iter().chain(candidates);
                 let ders: Vec<_> = chain.map(|it| it.der().clone()).collect();
                 self.truststore.check_revocation(&ders).and(Err(error))
@@ -148,9 +150,10 @@ impl PathVerifier<'_> {
         }
     }
 
-    /// Returns the unlisted CAs whose names could link the leaf to a listed CA, currently valid
-    /// ones first. They otherwise keep their order, so that during a rotation a node's next chain
-    /// can't crowd out its current one.
+    /// Selects the unlisted CAs whose names could link the leaf to a listed CA.
+    ///
+    /// Currently valid CAs come first. The order is otherwise preserved, so that a rotating node's
+    /// next chain can't crowd out its current one.
     fn select_intermediates<'s>(
         &self,
         sent: impl Iterator<Item = &'s ParsedCertificate>,
@@ -202,8 +205,8 @@ impl PathVerifier<'_> {
             .unzip();
         let ders: Vec<_> = intermediates.iter().map(|ca| ca.der().clone()).collect();
 
-        // Checking each path from within webpki lets it move on to the next, such as a renewed CA
-        // beside its expired predecessor. It discards our error, so that is kept here.
+        // Checking paths in webpki's callback lets it move on when we refuse one, for example from
+        // an expired CA to its renewed certificate. webpki discards our error, so we save it here.
         let (accepted, refusal) = (RefCell::new(None), RefCell::new(None));
         let check = |found: &VerifiedPath<'_>| {
             let anchor = (anchors.iter()).position(|it| std::ptr::eq(it, found.anchor()));
@@ -242,14 +245,18 @@ impl PathVerifier<'_> {
             .map_err(|cause| (refusal.take()).map_or(PathError::Invalid(cause), PathError::Refused))
     }
 
+    /// Looks for an error hidden behind a date error, by verifying again at a time when the
+    /// certificates were valid.
+    ///
     /// webpki checks dates before signatures, so a date error says nothing about the rest of the
-    /// path. This finds the real error by asking again for a time when the certificates were valid.
+    /// path.
     fn look_past_dates(&self, error: PathError, intermediates: &[&ParsedCertificate]) -> PathError {
         use webpki::Error::{CertExpired, CertNotValidYet};
         let PathError::Invalid(CertExpired { .. } | CertNotValidYet { .. }) = error else {
             return error;
         };
-        // Where periods conflict, the more recent certificate is likelier to be on the path.
+        // If the periods don't all overlap, favour those closest to now, whose certificates are
+        // more likely to be on the path.
         let closest =
             |period: ValidityPeriod| self.now.max(period.not_before).min(period.not_after);
         let mut periods: Vec<_> = intermediates.iter().map(|ca| ca.validity()).collect();
@@ -272,8 +279,8 @@ impl PathVerifier<'_> {
         self.check_cas(&cas)?;
         self.check_public_ca(anchor)?;
 
-        // webpki applies name constraints only to the subjectAltName, so below a constrained CA the
-        // common name counts only if it's repeated there.
+        // webpki applies name constraints only to the subjectAltName, so under a constrained CA we
+        // trust the common name only if it also appears there.
         let mut names = CertNames::of(self.leaf.der());
         let is_constrained = cas.iter().any(|ca| ca.extensions().has_name_constraints);
         if is_constrained && !names.common_name().is_some_and(|it| names.lists_host(it)) {
@@ -309,9 +316,11 @@ impl PathVerifier<'_> {
         Ok(())
     }
 
-    /// Anyone can get a certificate from a public CA, so it must either be subject to identity
-    /// rules or name a contact point. The certificate itself shows that its CA is public, so all
-    /// nodes reach the same decision.
+    /// Refuses publicly trusted certificates unless identity rules are configured or the
+    /// certificate covers a contact point's host.
+    ///
+    /// Anyone can get a certificate from a public CA. These certificates can be recognised by their
+    /// policy extension, so all nodes reach the same decision regardless of their truststore.
     fn check_public_ca(&self, anchor: &TrustedCertificate) -> Result<(), VerifyError> {
         let is_publicly_trusted = anchor.origin() == AnchorOrigin::SystemRoots
             || self.leaf.extensions().is_publicly_trusted;
@@ -332,7 +341,8 @@ impl PathVerifier<'_> {
         (self.truststore.identity()).authorize(&subject, names, self.claims)
     }
 
-    /// The final step for every accepted peer. Dates come last, for the reason given in [`verify`].
+    /// Runs the final checks for every accepted peer. Dates are checked last, for the reason given
+    /// in [`verify`].
     fn authorize(
         &self,
         names: CertNames,
@@ -362,8 +372,10 @@ fn reachable<'a>(
     names
 }
 
-/// Keeps the first refusal of the highest rank. A date error shows that a path is otherwise valid,
-/// but members survive it, so a revocation on any path takes precedence.
+/// Keeps the most significant refusal seen so far, preferring the earlier one on a tie.
+///
+/// A date error outranks most others because it means the path is otherwise valid. Members aren't
+/// expelled for date errors, though, so a revocation on any path ranks higher still.
 fn record_refusal(refusal: &mut Option<VerifyError>, error: VerifyError) {
     let rank = |it: &VerifyError| (matches!(it, VerifyError::Revoked { .. }), is_date_error(it));
     if refusal

@@ -1,17 +1,15 @@
-//! [`RevokedKeys`]: the public keys whose certificates this node refuses, whichever CA has issued
-//! them.
+//! Revokes certificates by public key, regardless of their issuer.
 //!
-//! An entry is the hash of the key, because anybody can change the hash of an ECDSA certificate. If
-//! (r, s) is a valid signature, (r, -s) is valid too. Also, CAs often issue a new certificate for
-//! an old key.
+//! Entries identify keys because a certificate's hash is easy to change: if (r, s) is a valid ECDSA
+//! signature, so is (r, -s). CAs also often issue new certificates for an existing key.
 //!
 //! Each line of the file holds the SHA-256 of a public key (its SubjectPublicKeyInfo, RFC 5280
-//! §4.1.2.7) as 64 hexadecimal digits, with or without colons, optionally followed by a comment.
-//! Blank lines and lines starting with `#` are ignored, and anything else is an error. Since no
-//! line affects the meaning of another, adding one can never admit anyone.
+//! §4.1.2.7) as 64 hex digits, with or without colons, optionally followed by a comment. Blank
+//! lines and lines starting with `#` are ignored, and anything else is an error. Lines are
+//! independent of each other, so adding one can never admit anyone.
 //!
-//! A hash inside a comment is an error too, as it was probably appended to a line that lacked its
-//! newline. The exception is a whole entry that has been commented out.
+//! A hash inside a comment is also an error, as it was probably appended to a file with no trailing
+//! newline. Commenting out a whole entry is allowed.
 
 use std::collections::BTreeSet;
 
@@ -22,18 +20,18 @@ use crate::store::warning::TlsWarning;
 use crate::x509::certificate::ParsedCertificate;
 use crate::x509::fingerprint::Fingerprint;
 
-/// The revoked public keys. See the [module documentation](self).
+/// The set of revoked public keys. See the [module documentation](self) for the file format.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RevokedKeys {
     keys: BTreeSet<Fingerprint>,
 }
 
 impl RevokedKeys {
-    /// Reads a revocation file. Also returns warnings for the operator.
+    /// Parses a revocation file, warning if it has no entries.
     ///
     /// # Errors
     ///
-    /// [`CertLoadError`] for the first entry that cannot be used.
+    /// Returns a [`CertLoadError`] for the first invalid line.
     pub(crate) fn read(input: &LoadedPem) -> Result<(Self, Vec<TlsWarning>), CertLoadError> {
         let text = String::from_utf8_lossy(input.bytes()).replace("\r\n", "\n");
         let lines = text.trim_start_matches('\u{feff}').split(['\n', '\r']);
@@ -56,10 +54,10 @@ impl RevokedKeys {
         Ok((Self { keys }, warnings))
     }
 
-    /// Returns an error if the public key of a certificate is revoked.
+    /// Fails if the certificate's public key has been revoked.
     pub(crate) fn check(&self, certificate: &ParsedCertificate) -> Result<(), VerifyError> {
-        // Somebody may have listed the hash of the certificate by mistake. This does not stop an
-        // attacker, but it is what the operator wanted.
+        // Also match the certificate's hash, in case the operator listed that by mistake. It won't
+        // stop a determined attacker, but it honours the intent.
         let hashes = [&**certificate.spki(), &**certificate.der()].map(Fingerprint::of);
         if self.keys.is_empty() || !hashes.iter().any(|hash| self.keys.contains(hash)) {
             Ok(())
@@ -72,7 +70,7 @@ impl RevokedKeys {
     }
 }
 
-/// Reads a line that starts with a hash, or that `openssl dgst` printed.
+/// Parses a line that either starts with a hash or is `openssl dgst` output.
 fn parse_entry(line: &str) -> Option<Fingerprint> {
     let is_label = |word: &str| {
         (word.starts_with("SHA256(") || word.starts_with("SHA2-256(")) && word.ends_with(")=")
@@ -84,14 +82,14 @@ fn parse_entry(line: &str) -> Option<Fingerprint> {
     }
 }
 
-/// Returns whether `text` has a run of at least 64 hexadecimal digits, ignoring colons.
+/// Returns whether `text` contains a run of at least 64 hex digits, ignoring colons.
 fn contains_hash(text: &str) -> bool {
     let text = text.replace(':', "");
     text.split(|it: char| !it.is_ascii_hexdigit())
         .any(|run| run.len() >= 64)
 }
 
-/// Reads a hash. It may have colons between the bytes, because some tools write it in this way.
+/// Parses a hex hash, allowing the colon separators that some tools print.
 fn parse_hash(word: &str) -> Option<Fingerprint> {
     let word = match word.as_bytes().get(2) {
         Some(b':') => &word.replace(':', ""),

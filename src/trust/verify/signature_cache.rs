@@ -1,4 +1,4 @@
-//! [`SignatureCache`]: signatures that the nodes of one process need not verify again.
+//! Caches that avoid verifying the same signature repeatedly.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,21 +8,21 @@ use rustls::pki_types::{AlgorithmIdentifier, InvalidSignature, SignatureVerifica
 
 use crate::x509::certificate::sha256;
 
-/// Signatures that were valid. Clones share the cache.
+/// A cache of valid signatures that nodes in one process can share by cloning it.
 ///
-/// A signature depends only on its bytes, so the result is the same for every truststore and at
-/// every time. Everything else is verified each time. This helps simulations of a thousand nodes,
-/// which would otherwise verify each signed identity a thousand times.
+/// Without it, a thousand-node simulation would verify each signed identity a thousand times.
+/// Sharing is safe because a signature's validity depends only on its bytes, not on the truststore
+/// or the time, and all other checks still run every time.
 #[derive(Clone, Debug, Default)]
 pub struct SignatureCache(Arc<Mutex<BTreeSet<[u8; 32]>>>);
 
-/// The most stored signatures. When there are more, all are dropped, and signatures are verified
-/// again.
+/// The cache is cleared when it reaches this many entries.
 const SIGNATURES_MAX: usize = 65_536;
 
 impl SignatureCache {
-    /// Calls `verify`, unless the same signature was valid before. `parts` are the key, the signed
-    /// data, the signature and its algorithm.
+    /// Calls `verify` unless this signature is already known to be valid.
+    ///
+    /// `parts` must include the key, the signed data, the signature and the algorithm.
     pub fn verify_once<E>(
         &self,
         parts: &[&[u8]],
@@ -52,7 +52,7 @@ impl SignatureCache {
     }
 }
 
-/// A signature algorithm for a single path search, which checks each signature only once.
+/// Wraps a signature algorithm so that each signature is checked only once per path search.
 ///
 /// webpki starts afresh for every candidate path, so a handful of CAs that share a name could
 /// otherwise make it repeat the same few checks a hundred times.

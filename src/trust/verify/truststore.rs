@@ -1,8 +1,8 @@
-//! [`Truststore`]: the trusted certificates with their sources.
+//! The set of certificates that a node trusts.
 //!
-//! The certificates of the node's own chain file come first, then those of
-//! `trustedCertificatesPath`, then the system's roots if they are used. Subjects and serial numbers
-//! are not used as keys, because common tutorials create certificates with equal ones.
+//! Certificates from the node's chain file come first, then those from `trustedCertificatesPath`,
+//! then the system roots if they are in use. They aren't indexed by subject or serial number,
+//! because popular tutorials produce certificates in which both are identical.
 
 use std::sync::OnceLock;
 
@@ -18,17 +18,16 @@ use crate::x509::distinguished_name::DistinguishedName;
 use crate::x509::names::CertNames;
 use crate::x509::signature;
 
-/// The trusted certificates, in the order in which they are tried.
+/// The trusted certificates, in the order they are tried, and the rules that go with them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Truststore {
     anchors: Vec<TrustedCertificate>,
-    /// The identity rules.
     identity: IdentityRules,
-    /// The hosts of the contact points. Without an identity rule, a certificate that anybody can
-    /// get must have one of them.
+    /// Unless there are identity rules, a publicly trusted certificate must cover one of these
+    /// hosts.
     contact_hosts: Vec<ServerName<'static>>,
     revocations: RevokedKeys,
-    /// The signature cache, if the nodes of this process share one.
+    /// Set if the nodes in this process share a cache.
     signature_cache: OnceLock<SignatureCache>,
 }
 
@@ -37,15 +36,13 @@ pub(crate) struct Truststore {
 pub(crate) struct TrustedCertificate {
     certificate: ParsedCertificate,
     origin: AnchorOrigin,
-    /// True if it is no longer in the files.
+    /// Whether the certificate was carried over from the previous files during a rotation.
     is_previous: bool,
-    /// The reason why it may not sign others, or `Ok` if it may.
+    /// Whether the certificate may act as a CA, and if not, why.
     ca_status: Result<(), NotCaReason>,
 }
 
 impl Truststore {
-    /// Returns an empty truststore. Without identity rules, certificates of public CAs must have
-    /// one of these names.
     pub(crate) fn new(identity: IdentityRules, contact_hosts: Vec<ServerName<'static>>) -> Self {
         Self {
             anchors: Vec::new(),
@@ -56,7 +53,6 @@ impl Truststore {
         }
     }
 
-    /// Sets the revoked keys.
     pub(crate) fn set_revocations(&mut self, revocations: RevokedKeys) {
         self.revocations = revocations;
     }
@@ -70,7 +66,7 @@ impl Truststore {
         let _already = self.signature_cache.set(cache);
     }
 
-    /// Calls `verify`, unless the same signature was valid before.
+    /// Calls `verify` unless the shared cache already knows the signature to be valid.
     pub(crate) fn verify_once<E>(
         &self,
         parts: &[&[u8]],
@@ -95,7 +91,7 @@ impl Truststore {
             .is_ok()
     }
 
-    /// Calls `f` with the signature algorithms for one path search by webpki.
+    /// Calls `f` with signature algorithms that cache their results for one webpki path search.
     pub(crate) fn with_algorithms<T>(
         &self,
         f: impl FnOnce(&[&dyn SignatureVerificationAlgorithm]) -> T,
@@ -106,8 +102,8 @@ impl Truststore {
         f(&cached.iter().map(|it| it as _).collect::<Vec<_>>())
     }
 
-    /// Returns an error if a certificate of the path is revoked, or the trusted certificate above
-    /// them.
+    /// Fails if any certificate in `path` has been revoked, or was signed by a revoked trust
+    /// anchor.
     pub(crate) fn check_revocation(&self, path: &[CertificateDer<'_>]) -> Result<(), VerifyError> {
         for der in path {
             let Ok(certificate) = ParsedCertificate::from_der(der) else {
@@ -127,7 +123,6 @@ impl Truststore {
         Ok(())
     }
 
-    /// Adds certificates after the existing ones.
     pub(crate) fn add(
         &mut self,
         certificates: impl IntoIterator<Item = ParsedCertificate>,
@@ -139,7 +134,7 @@ impl Truststore {
         self.anchors.extend(anchors);
     }
 
-    /// Returns the same truststore with other certificates from the chain file.
+    /// Returns a copy with the chain file's certificates replaced by `chain`.
     pub(crate) fn with_chain_file(&self, chain: Vec<ParsedCertificate>) -> Self {
         let mut other = Self::new(self.identity.clone(), self.contact_hosts.clone());
         other.set_revocations(self.revocations.clone());
@@ -152,7 +147,7 @@ impl Truststore {
         other
     }
 
-    /// Returns the same truststore, and adds the missing certificates of another one.
+    /// Returns a copy that also trusts the certificates in `previous`.
     pub(crate) fn with_previous(&self, previous: &Self) -> Self {
         let mut both = self.clone();
         for anchor in &previous.anchors {
@@ -174,7 +169,6 @@ impl Truststore {
         &self.anchors
     }
 
-    /// Returns all trusted certificates with this name.
     pub(crate) fn find_by_subject<'a>(
         &'a self,
         name: &'a DistinguishedName,
@@ -184,8 +178,8 @@ impl Truststore {
             .filter(move |anchor| anchor.certificate.subject() == name)
     }
 
-    /// Returns the trusted certificates that equal this one, byte for byte. There are several if
-    /// two files list it.
+    /// Finds byte-for-byte matches. There can be several if more than one file lists the
+    /// certificate.
     pub(crate) fn find_by_der<'a>(
         &'a self,
         der: &'a CertificateDer<'_>,
@@ -195,7 +189,7 @@ impl Truststore {
             .filter(move |anchor| anchor.certificate.der() == der)
     }
 
-    /// Returns whether the subjectAltName of a certificate has the host of a contact point.
+    /// Returns whether the certificate's subjectAltName covers a contact point's host.
     pub(crate) fn has_contact_point_host(&self, der: &CertificateDer<'static>) -> bool {
         let names = CertNames::of(der);
         self.contact_hosts.iter().any(|host| names.has_host(host))
@@ -225,14 +219,13 @@ impl TrustedCertificate {
         self.is_previous
     }
 
-    /// Returns whether it may sign others.
     pub(crate) const fn ca_status(&self) -> Result<(), NotCaReason> {
         self.ca_status
     }
 }
 
-/// Returns whether a version 3 certificate may sign others. It needs `CA:TRUE`, and `keyCertSign`
-/// if there is a key usage.
+/// Checks that a version 3 certificate may act as a CA. It needs `CA:TRUE` and, if it has a key
+/// usage extension, `keyCertSign`.
 pub(crate) fn check_v3_ca(certificate: &ParsedCertificate) -> Result<(), NotCaReason> {
     let extensions = certificate.extensions();
     if !extensions
@@ -250,12 +243,12 @@ pub(crate) fn check_v3_ca(certificate: &ParsedCertificate) -> Result<(), NotCaRe
     Ok(())
 }
 
-/// Returns whether a trusted certificate may sign others.
+/// Checks that a trusted certificate may act as a CA.
 ///
 /// `openssl x509 -req -signkey` creates roots that don't state their purpose: version 1 up to
-/// OpenSSL 3.1, and version 3 with only a key identifier since 3.2. These may sign if they are
-/// self-signed. Comparing names isn't enough to establish that, since accepting OpenSSL's default
-/// answers gives the CA and all of its nodes the same name.
+/// OpenSSL 3.1, and version 3 with only a key identifier since 3.2. We accept these as CAs if they
+/// are self-signed. That takes a signature check rather than a name comparison, since accepting
+/// OpenSSL's default answers gives the CA and all of its nodes the same name.
 pub(crate) fn check_anchor_ca(certificate: &ParsedCertificate) -> Result<(), NotCaReason> {
     if certificate.extensions().states_purpose() {
         check_v3_ca(certificate)
@@ -266,7 +259,7 @@ pub(crate) fn check_anchor_ca(certificate: &ParsedCertificate) -> Result<(), Not
     }
 }
 
-/// Returns whether a certificate is signed by its own key and has its own name as the issuer.
+/// Returns whether a certificate names itself as its issuer and was signed with its own key.
 pub(crate) fn is_self_signed(certificate: &ParsedCertificate) -> bool {
     certificate.is_self_issued() && signature::verify_issued(certificate, certificate).is_ok()
 }

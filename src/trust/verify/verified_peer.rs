@@ -1,4 +1,4 @@
-//! [`VerifiedPeer`]: the proof that a peer's certificates were verified, and their details.
+//! The result of successfully verifying a peer's certificate chain.
 
 use std::sync::Arc;
 
@@ -9,8 +9,10 @@ use crate::x509::fingerprint::Fingerprint;
 use crate::x509::names::CertNames;
 use phalanx_time::Timestamp;
 
-/// The proof that a peer's certificates were verified, at a certain time and in a certain role.
-/// Clones are cheap.
+/// Proof that a peer's certificate chain was verified, at a particular time and for a particular
+/// role.
+///
+/// This type is cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VerifiedPeer(Arc<VerifiedPeerInner>);
 
@@ -26,22 +28,22 @@ struct VerifiedPeerInner {
     anchor: MatchedAnchor,
 }
 
-/// The trusted certificate at the end of a peer's path.
+/// The trusted certificate that a peer's chain was verified against.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MatchedAnchor {
-    /// Its source.
+    /// Where the certificate was loaded from.
     pub origin: AnchorOrigin,
-    /// Its subject, for display.
+    /// The subject, formatted for display.
     pub subject: String,
-    /// Its fingerprint.
+    /// The certificate's fingerprint.
     pub fingerprint: Fingerprint,
-    /// True if the peer's own certificate is in the truststore, byte for byte.
+    /// Whether this is the peer's own certificate, listed in the truststore byte for byte.
     pub is_pinned: bool,
 }
 
 impl VerifiedPeer {
-    /// Creates the proof. Only [`super::path`] calls this, after a path has passed all rules.
-    /// `names` are the verified names.
+    /// Must only be called by [`super::path`], once a path has passed every check. `names` must
+    /// contain only verified names.
     pub(crate) fn new(
         leaf: &ParsedCertificate,
         names: CertNames,
@@ -76,21 +78,24 @@ impl VerifiedPeer {
         }))
     }
 
-    /// Returns the SHA-256 of the peer's certificate.
+    /// Returns the SHA-256 fingerprint of the peer's certificate.
     #[must_use]
     pub fn leaf_sha256(&self) -> &Fingerprint {
         &self.0.leaf
     }
 
-    /// Returns the SHA-256 of the peer's public key (its SubjectPublicKeyInfo). A member id belongs
-    /// to this key. It stays the same if a renewal keeps the key.
+    /// Returns the SHA-256 fingerprint of the peer's public key (its SubjectPublicKeyInfo).
+    ///
+    /// Member ids are tied to this fingerprint, which survives a renewal as long as the key is
+    /// reused.
     #[must_use]
     pub fn key_sha256(&self) -> &Fingerprint {
         &self.0.key
     }
 
-    /// Returns the subject of the peer's certificate, escaped and shortened. It is only for
-    /// display, because subjects are not unique.
+    /// Returns the peer certificate's subject, escaped and truncated.
+    ///
+    /// Subjects aren't unique, so use this for display only.
     #[must_use]
     pub fn subject(&self) -> &str {
         &self.0.subject
@@ -100,27 +105,27 @@ impl VerifiedPeer {
         &self.0.names
     }
 
-    /// Returns the last second at which the peer's certificate is valid.
+    /// Returns the end of the peer certificate's validity period (inclusive).
     #[must_use]
     pub fn not_after(&self) -> Timestamp {
         self.0.not_after
     }
 
-    /// Returns when the whole path expires. This is the earliest end of the peer's certificate, the
-    /// CAs on the path, and the trusted certificate.
+    /// Returns the earliest expiry among the peer's certificate, its intermediates and the trust
+    /// anchor.
     #[must_use]
     pub fn path_not_after(&self) -> Timestamp {
         self.0.path_not_after
     }
 
-    /// Returns the earliest renew-by time on the path. See
+    /// Returns when the first certificate on the path is due for renewal. See
     /// [`TlsContext::renew_by`](crate::TlsContext::renew_by).
     #[must_use]
     pub fn renew_by(&self) -> Timestamp {
         self.0.renew_by
     }
 
-    /// Returns the trusted certificate at the end of the path.
+    /// Returns the trusted certificate that the chain was verified against.
     #[must_use]
     pub fn anchor(&self) -> &MatchedAnchor {
         &self.0.anchor

@@ -1,10 +1,9 @@
-//! [`ParsedCertificate`]: the fields of one X.509 certificate that the rules of this package need.
-//! They are read once, and owned.
+//! Parses an X.509 certificate (RFC 5280 §4) into an owned copy of the fields we need.
 //!
-//! The source is RFC 5280 §4. Parsing is as strict as webpki's. It refuses repeated extensions,
-//! trailing bytes, extensions in a version 1 certificate, and an inner signature algorithm that
-//! differs from the outer one. Unlike webpki, it reads version 1, because common tutorials create
-//! such certificates. [`crate::verify`] decides how they may be used.
+//! Parsing is as strict as webpki's, rejecting duplicate extensions, trailing bytes, extensions in
+//! a version 1 certificate, and mismatched inner and outer signature algorithms. Unlike webpki, we
+//! do parse version 1 certificates, since popular tutorials produce them. [`crate::verify`] decides
+//! how they may be used.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -24,7 +23,6 @@ use super::distinguished_name::DistinguishedName;
 use super::peer_role::PeerRole;
 use phalanx_time::{Timestamp, UtcDateTime};
 
-/// A parsed certificate.
 #[derive(Clone)]
 pub(crate) struct ParsedCertificate {
     der: CertificateDer<'static>,
@@ -38,51 +36,51 @@ pub(crate) struct ParsedCertificate {
     is_for_development: bool,
 }
 
-/// The supported versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CertVersion {
-    /// Version 1 has no extensions, so it does not say how the certificate may be used.
+    /// Version 1 has no extensions, so it can't restrict how a certificate is used.
     V1,
-    /// Version 3 is used for all certificates since 1996.
+    /// Version 3 has been the standard since 1996.
     V3,
 }
 
-/// The time in which a certificate is valid, including both ends.
+/// A certificate's validity period, inclusive at both ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ValidityPeriod {
     pub(crate) not_before: Timestamp,
     pub(crate) not_after: Timestamp,
 }
 
-/// The signed part, and its signature.
+/// The signed portion of a certificate or request, and its signature.
 #[derive(Clone)]
 pub(crate) struct SignedData {
-    /// The original bytes of the signed part, never re-encoded.
+    /// The signed bytes exactly as received, never re-encoded.
     pub(crate) message: Vec<u8>,
-    /// The contents of the outer AlgorithmIdentifier, in the form that webpki's algorithms use.
+    /// The contents of the outer AlgorithmIdentifier, in the form webpki uses to identify
+    /// algorithms.
     pub(crate) algorithm: Vec<u8>,
     pub(crate) signature: Vec<u8>,
 }
 
-/// The extensions that the rules need.
+/// The extensions relevant to verification.
 #[derive(Clone, Default)]
 pub(crate) struct CertExtensions {
     pub(crate) basic_constraints: Option<BasicConstraints>,
     pub(crate) key_usage: Option<KeyUsage>,
     pub(crate) extended_key_usage: Option<ExtendedKeyUsage>,
-    /// True if there is a subjectAltName extension, whose contents [`super::names`] reads.
+    /// Whether there is a subjectAltName extension. Its contents are parsed in [`super::names`].
     has_alt_names: bool,
-    /// True if there are name constraints. webpki enforces them.
+    /// Whether there are name constraints, which are enforced by webpki.
     pub(crate) has_name_constraints: bool,
-    /// True if they constrain directory names or URIs, which webpki can only refuse.
+    /// Whether the name constraints cover directory names or URIs, which webpki always refuses.
     pub(crate) has_unsupported_name_constraints: bool,
-    /// True if a policy extension is critical, which webpki only tolerates in a trust anchor.
+    /// Whether a policy extension is marked critical, which webpki only tolerates in a trust
+    /// anchor.
     pub(crate) has_critical_policies: bool,
-    /// True if one of its policies belongs to the CA/Browser Forum. Every certificate that browsers
-    /// accept has such a policy (Baseline Requirements §7.1.6.4). Therefore anybody can get a
-    /// certificate from the same issuer.
+    /// Whether the certificate carries a CA/Browser Forum policy, meaning that anyone can get one
+    /// from the same issuer. Browsers require such a policy (Baseline Requirements §7.1.6.4).
     pub(crate) is_publicly_trusted: bool,
-    /// A critical extension that this package does not know.
+    /// The OID of an unrecognised critical extension, if any.
     pub(crate) unknown_critical: Option<String>,
 }
 
@@ -105,62 +103,63 @@ pub(crate) struct ExtendedKeyUsage {
     client_auth: bool,
 }
 
-/// The reason why bytes are not a certificate that nodes can use.
+/// Error returned when a certificate is malformed or uses an unsupported format.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum CertificateError {
-    /// The signature algorithm inside the signed part differs from the one outside.
+    /// The inner and outer signature algorithms differ.
     #[error("its inner and outer signature algorithms differ")]
     AlgorithmMismatch,
-    /// The bytes are not DER, or do not have the structure of a certificate.
+    /// The input isn't a DER-encoded certificate.
     #[error("it is not a DER-encoded certificate")]
     BadDer,
-    /// A known extension cannot be parsed, or more bytes follow it.
+    /// A known extension is malformed or has trailing bytes.
     #[error("its extension {oid} is malformed")]
     BadExtension {
-        /// The object identifier of the extension.
+        /// The extension's OID.
         oid: String,
     },
-    /// A version 1 certificate has extensions.
+    /// A version 1 certificate contains extensions.
     #[error("it has extensions, which version 1 does not allow")]
     ExtensionsInVersion1,
-    /// The same extension is there twice.
+    /// An extension appears more than once.
     #[error("its extension {oid} appears more than once")]
     RepeatedExtension {
-        /// The object identifier of the extension.
+        /// The extension's OID.
         oid: String,
     },
-    /// More bytes follow the certificate.
+    /// The certificate is followed by extra bytes.
     #[error("it is followed by {len} trailing bytes")]
     TrailingData {
-        /// The number of bytes.
+        /// The number of extra bytes.
         len: usize,
     },
-    /// The certificate has unique identifiers of the issuer or the subject, which have not been
-    /// used since 1996.
+    /// The certificate contains an issuer or subject unique identifier. These have been obsolete
+    /// since 1996.
     #[error("it contains obsolete unique identifiers")]
     UniqueIdentifiers,
-    /// The version is neither 1 nor 3.
+    /// The X.509 version is neither 1 nor 3.
     #[error("X.509 version {version} is not supported")]
     UnsupportedVersion {
-        /// The version, counted from 1.
+        /// The version number, starting at 1.
         version: u32,
     },
 }
 
-/// The longest time between the renew-by time of a certificate and its expiry.
+/// Renewal is never due earlier than this before expiry.
 const RENEWAL_MARGIN_MAX: Duration = Duration::from_secs(30 * 86_400);
 
 impl ValidityPeriod {
-    /// Returns the time by which the certificate should be renewed. That is when a quarter of its
-    /// lifetime is left, but at most 30 days. Automatic issuers renew when a third is left, so they
-    /// come first.
+    /// Returns when renewal is due: 30 days before expiry or with a quarter of the lifetime left,
+    /// whichever is later.
+    ///
+    /// Automated issuers renew with a third of the lifetime left, so they normally get there first.
     pub(crate) fn renew_by(self) -> Timestamp {
         let lifetime = self.not_after.saturating_since(self.not_before);
         self.not_after - RENEWAL_MARGIN_MAX.min(lifetime / 4)
     }
 
-    /// Returns the time during which both periods are valid, if there is any.
+    /// Returns the intersection of two periods, or `None` if they don't overlap.
     pub(crate) fn overlap(self, other: Self) -> Option<Self> {
         let overlap = Self {
             not_before: self.not_before.max(other.not_before),
@@ -169,18 +168,13 @@ impl ValidityPeriod {
         (overlap.not_before <= overlap.not_after).then_some(overlap)
     }
 
-    /// Returns whether `now` is in this time.
     pub(crate) fn contains(self, now: Timestamp) -> bool {
         self.not_before <= now && now <= self.not_after
     }
 }
 
 impl ParsedCertificate {
-    /// Reads the certificate in `der`.
-    ///
-    /// # Errors
-    ///
-    /// [`CertificateError`] if it is not a certificate, or if more bytes follow.
+    /// Parses a DER-encoded certificate, rejecting trailing bytes.
     pub(crate) fn from_der(der: &[u8]) -> Result<Self, CertificateError> {
         let (rest, certificate) = Self::parse_prefix(der)?;
         match rest {
@@ -189,7 +183,7 @@ impl ParsedCertificate {
         }
     }
 
-    /// Reads the certificate at the beginning of `der`. OpenSSL may write trust settings after it.
+    /// Parses a certificate and ignores anything after it, such as OpenSSL's trust settings.
     pub(crate) fn from_der_with_trailer(der: &[u8]) -> Result<Self, CertificateError> {
         Ok(Self::parse_prefix(der)?.1)
     }
@@ -240,7 +234,7 @@ impl ParsedCertificate {
         })
     }
 
-    /// Returns the certificate without trust settings, as it is sent.
+    /// Returns the certificate as sent to peers, without any trust settings.
     pub(crate) const fn der(&self) -> &CertificateDer<'static> {
         &self.der
     }
@@ -273,12 +267,13 @@ impl ParsedCertificate {
         &self.extensions
     }
 
-    /// Returns whether its organization is [`DEV_ORGANIZATION`].
+    /// Returns whether the subject's organisation is [`DEV_ORGANIZATION`].
     pub(crate) const fn is_for_development(&self) -> bool {
         self.is_for_development
     }
 
-    /// Returns whether subject and issuer are the same name. This does not show who has signed it.
+    /// Returns whether the subject and issuer are the same name. This doesn't imply that the
+    /// certificate is self-signed.
     pub(crate) fn is_self_issued(&self) -> bool {
         self.subject == self.issuer
     }
@@ -297,7 +292,7 @@ impl fmt::Debug for ParsedCertificate {
 }
 
 impl ExtendedKeyUsage {
-    /// Returns whether the list has the usage of this role, or any usage.
+    /// Returns whether the role's usage or anyExtendedKeyUsage is listed.
     pub(crate) const fn allows(self, role: PeerRole) -> bool {
         self.any || self.names(role)
     }
@@ -372,8 +367,8 @@ impl CertExtensions {
     }
 }
 
-/// Returns whether the certificate policies include one of a public CA. They are a
-/// `SEQUENCE OF SEQUENCE { OBJECT IDENTIFIER, .. }` (RFC 5280 §4.2.1.4).
+/// Returns whether a certificatePolicies extension includes a CA/Browser Forum policy. The value is
+/// a `SEQUENCE OF SEQUENCE { OBJECT IDENTIFIER, .. }` (RFC 5280 §4.2.1.4).
 fn has_public_policy(value: &[u8]) -> bool {
     DerFields::of(value).into_iter().flatten().any(|policy| {
         Oid::from_der(policy.data).is_ok_and(|(_, oid)| oid.as_bytes().starts_with(PUBLIC_POLICIES))
@@ -391,7 +386,7 @@ fn constrains_directory_or_uri(value: &[u8]) -> bool {
     })
 }
 
-/// Returns the extension's value, if nothing follows it.
+/// Parses an extension's value, rejecting trailing bytes.
 fn parse_exact<'a, T, E>(extension: &X509Extension<'a>) -> Result<T, CertificateError>
 where
     T: FromDer<'a, E>,
@@ -404,13 +399,13 @@ where
     }
 }
 
-/// Returns the contents of the AlgorithmIdentifier after the signed part.
+/// Returns the contents of the outer AlgorithmIdentifier, or `None` if the certificate's outer
+/// encoding isn't canonical DER.
 ///
-/// No signature covers the frame around the signed part, and the parser does not check every bit of
-/// it. Therefore the frame must be exactly the DER of its parts. Nevertheless, a certificate may
-/// have a second fingerprint. Anybody can change an ECDSA signature (r, s) into (r, n − s), which
-/// is valid too. Therefore a member is identified by the fingerprint of its key, not by that of its
-/// certificate.
+/// The framing around the signed portion isn't signed and the parser doesn't check all of it, so we
+/// re-encode it and compare. Even so, anyone can give a certificate a second fingerprint by turning
+/// an ECDSA signature (r, s) into the equally valid (r, n − s). That is why members are identified
+/// by their key's fingerprint rather than their certificate's.
 fn outer_algorithm(parsed: &X509Certificate<'_>) -> Option<Vec<u8>> {
     let tbs = parsed.tbs_certificate.as_ref();
     let (_, certificate) = Any::from_der(parsed.as_raw()).ok()?;
@@ -430,12 +425,11 @@ fn is_for_development(subject: &X509Name<'_>) -> bool {
     organizations.any(|organization| organization.as_str() == Ok(DEV_ORGANIZATION))
 }
 
-/// Converts a date. Dates before 1970 count as 1970.
+/// Converts a date, clamping anything before 1970 to the epoch.
 fn timestamp(time: ASN1Time) -> Timestamp {
     Timestamp::from_secs(u64::try_from(time.timestamp()).unwrap_or(0))
 }
 
-/// Returns the SHA-256 hash, which identifies certificates, keys and identity claims.
 pub(crate) fn sha256(bytes: &[u8]) -> [u8; 32] {
     digest(&SHA256, bytes)
         .as_ref()
@@ -443,15 +437,15 @@ pub(crate) fn sha256(bytes: &[u8]) -> [u8; 32] {
         .expect("SHA-256 yields 32 bytes")
 }
 
-/// The organization of certificates that are made for development.
+/// The organisation name that marks a certificate as intended for development only.
 pub const DEV_ORGANIZATION: &str = "Phalanx development, not for production";
 const KEY_USAGE: Oid<'static> = oid!(2.5.29.15);
 const CERTIFICATE_POLICIES: Oid<'static> = oid!(2.5.29.32);
-/// 2.23.140.1, which is the beginning of all policies of the CA/Browser Forum.
+/// The OID prefix 2.23.140.1, shared by all CA/Browser Forum policies.
 const PUBLIC_POLICIES: &[u8] = &[0x67, 0x81, 0x0c, 0x01];
-/// policyMappings and inhibitAnyPolicy, which mean nothing to a verifier that requires no policy
-/// (RFC 5280 §6.1) and can be ignored even if critical. policyConstraints can't, since it may
-/// require a policy for the whole path.
+/// policyMappings and inhibitAnyPolicy, which are safe to ignore even when critical because we
+/// don't require any policy (RFC 5280 §6.1). policyConstraints isn't included, since it can require
+/// a policy for the whole path.
 const IGNORED_EXTENSIONS: [Oid<'static>; 2] = [oid!(2.5.29.33), oid!(2.5.29.54)];
 const SUBJECT_ALT_NAME: Oid<'static> = oid!(2.5.29.17);
 const BASIC_CONSTRAINTS: Oid<'static> = oid!(2.5.29.19);

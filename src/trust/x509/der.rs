@@ -1,14 +1,11 @@
-//! The few parts of DER that this package writes and reads. A value has a tag, a length and
-//! contents (X.690 §10.1).
+//! Minimal helpers for reading and writing DER tag-length-value encodings (X.690 §10.1).
 
 use x509_parser::asn1_rs::{Any, FromDer};
 
-/// SEQUENCE, constructed.
 pub(crate) const SEQUENCE: u8 = 0x30;
-/// BIT STRING, primitive.
 pub(crate) const BIT_STRING: u8 = 0x03;
 
-/// Returns a value with its tag, its length in the shortest form, and its contents.
+/// Encodes a tag-length-value triple, using the shortest form of the length.
 pub(crate) fn tlv(tag: u8, contents: &[u8]) -> Vec<u8> {
     let len = contents.len();
     let digits = &len.to_be_bytes()[len.leading_zeros() as usize / 8..];
@@ -24,11 +21,11 @@ pub(crate) fn tlv(tag: u8, contents: &[u8]) -> Vec<u8> {
     encoded
 }
 
-/// Iterates over the fields of a DER sequence, up to the first that cannot be read.
+/// Iterates over the fields of a DER sequence, stopping at the first malformed one.
 pub(crate) struct DerFields<'a>(&'a [u8]);
 
 impl<'a> DerFields<'a> {
-    /// Returns the fields of the sequence at the beginning of `der`.
+    /// Reads the sequence at the start of `der`.
     pub(crate) fn of(der: &'a [u8]) -> Option<Self> {
         let (_, sequence) = Any::from_der(der).ok()?;
         Some(Self(sequence.data))

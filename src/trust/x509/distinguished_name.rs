@@ -1,4 +1,4 @@
-//! [`DistinguishedName`]: a certificate's subject or issuer.
+//! Subject and issuer names.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ pub(crate) struct DistinguishedName {
 }
 
 impl DistinguishedName {
-    /// Returns whether a reader would take the two names for the same. Only for error messages.
+    /// Compares two names ignoring case and spaces. Only for use in error messages.
     pub(crate) fn looks_like(&self, other: &Self) -> bool {
         let letters = |name: &Self| name.text.replace(' ', "").to_lowercase();
         letters(self) == letters(other)
@@ -29,8 +29,7 @@ impl From<&X509Name<'_>> for DistinguishedName {
 }
 
 impl fmt::Display for DistinguishedName {
-    /// Prints the name. Control characters are escaped, and the length is limited, because another
-    /// node has chosen the text.
+    /// The name may come from a peer, so it is truncated and its control characters are escaped.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(&self.text)
     }

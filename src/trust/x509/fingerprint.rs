@@ -1,28 +1,29 @@
-//! [`Fingerprint`]: the SHA-256 hash that identifies a certificate or a public key.
+//! SHA-256 fingerprints of certificates and public keys.
 
 use std::fmt;
 
 use super::certificate::sha256;
 
-/// The SHA-256 of the DER of a certificate or of a public key. Names and serial numbers are not
-/// unique, but this is.
+/// The SHA-256 hash of a DER-encoded certificate or public key.
+///
+/// Unlike names and serial numbers, fingerprints are unique.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Fingerprint([u8; 32]);
 
 impl Fingerprint {
-    /// Returns the fingerprint of these bytes.
+    /// Computes the fingerprint of `der`.
     #[must_use]
     pub fn of(der: &[u8]) -> Self {
         Self(sha256(der))
     }
 
-    /// Returns a fingerprint that was computed elsewhere, for example one from the network.
+    /// Wraps an existing hash, such as one received over the network.
     #[must_use]
     pub const fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
 
-    /// Returns the hash.
+    /// Returns the raw hash.
     #[must_use]
     pub const fn as_bytes(&self) -> &[u8; 32] {
         &self.0
@@ -30,7 +31,7 @@ impl Fingerprint {
 }
 
 impl fmt::Display for Fingerprint {
-    /// Prints 64 hexadecimal digits.
+    /// Formats the fingerprint as 64 hex digits.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
     }

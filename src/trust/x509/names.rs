@@ -1,4 +1,4 @@
-//! [`CertNames`]: the names in a certificate.
+//! Extracts and matches the names in a certificate.
 
 use std::net::IpAddr;
 
@@ -12,17 +12,14 @@ use x509_parser::extensions::ParsedExtension;
 use x509_parser::nom::Parser;
 use x509_parser::x509::X509Name;
 
-/// The names in a verified certificate, which are the common names of its subject, and its
-/// subjectAltName.
+/// A certificate's common names and subject alternative names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CertNames {
-    /// The common names, in their order. A name that is not a text is empty here.
+    /// The subject's common names, in order. Any that aren't valid strings are left empty.
     common_names: Vec<String>,
-    /// The URIs of the subjectAltName.
     uris: Vec<String>,
-    /// The DNS names and addresses of the subjectAltName, as text.
+    /// DNS names and IP addresses, as strings.
     hosts: Vec<String>,
-    /// The addresses of the subjectAltName.
     addresses: Vec<IpAddr>,
 }
 
@@ -43,7 +40,7 @@ impl CertNames {
         names
     }
 
-    /// Returns the names that a certificate signing request asks for.
+    /// Extracts the names from a certificate signing request.
     #[cfg(feature = "issue")]
     pub(crate) fn of_request(request: &X509CertificationRequest<'_>) -> Self {
         let mut names = Self {
@@ -72,8 +69,7 @@ impl CertNames {
         }
     }
 
-    /// Returns the common name, if there is exactly one. If there are two, it is unclear which one
-    /// counts.
+    /// Returns the common name, or `None` if it is missing or ambiguous because there are several.
     pub(crate) fn common_name(&self) -> Option<&str> {
         match &self.common_names[..] {
             [name] if !name.is_empty() => Some(name),
@@ -89,7 +85,7 @@ impl CertNames {
         }
     }
 
-    /// Returns the names without the common names, because no CA has verified these.
+    /// Drops the common names, for use when the CA's constraints don't cover them.
     pub(crate) fn without_common_names(self) -> Self {
         Self {
             common_names: Vec::new(),
@@ -97,32 +93,30 @@ impl CertNames {
         }
     }
 
-    /// Returns the DNS names and addresses, as text.
     #[cfg(feature = "issue")]
     pub(crate) fn hosts(&self) -> &[String] {
         &self.hosts
     }
 
-    /// Returns the URIs.
     #[cfg(feature = "issue")]
     pub(crate) fn uris(&self) -> &[String] {
         &self.uris
     }
 
-    /// Returns whether there is any host.
     pub(crate) const fn has_hosts(&self) -> bool {
         !self.hosts.is_empty()
     }
 
-    /// Returns whether the subjectAltName has exactly this DNS name. The case is ignored.
+    /// Returns whether the subjectAltName lists `host` literally, ignoring case but not expanding
+    /// wildcards.
     pub(crate) fn lists_host(&self, host: &str) -> bool {
         self.hosts
             .iter()
             .any(|pattern| pattern.eq_ignore_ascii_case(host))
     }
 
-    /// Returns whether the subjectAltName has this host. A wildcard stands for one label (RFC 6125
-    /// §6.4.3).
+    /// Returns whether the subjectAltName covers `host`. A wildcard matches a single label (RFC
+    /// 6125 §6.4.3).
     pub(crate) fn has_host(&self, host: &ServerName<'_>) -> bool {
         match host {
             ServerName::IpAddress(address) => self.addresses.contains(&IpAddr::from(*address)),
@@ -137,8 +131,8 @@ impl CertNames {
         }
     }
 
-    /// Returns a host as text for display. It marks an address among the DNS names, because this
-    /// common mistake is hard to see.
+    /// Formats a host for display, flagging an IP address that was entered as a DNS name. That
+    /// mistake is common and hard to spot.
     fn display_host(&self, host: &str) -> String {
         let shown = sanitize(host);
         match host.parse::<IpAddr>() {
@@ -151,8 +145,7 @@ impl CertNames {
 }
 
 impl std::fmt::Display for CertNames {
-    /// Prints the names for the log. They are escaped and shortened, because another node has
-    /// chosen them.
+    /// The names may come from a peer, so they are escaped and truncated for logging.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let shown: Vec<String> = self
             .common_names
@@ -181,14 +174,14 @@ fn common_names(subject: &X509Name<'_>) -> Vec<String> {
         .collect()
 }
 
-/// Returns a name that another node has chosen. It is escaped and shortened.
+/// Escapes and truncates an untrusted name.
 fn sanitize(name: &str) -> String {
     let name: String = name.chars().take(NAME_LEN_SHOWN_MAX).collect();
     name.escape_debug().to_string()
 }
 
-/// Returns whether a DNS name of a certificate matches this host. A wildcard needs two labels after
-/// it, because no CA may sign all names of a top-level domain.
+/// Matches a certificate's DNS name against `host`. A wildcard must be followed by at least two
+/// labels, since no CA may vouch for an entire top-level domain.
 fn matches_dns_name(pattern: &str, host: &str) -> bool {
     match (pattern.strip_prefix("*."), host.split_once('.')) {
         (Some(pattern), Some((_, parent))) => {
@@ -199,8 +192,8 @@ fn matches_dns_name(pattern: &str, host: &str) -> bool {
     }
 }
 
-/// Returns a host in the form of certificates, which is a DNS name or an IP address. The address
-/// may have brackets. Returns `None` if no certificate can have this host.
+/// Parses a host as a DNS name or an IP address, optionally in brackets. Returns `None` if it
+/// couldn't appear in a certificate.
 pub(crate) fn server_name(host: &str) -> Option<ServerName<'static>> {
     let inner = host
         .strip_prefix('[')

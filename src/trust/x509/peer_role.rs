@@ -1,18 +1,18 @@
-//! [`PeerRole`]: the side of a TLS connection, which selects the extended key usage.
+//! The peer's role in a TLS connection, which determines the extended key usage it needs.
 
 use std::fmt;
 
-/// The end of the TLS connection that sent the certificates.
+/// The side of the TLS connection that presented a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum PeerRole {
-    /// The peer has dialed this node, and presented a client certificate.
+    /// The peer dialed this node and presented a client certificate.
     Client,
-    /// This node has dialed the peer. Signed identities are also verified in this role.
+    /// This node dialed the peer. Signed identities are also verified in this role.
     Server,
 }
 
 impl PeerRole {
-    /// Returns the extended key usage (RFC 5280 §4.2.1.12) of this role.
+    /// Returns the name of the extended key usage for this role (RFC 5280 §4.2.1.12).
     #[must_use]
     pub const fn usage(self) -> &'static str {
         match self {

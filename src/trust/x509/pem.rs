@@ -1,17 +1,18 @@
-//! Reads PEM (RFC 7468, with lax parsing), and never skips a certificate.
+//! A lax PEM parser (RFC 7468) that never silently skips a certificate.
 //!
-//! People make chain files with `cat`, edit them by hand and copy them between systems. Other
-//! readers skip a block with an unusual label, and also a block whose line end is missing where two
-//! files meet. Only a failed handshake then shows that the truststore is empty. This reader returns
-//! a block or an error for every `BEGIN`.
+//! Chain files get concatenated with `cat`, edited by hand and copied between systems. Other
+//! parsers skip blocks that have an unusual label or lack a newline where two files were joined,
+//! and nobody notices the empty truststore until a handshake fails. This parser turns every `BEGIN`
+//! into either a block or an error.
 //!
-//! * Text outside blocks is ignored, unless it is a damaged marker. Such a marker has `BEGIN` or
-//!   `END`, the label of a certificate or key, and at least two dashes on one side. Word processors
-//!   replace these by long dashes.
-//! * A marker may be anywhere in a line, so `-----END X----------BEGIN X-----` is two markers.
-//! * Line ends are LF, CRLF or CR. White space inside a block is ignored. The base64 must be
-//!   strict.
-//! * Blocks are decoded only on request, so a private key between two certificates is never copied.
+//! * Text outside blocks is ignored unless it looks like a damaged marker: `BEGIN` or `END` with a
+//!   certificate or key label and at least two dashes on one side. Long dashes count too, since
+//!   word processors substitute them.
+//! * Markers can appear anywhere in a line, so `-----END X----------BEGIN X-----` is read as two.
+//! * Lines may end in LF, CRLF or CR. Whitespace inside a block is ignored, but the base64 is
+//!   otherwise strict.
+//! * Blocks are decoded on demand, so reading certificates never copies a private key that sits
+//!   between them.
 
 use std::sync::LazyLock;
 
@@ -22,78 +23,73 @@ use rustls::pki_types::CertificateDer;
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-/// A marker, which is `BEGIN` or `END` and a label.
 static MARKER: LazyLock<Regex> =
     LazyLock::new(|| pattern("-----(BEGIN|END) ([A-Z0-9 ]{1,63})-----"));
 
-/// A text that is probably a damaged marker.
+/// Matches text that was probably meant to be a marker.
 static DAMAGED_MARKER: LazyLock<Regex> = LazyLock::new(|| {
     let dashes = "(?:[-\u{2010}-\u{2015}\u{2212}]{2}|[\u{2010}-\u{2015}\u{2212}])";
     let label = "(?:(?:X509 |TRUSTED )?CERTIFICATE|(?:RSA |EC |ENCRYPTED )?PRIVATE KEY)";
     let patterns = [
-        // There are dashes before the words.
+        // Dashes before the words.
         format!(r"{dashes}(?:BEGIN|END) +{label} *(?:[^A-Z0-9 ]|\z)"),
-        // There are dashes after the words.
+        // Dashes after the words.
         format!("(?:BEGIN|END) +{label}{dashes}"),
-        // There are spaces between dashes and words. People also write headings in this way, so
-        // this counts only if no marker follows.
+        // Spaces between the dashes and the words. People write headings like this too, so it only
+        // counts if no real marker follows.
         format!(r"{dashes}\s*BEGIN +{label} *{dashes}[^\r\n]*[\r\n]\s*[^-\s]"),
     ];
     pattern(&patterns.join("|"))
 });
 
-/// One block of a PEM file, before it is decoded.
+/// A PEM block that hasn't been decoded yet.
 #[derive(Clone, Copy)]
 pub(crate) struct PemBlock<'a> {
-    /// The text after `BEGIN`.
     pub(crate) label: &'a str,
-    /// The file up to the `BEGIN` marker.
+    /// Everything before the `BEGIN` marker, for computing line numbers.
     before: &'a [u8],
     body: &'a [u8],
 }
 
 impl PemBlock<'_> {
-    /// Returns whether it has a certificate. OpenSSL also writes `TRUSTED CERTIFICATE`.
+    /// Returns whether the block holds a certificate, including OpenSSL's `TRUSTED CERTIFICATE`
+    /// form.
     pub(crate) fn is_certificate(&self) -> bool {
         ["CERTIFICATE", "X509 CERTIFICATE", TRUSTED].contains(&self.label)
     }
 
-    /// Returns whether trust settings may follow the certificate.
-    /// `openssl x509 -trustout -addtrust` writes them.
+    /// Returns whether the certificate may be followed by trust settings, as written by
+    /// `openssl x509 -trustout -addtrust`.
     pub(crate) fn may_have_trailer(&self) -> bool {
         self.label == TRUSTED
     }
 
-    /// Returns whether the body begins with the headers of RFC 1421 for encrypted keys.
+    /// Returns whether the body starts with RFC 1421 encryption headers.
     pub(crate) fn is_legacy_encrypted(&self) -> bool {
         self.body
             .trim_ascii_start()
             .starts_with(b"Proc-Type: 4,ENCRYPTED")
     }
 
-    /// Returns the line of its `BEGIN` marker, counted from 1.
+    /// Returns the line number of the `BEGIN` marker, starting at 1.
     pub(crate) fn line(&self) -> usize {
         line_after(self.before)
     }
 
-    /// Decodes the block.
-    ///
-    /// # Errors
-    ///
-    /// [`PemError`] if the body is empty or not base64.
+    /// Decodes the body, failing if it is empty or not valid base64.
     pub(crate) fn decode(&self) -> Result<Zeroizing<Vec<u8>>, PemError> {
         let fault = "PEM block is not valid base64";
         decode_base64(self.body).ok_or_else(|| PemError::new(self.before, fault))
     }
 }
 
-/// The reason why a file is not PEM.
+/// Error returned when a file isn't valid PEM.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("line {line}: {fault}; copy the file from its source again")]
 pub struct PemError {
-    /// The line of the fault, counted from 1.
+    /// The line where the problem was found, starting at 1.
     pub line: usize,
-    /// The problem with the text.
+    /// A description of the problem.
     pub fault: &'static str,
 }
 
@@ -104,14 +100,14 @@ impl PemError {
     }
 }
 
-/// Returns all blocks of a file in their order, with any label.
+/// Splits a file into its PEM blocks, whatever their labels.
 ///
 /// # Errors
 ///
-/// [`PemError`] if a marker is damaged, or if a `BEGIN` has no `END`, or the reverse.
+/// Returns a [`PemError`] if a marker is damaged or unmatched.
 pub(crate) fn blocks(text: &[u8]) -> Result<Vec<PemBlock<'_>>, PemError> {
     let mut blocks = Vec::new();
-    // The end of the last marker, and the block that it begins.
+    // Where the previous marker ended, and the block it opened, if any.
     let mut end = 0;
     let mut open = None::<PemBlock<'_>>;
     for (start, marker) in matches(&MARKER, text) {
@@ -147,9 +143,9 @@ pub(crate) fn blocks(text: &[u8]) -> Result<Vec<PemBlock<'_>>, PemError> {
     }
 }
 
-/// Returns an error if `part` has a damaged marker. `part` is the end of `before`.
+/// Fails if `part`, which must be a suffix of `before`, contains a damaged marker.
 fn check_between(before: &[u8], part: &[u8]) -> Result<(), PemError> {
-    // Nearly every part has only base64, and the search for the pattern is slow.
+    // The regex is slow, and most parts are plain base64, so rule those out cheaply first.
     let mut words = part.windows(4);
     if !words.any(|word| word == b"GIN " || word == b"END ") {
         return Ok(());
@@ -162,7 +158,7 @@ fn check_between(before: &[u8], part: &[u8]) -> Result<(), PemError> {
     Err(PemError::new(before, fault))
 }
 
-/// Returns each match with its position. A match has only valid UTF-8.
+/// Finds all matches and their byte offsets, skipping over invalid UTF-8.
 fn matches<'t>(
     pattern: &'static Regex,
     text: &'t [u8],
@@ -179,8 +175,8 @@ fn matches<'t>(
     })
 }
 
-/// Returns the number of the line that follows `text`, counted from 1. Line ends are LF, CRLF or
-/// CR.
+/// Returns the line number at the end of `text`, starting at 1. LF, CRLF and CR all count as line
+/// endings.
 fn line_after(text: &[u8]) -> usize {
     let is_end = |(at, byte): &(usize, &u8)| match byte {
         b'\r' => true,
@@ -194,11 +190,12 @@ fn pattern(text: &str) -> Regex {
     Regex::new(text).expect("the pattern is valid")
 }
 
-/// Decodes strict base64 (RFC 4648 §4), which may have white space between any two characters.
-/// Returns `None` for an empty text, a wrong length, wrong padding, or bits after the last byte.
+/// Decodes strict base64 (RFC 4648 §4), ignoring whitespace.
+///
+/// Returns `None` if the input is empty, has the wrong length or padding, or has non-zero trailing
+/// bits.
 pub(crate) fn decode_base64(body: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
-    // Both buffers have enough room from the start, because a growing buffer leaves a copy of the
-    // secret in memory.
+    // Preallocate both buffers, since reallocating would leave a copy of the secret in memory.
     let mut text = Zeroizing::new(Vec::with_capacity(body.len()));
     let is_space = |byte: &u8| matches!(byte, b' ' | b'\t' | b'\r' | b'\n');
     text.extend(body.iter().copied().filter(|byte| !is_space(byte)));
@@ -208,7 +205,7 @@ pub(crate) fn decode_base64(body: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     (len > 0).then_some(bytes)
 }
 
-/// Encodes certificates as PEM, in their order.
+/// Encodes certificates as PEM, in the order given.
 #[cfg(any(test, feature = "issue"))]
 #[must_use]
 pub fn certificates_to_pem(certificates: &[CertificateDer<'_>]) -> String {
@@ -219,7 +216,7 @@ pub fn certificates_to_pem(certificates: &[CertificateDer<'_>]) -> String {
         .collect()
 }
 
-/// Encodes a block of PEM (RFC 7468 §2), with a line end after it.
+/// Encodes a PEM block (RFC 7468 §2) with a trailing newline.
 #[cfg(any(test, feature = "issue", feature = "pkcs12"))]
 pub(crate) fn encode(label: &str, der: &[u8]) -> Zeroizing<String> {
     let encoded = encode_base64(der);
@@ -236,7 +233,7 @@ pub(crate) fn encode(label: &str, der: &[u8]) -> Zeroizing<String> {
     text
 }
 
-/// Encodes bytes as base64 (RFC 4648 §4) in one line.
+/// Encodes bytes as a single line of base64 (RFC 4648 §4).
 #[cfg(any(test, feature = "issue", feature = "pkcs12"))]
 pub(crate) fn encode_base64(bytes: &[u8]) -> Zeroizing<String> {
     Zeroizing::new(Base64::encode_string(bytes))
@@ -347,7 +344,7 @@ mod tests {
         }
     }
 
-    /// If the reader searched the whole rest of the text for each word, this would take minutes.
+    /// This would take minutes if the parser rescanned the remaining input for every word.
     #[test]
     fn pem_parsing_takes_linear_time() {
         for word in [
@@ -390,8 +387,8 @@ mod tests {
             }
         }
 
-        /// Parts of PEM in any order and form give as many blocks as there are `BEGIN`s, or an
-        /// error.
+        /// However PEM fragments are combined, the result is either an error or one block per
+        /// `BEGIN`.
         #[test]
         fn every_pem_begin_yields_block_or_error(pieces in proptest::collection::vec(0..PIECES.len(), 0..12)) {
             let text: String = pieces.iter().map(|piece| PIECES[*piece]).collect();
@@ -400,7 +397,7 @@ mod tests {
             }
         }
 
-        /// Words of markers do no harm if there are no dashes around them.
+        /// Words like `BEGIN` and `CERTIFICATE` are harmless as long as no dashes surround them.
         #[test]
         fn text_around_pem_blocks_is_ignored(words in proptest::collection::vec((0..WORDS.len(), 0..GAPS.len()), 0..12)) {
             let words: String = words.iter().flat_map(|(word, gap)| [WORDS[*word], GAPS[*gap]]).collect();
@@ -410,7 +407,7 @@ mod tests {
             }
         }
 
-        /// A block with damaged markers is read or refused, but never skipped.
+        /// A block with damaged markers may be parsed or rejected, but never skipped.
         #[test]
         fn damaged_pem_markers_are_never_skipped(
             words in proptest::collection::vec((0..WORDS.len(), 0..GAPS.len()), 0..4),
@@ -420,7 +417,7 @@ mod tests {
             let words: String = words.iter().flat_map(|(word, gap)| [WORDS[*word], GAPS[*gap]]).collect();
             let label = LABELS[label];
             let marker = |word: &str, (before, after): (usize, usize)| match (DAMAGES[before], DAMAGES[after]) {
-                // Such a text cannot be distinguished from a comment.
+                // With so few dashes, the marker would be indistinguishable from a comment.
                 ("" | "-", "" | "-") => format!("----{word} {label}"),
                 (before, after) => format!("{before}{word} {label}{after}"),
             };
@@ -460,7 +457,7 @@ mod tests {
         "\u{e9}",
     ];
     const GAPS: [&str; 6] = [" ", "  ", ", ", "\n", "=", " - "];
-    /// The texts that replace five dashes.
+    /// Replacements for a marker's five dashes.
     const DAMAGES: [&str; 7] = [
         "",
         "-",

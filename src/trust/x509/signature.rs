@@ -1,8 +1,8 @@
-//! Signatures. Certificates, handshakes and signed identities use the same cryptography provider.
+//! Signature verification for certificates, handshakes and signed identities.
 //!
-//! This module has no cryptography of its own. The algorithms are those of rustls' aws-lc-rs
-//! provider, which refuses SHA-1 and RSA below 2048 bits. They are called through webpki's raw
-//! public keys, because webpki itself does not parse certificates of version 1.
+//! No cryptography is implemented here. All three use the algorithms from rustls's aws-lc-rs
+//! provider, which rejects SHA-1 and RSA keys under 2048 bits. We call them through webpki's raw
+//! public key API, because webpki can't parse version 1 certificates.
 
 use std::ops::RangeInclusive;
 use std::sync::{Arc, LazyLock};
@@ -20,16 +20,16 @@ use x509_parser::x509::SubjectPublicKeyInfo;
 
 use super::certificate::{ParsedCertificate, SignedData};
 
-/// The reason why the key of one certificate did not sign another.
+/// Why a signature was rejected.
 #[derive(Debug)]
 pub(crate) enum SignatureError {
-    /// The signature does not verify.
+    /// The signature doesn't match.
     Bad,
-    /// The algorithm or the key is not accepted. The text describes it.
+    /// The algorithm or key, described by the string, is too weak or unsupported.
     Weak(String),
 }
 
-/// Returns rustls' aws-lc-rs provider, with the hybrid post-quantum key exchange first.
+/// Returns the aws-lc-rs provider, configured to prefer the hybrid post-quantum key exchange.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
         Arc::new(CryptoProvider {
@@ -45,8 +45,7 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     PROVIDER.clone()
 }
 
-/// Returns the same provider with only one key exchange, the hybrid post-quantum one, and one
-/// cipher suite.
+/// Returns a provider restricted to the hybrid post-quantum key exchange and a single cipher suite.
 pub(crate) fn post_quantum_provider() -> Arc<CryptoProvider> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
         Arc::new(CryptoProvider {
@@ -58,12 +57,11 @@ pub(crate) fn post_quantum_provider() -> Arc<CryptoProvider> {
     PROVIDER.clone()
 }
 
-/// Returns the algorithms that the cryptography library can verify.
 pub(crate) fn algorithms() -> WebPkiSupportedAlgorithms {
     provider().signature_verification_algorithms
 }
 
-/// Checks the signature on `child` with the key of `issuer`.
+/// Checks that `child` was signed with `issuer`'s key.
 pub(crate) fn verify_issued(
     child: &ParsedCertificate,
     issuer: &ParsedCertificate,
@@ -71,7 +69,7 @@ pub(crate) fn verify_issued(
     verify_signed(child.signed(), issuer.spki())
 }
 
-/// Checks a signature in a certificate or a signing request with the key `spki`.
+/// Verifies the signature on a certificate or signing request against the key `spki`.
 pub(crate) fn verify_signed(
     signed: &SignedData,
     spki: &SubjectPublicKeyInfoDer<'_>,
@@ -102,8 +100,8 @@ pub(crate) fn verify_signed(
     })
 }
 
-/// Checks that `signature` was made for `message` with the key `spki`, in a scheme that TLS 1.3
-/// allows for handshakes.
+/// Verifies a signature over `message` against the key `spki`. `scheme` must be one of
+/// `TLS13_SCHEMES`.
 pub(crate) fn verify_message(
     spki: &SubjectPublicKeyInfoDer<'_>,
     scheme: SignatureScheme,
@@ -114,7 +112,7 @@ pub(crate) fn verify_message(
         .mapping
         .iter()
         .find(|(named, _)| *named == scheme);
-    // For a scheme of TLS 1.3, the first algorithm is the one with the right curve.
+    // TLS 1.3 ties each ECDSA scheme to one curve, and rustls lists that algorithm first.
     let Some(algorithm) = mapped.and_then(|(_, algorithms)| algorithms.first()) else {
         return false;
     };
@@ -123,13 +121,13 @@ pub(crate) fn verify_message(
             .is_ok_and(|key| key.verify_signature(*algorithm, message, signature).is_ok())
 }
 
-/// Returns whether the public keys are equal, byte for byte.
+/// Returns whether `key` matches the certificate's public key, byte for byte.
 pub(crate) fn belongs_to(key: &dyn SigningKey, certificate: &ParsedCertificate) -> bool {
     key.public_key()
         .is_some_and(|spki| spki == *certificate.spki())
 }
 
-/// Returns a description of a key that cannot sign handshakes, or `None` if it can.
+/// Describes the key if it can't sign handshakes, or returns `None` if it can.
 pub(crate) fn unusable_key(spki: &SubjectPublicKeyInfoDer<'_>) -> Option<String> {
     let parsed = SubjectPublicKeyInfo::from_der(spki.as_ref());
     let is_usable = parsed.is_ok_and(|(_, parsed)| {
@@ -144,8 +142,8 @@ pub(crate) fn unusable_key(spki: &SubjectPublicKeyInfoDer<'_>) -> Option<String>
     (!is_usable).then(|| key_name(spki))
 }
 
-/// Returns whether a key has the parameters of an elliptic curve instead of its name. RFC 5480
-/// §2.1.1 forbids that.
+/// Returns whether an EC key spells out its curve parameters instead of naming the curve, which RFC
+/// 5480 §2.1.1 forbids.
 pub(crate) fn has_explicit_curve(spki: &SubjectPublicKeyInfoDer<'_>) -> bool {
     SubjectPublicKeyInfo::from_der(spki.as_ref()).is_ok_and(|(_, parsed)| {
         let parameters = parsed.algorithm.parameters;
@@ -154,7 +152,7 @@ pub(crate) fn has_explicit_curve(spki: &SubjectPublicKeyInfoDer<'_>) -> bool {
     })
 }
 
-/// Returns the kind of a key with its length, its curve or its algorithm.
+/// Describes a key by its size, curve or algorithm.
 pub(crate) fn key_name(spki: &SubjectPublicKeyInfoDer<'_>) -> String {
     if let Some(bits) = rsa_bits(spki) {
         return format!("{bits}-bit RSA key");
@@ -170,7 +168,7 @@ pub(crate) fn key_name(spki: &SubjectPublicKeyInfoDer<'_>) -> String {
     name_of(&curve.unwrap_or(parsed.algorithm.algorithm))
 }
 
-/// Returns the size of an RSA key's modulus, or `None` for other keys.
+/// Returns an RSA key's modulus size in bits, or `None` for other key types.
 fn rsa_bits(spki: &SubjectPublicKeyInfoDer<'_>) -> Option<usize> {
     let (_, spki) = SubjectPublicKeyInfo::from_der(spki.as_ref()).ok()?;
     match spki.parsed().ok()? {
@@ -179,7 +177,7 @@ fn rsa_bits(spki: &SubjectPublicKeyInfoDer<'_>) -> Option<usize> {
     }
 }
 
-/// Returns the name of the algorithm whose AlgorithmIdentifier has these contents.
+/// Names an algorithm, given the contents of its AlgorithmIdentifier.
 pub(crate) fn algorithm_name(identifier: &[u8]) -> String {
     Oid::from_der(identifier).map_or_else(
         |_| "unreadable algorithm".to_owned(),
@@ -187,14 +185,14 @@ pub(crate) fn algorithm_name(identifier: &[u8]) -> String {
     )
 }
 
-/// Returns the short name of a registered object, or its number if it has none.
+/// Returns an OID's short name, falling back to dotted notation.
 fn name_of(oid: &Oid<'_>) -> String {
     oid_registry()
         .get(oid)
         .map_or_else(|| oid.to_id_string(), |entry| entry.sn().to_owned())
 }
 
-/// The schemes for signatures, one for each kind of key. The first possible one is used.
+/// The TLS 1.3 schemes used for signed identities, one per key type.
 pub(crate) const TLS13_SCHEMES: [SignatureScheme; 5] = [
     SignatureScheme::ED25519,
     SignatureScheme::ECDSA_NISTP256_SHA256,
@@ -202,9 +200,8 @@ pub(crate) const TLS13_SCHEMES: [SignatureScheme; 5] = [
     SignatureScheme::ECDSA_NISTP521_SHA512,
     SignatureScheme::RSA_PSS_SHA256,
 ];
-/// The sizes of RSA keys that the provider supports.
+/// The RSA key sizes that the provider supports.
 const RSA_BITS: RangeInclusive<usize> = 2048..=8192;
-/// The text about a curve without a name.
 const EXPLICIT_CURVE: &str = "EC key with explicit parameters instead of a named curve";
 const RSA: Oid<'static> = oid!(1.2.840.113549.1.1.1);
 const EC: Oid<'static> = oid!(1.2.840.10045.2.1);
