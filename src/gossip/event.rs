@@ -1,9 +1,9 @@
-//! [`Event`] has everything that a node reports to its program, and the texts for humans.
+//! The events a node reports to your application, and their human-readable descriptions.
 //!
-//! This file is the only place that lists the events. The log, the management port, the command
-//! line, `docs/reference/events.md` and the simulator's transcripts take names, texts and fields
-//! from here. A new event needs a variant and an arm in [`Event::details`]. The documentation of
-//! the variant is its meaning.
+//! Events are defined only here. The log, the management port, the CLI, `docs/reference/events.md`
+//! and simulator transcripts all take their names, wording and fields from this file. To add an
+//! event, add a variant and a match arm in [`Event::details`]. The variant's doc comment doubles as
+//! its description in the reference.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -25,12 +25,13 @@ macro_rules! events {
         $( ( $payload:ty ) )?
         $( => $new:ident { $( $(#[doc = $about:literal])+ $(#[doc($hidden:ident)])? $field:ident: $of:ty, )+ } )?,
     )+) => {
-        /// A change that a node reports.
+        /// Something that happened to this node or its cluster.
         ///
-        /// A member's events follow the pattern `MemberJoined (MemberSuspected MemberRefuted)*
-        /// MemberSuspected? (MemberLeft | MemberDied) MemberJoined …`. `MemberUpdated` and the two
-        /// UDP events may appear at any point while the member is live. Every death and every
-        /// return is reported, so applying the events in order tells you which members are live.
+        /// Each member's events follow the pattern `MemberJoined (MemberSuspected MemberRefuted)*
+        /// MemberSuspected? (MemberLeft | MemberDied) MemberJoined
+        /// …`, although `MemberUpdated` and the two UDP events can occur at any point while the
+        /// member is live. No death or return is ever omitted, so you can track which members are
+        /// live by applying the events in order.
         ///
         /// # Examples
         ///
@@ -65,12 +66,12 @@ macro_rules! events {
                 }
             )?)+
 
-            /// The name and the meaning of every event, by name.
+            /// Every event's name and description, sorted by name.
             #[doc(hidden)]
             pub const ALL: &'static [(&'static str, &'static str)] =
                 &[$( (stringify!($name), concat!($($doc),+).trim_ascii_start()), )+];
 
-            /// The name of the event.
+            /// Returns the variant's name, such as `MemberJoined`.
             #[must_use]
             pub const fn name(&self) -> &'static str {
                 match self { $( Self::$name { .. } => stringify!($name), )+ }
@@ -83,11 +84,11 @@ events! {
     /// A node from another cluster answers at a member's address, so this node stops dialing it.
     #[non_exhaustive]
     AddressTaken => address_taken {
-        /// The address at which the other node has responded.
+        /// The address that now belongs to another cluster.
         addr: SocketAddr,
-        /// The member that had it.
+        /// The member that used to be at this address.
         member: MemberId,
-        /// The cluster that has it now, if its name is the same.
+        /// The other cluster's origin, if it has the same name as this cluster.
         #[doc(hidden)]
         by: Option<ClusterOrigin>,
     },
@@ -98,44 +99,48 @@ events! {
     /// This cluster merged with another because a contact point connected them.
     #[non_exhaustive]
     ClustersMerged => clusters_merged {
-        /// The older cluster, whose identity stays.
+        /// The older cluster's origin, which the merged cluster keeps.
         #[doc(hidden)]
         older: ClusterOrigin,
-        /// The other one.
+        /// The newer cluster's origin.
         #[doc(hidden)]
         newer: ClusterOrigin,
-        /// The address of the contact point, if this node was an end of that connection.
+        /// The contact point's address, if this node took part in the connection that caused the
+        /// merge.
         contact: Option<SocketAddr>,
     },
     /// A contact point refused this node.
     #[non_exhaustive]
     JoinRefused => join_refused {
-        /// The address of the contact point.
+        /// The contact point's address.
         addr: SocketAddr,
-        /// Why the contact point refuses the join.
+        /// Why the join was refused.
         code: RefusalCode,
-        /// The reason why the contact point could not connect back, if `code` says so.
+        /// Why the contact point couldn't dial this node back, if `code` reports a failed
+        /// dial-back.
         cause: Option<RefusalCode>,
-        /// The time until this node tries again, if it only has to wait.
+        /// How long this node will wait before retrying, if waiting is all it needs to do.
         after: Option<Duration>,
-        /// The address of this node that the contact point cannot reach, if that is the reason.
+        /// The address at which the contact point tried to reach this node, if the dial-back
+        /// failed.
         dialed_back: Option<SocketAddr>,
-        /// The id of the connection in the logs of both ends, if it is known.
+        /// The id under which both nodes logged the connection, if known.
         correlation: Option<CorrelationId>,
     },
     /// This node left the cluster.
     #[non_exhaustive]
     LeaveFinished => leave_finished {
-        /// The number of members that acknowledged the leave.
+        /// How many members acknowledged the leave.
         acknowledged: usize,
     },
     /// A member failed to refute a suspicion in time, or was replaced by a newer generation.
     #[non_exhaustive]
     MemberDied => member_died {
-        /// Its last record.
+        /// The member's last known record.
         record: MemberRecord,
-        /// This node, because each member declares deaths itself. It is the member itself if a
-        /// later generation replaced it.
+        /// The member that declared the death. This is normally the local node, since every node
+        /// reaches its own verdict. If the member was replaced by a newer generation or is no
+        /// longer trusted, this is its own id.
         by: MemberId,
     },
     /// A member's tombstone expired or was removed by an operator.
@@ -150,9 +155,9 @@ events! {
     /// A member missed a probe and will be declared dead unless it refutes the suspicion.
     #[non_exhaustive]
     MemberSuspected => member_suspected {
-        /// Its record.
+        /// The suspect's record.
         record: MemberRecord,
-        /// The member whose probe it missed.
+        /// The member that raised the suspicion after a failed probe.
         by: MemberId,
     },
     /// A member's record changed, for example by draining or renewing its certificate. Metadata
@@ -163,12 +168,12 @@ events! {
     /// reported.
     #[non_exhaustive]
     MetadataChanged => metadata_changed {
-        /// The member whose metadata has changed.
+        /// The member that owns the metadata.
         id: MemberId,
-        /// The new version, or 0 if a new generation of the member has no metadata.
+        /// The new metadata version, or 0 if the member restarted without any metadata.
         version: u64,
-        /// The keys that were added, changed or removed since the previous event, in order. After a
-        /// restart of the member, these are all its previous and present keys.
+        /// The keys added, changed or removed since the previous event, in sorted order. If the
+        /// member restarted, this lists all of its old and new keys.
         keys: Vec<String>,
     },
     /// This node joined its cluster or found itself alone.
@@ -177,34 +182,34 @@ events! {
     /// `/refusals` counts them all.
     #[non_exhaustive]
     Refused => refused {
-        /// The address of the other end.
+        /// The peer's address.
         peer: SocketAddr,
-        /// The member id that the other end gave, if it gave one.
+        /// The member id the peer claimed, if any.
         id: Option<MemberId>,
         /// Why the connection was refused.
         code: RefusalCode,
-        /// True if this node refused.
+        /// Whether this node refused the peer, rather than the other way around.
         by_us: bool,
-        /// The id of the connection in the logs of both ends, if it is known.
+        /// The id under which both nodes logged the connection, if known.
         correlation: Option<CorrelationId>,
     },
     /// This node is stopping because the cluster refused it or a newer generation replaced it.
     #[non_exhaustive]
     Stopped => stopped {
-        /// Why the node cannot be a member.
+        /// Why this node can't be a member.
         code: RefusalCode,
-        /// The address of the node that refused last.
+        /// The address of the last node to refuse this one.
         addr: Option<SocketAddr>,
-        /// The id of that connection in the logs of both ends, if it is known.
+        /// The id under which both nodes logged the refused connection, if known.
         correlation: Option<CorrelationId>,
     },
     /// This node and a contact point disagree on TLS, and will stay in separate clusters until all
     /// nodes agree.
     #[non_exhaustive]
     TlsModeMismatch => tls_mode_mismatch {
-        /// The address of the contact point.
+        /// The contact point's address.
         addr: SocketAddr,
-        /// True if this node has TLS.
+        /// Whether TLS is enabled on this node.
         has_tls: bool,
     },
     /// A member is reachable over UDP again.
@@ -213,69 +218,70 @@ events! {
     UdpUnreachable(MemberId),
 }
 
-/// The importance of an event.
+/// How much attention an event deserves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Severity {
-    /// The node cannot go on.
+    /// The node can't keep running.
     Error,
-    /// An operator should look at it.
+    /// Something an operator should look into.
     Warning,
-    /// It is worth knowing.
+    /// Useful to know, but no action is needed.
     #[default]
     Info,
-    /// Only a developer needs it.
+    /// Only of interest to developers.
     Debug,
 }
 
-/// An event as texts and fields.
+/// A flattened description of an event, suitable for logs and JSON.
 #[derive(Clone, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct EventDetails<'a> {
-    /// The importance of the event.
+    /// How much attention the event deserves.
     pub severity: Severity,
-    /// The message for a log. It has no values, so that a search finds all events of this kind.
+    /// The log message. It contains no variable parts, so searching for it finds every event of
+    /// this kind.
     pub message: &'static str,
-    /// The event as a sentence with values. It leaves out the code of a refusal.
+    /// A sentence describing this particular event, without the refusal code.
     pub text: String,
-    /// The member in question.
+    /// The member the event is about.
     pub member: Option<&'a MemberId>,
-    /// The member that suspects it, or that declared it dead.
+    /// The member that raised the suspicion or declared the death.
     pub by: Option<&'a MemberId>,
-    /// The address of the member, or of the node that refused this one.
+    /// The address of the member, or of the node that refused this node.
     pub addr: Option<SocketAddr>,
-    /// The address of the other end of a refused connection.
+    /// The peer's address, for a refused connection.
     pub peer: Option<SocketAddr>,
-    /// The generation of the member.
+    /// The member's generation.
     pub generation: Option<Generation>,
-    /// The incarnation of the member.
+    /// The member's incarnation.
     pub incarnation: Option<Incarnation>,
-    /// The version of the member's metadata.
+    /// The member's metadata version.
     pub version: Option<u64>,
-    /// The keys of the member's metadata that have changed.
+    /// The metadata keys that changed.
     pub keys: Option<&'a [String]>,
-    /// The reason for a refusal, or for the end of the node.
+    /// Why a join or connection was refused, or why the node stopped.
     pub code: Option<RefusalCode>,
-    /// The reason why a contact point could not connect back.
+    /// Why the contact point couldn't dial this node back.
     pub cause: Option<RefusalCode>,
-    /// The time until this node tries to join again.
+    /// How long this node will wait before trying to join again.
     #[serde(with = "humantime_serde")]
     pub after: Option<Duration>,
-    /// True if this node refused the connection.
+    /// Whether this node was the one that refused the connection.
     pub by_us: Option<bool>,
-    /// The id of the connection in the logs of both ends.
+    /// The id under which both nodes logged the connection.
     pub correlation: Option<CorrelationId>,
-    /// The number of members that acknowledged the leave.
+    /// How many members acknowledged the leave.
     pub acknowledged: Option<usize>,
-    /// The cluster that another one has become a part of, or that has the address of a member.
+    /// The cluster that absorbed another in a merge, or that took over a member's address.
     pub cluster: Option<ClusterOrigin>,
-    /// The cluster that has become a part of another one.
+    /// The cluster that was absorbed in a merge.
     pub merged: Option<ClusterOrigin>,
 }
 
 impl Event {
-    /// Returns the event as texts and fields.
+    /// Returns the event's severity, messages and fields.
     #[doc(hidden)]
     #[must_use]
     pub fn details(&self) -> EventDetails<'_> {
@@ -291,7 +297,8 @@ impl Event {
                 )
                 .with_member(member)
             },
-            // One of the nodes that start together is the first. The node warns if this lasts.
+            // When nodes start together, one of them has to be first. The node logs a warning later
+            // if it's still alone.
             Self::Alone => texts(
                 Info,
                 "no contact point is responding; running alone and retrying",
@@ -528,7 +535,7 @@ impl Serialize for Event {
     }
 }
 
-/// Returns the texts of an event, without any field.
+/// Creates details with only the severity and messages filled in.
 fn texts(
     severity: Severity,
     message: &'static str,
@@ -560,8 +567,8 @@ impl<'a> EventDetails<'a> {
     }
 }
 
-/// Returns whether any node can cause this refusal at any time, so that it has little meaning for
-/// an operator.
+/// Returns whether anyone can trigger this refusal at any time, in which case it tells an operator
+/// very little.
 const fn is_noise(code: RefusalCode) -> bool {
     use RefusalCode::{
         Busy, HandshakeFailed, HandshakeTimeout, NotPending, ProtocolViolation, Unreachable,

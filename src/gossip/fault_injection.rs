@@ -1,18 +1,19 @@
-//! [`FaultSwitch`] has switches that break a state machine from inside, for tests only.
+//! Test-only switches that make the state machine misbehave.
 //!
-//! The tests of the simulation cause almost all faults from outside, between a state machine and
-//! the network. A switch exists only for a fault that no change of the inputs or outputs can cause.
-//! Only the feature `fault-injection` compiles this module and the code that reads the switches.
+//! Simulation tests inject almost all of their faults from the outside, between the state machine
+//! and the network. These switches cover the few faults that can't be produced by tampering with
+//! inputs or outputs. This module and the code that checks the switches are only compiled with the
+//! `fault-injection` feature.
 
-/// A way to break the state machine.
+/// A deliberate bug to enable in the state machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultSwitch {
-    /// It applies the updates of refused datagrams and frames.
+    /// Apply updates even if their datagram or frame was rejected.
     RejectedUpdatesApplied,
-    /// It refutes with the accused incarnation, instead of a higher one.
+    /// Refute accusations without incrementing the incarnation.
     IncarnationNotRaised,
-    /// It does not refute accusations of itself.
+    /// Never refute accusations.
     RefutationDropped,
-    /// It never stops sending an update.
+    /// Keep retransmitting updates forever.
     RetransmitLimitIgnored,
 }

@@ -1,32 +1,34 @@
-//! Members, the wire format and failure detection. This part of the protocol needs neither
-//! connections nor certificates. It reads no clock, no socket and no source of randomness.
+//! Member types, the wire format and failure detection for Phalanx.
 //!
-//! | layer | module | owns |
+//! This crate is the part of the protocol that doesn't involve connections or certificates. It
+//! never touches a clock, a socket or an entropy source.
+//!
+//! | layer | module | contents |
 //! |---|---|---|
-//! | 1 | [`member`] | ids, generations, states and records, and which record supersedes which |
-//! | 2 | [`wire`] | the layout of every datagram and frame; the refusal codes |
-//! | 3 | [`event`] | the events that a node reports to its application, and their texts |
+//! | 1 | [`member`] | ids, generations, states, records and their precedence |
+//! | 2 | [`wire`] | datagram and frame formats, and refusal codes |
+//! | 3 | [`event`] | events reported to the application, and their descriptions |
 //! | 4 | [`swim`] | failure detection, suspicions, gossip and syncs |
 //!
-//! A module imports only from layers below it. A test checks this. `fault_injection` has switches
-//! with which tests break a node. It exists only with the feature `fault-injection`, which only
-//! dev-dependencies enable.
+//! Each module may only import from lower layers, which a test enforces. There is also a
+//! `fault_injection` module that lets tests break a node on purpose. It requires the
+//! `fault-injection` feature, which only dev-dependencies enable.
 //!
-//! `phalanx-protocol` drives [`swim::Swim`]. It decides which nodes may join and whose records are
-//! trusted, and it knows how bytes reach a member. For this reason, [`swim`] has no keys and names
-//! members by id only.
+//! [`swim::Swim`] is driven by `phalanx-protocol`, which decides who may join and whose records to
+//! trust, and delivers bytes to members. As a result, [`swim`] holds no keys and refers to members
+//! only by id.
 //!
-//! To read the code, start with [`member`], which is short, and continue with the tables of parts
-//! in [`swim`]. `swim/tests/scenarios.rs` has short examples with a few members.
-//! `docs/reference/protocol.md` specifies the bytes.
+//! If you're new to the code, start with [`member`], which is short, and then read the overview in
+//! [`swim`]. `swim/tests/scenarios.rs` contains short examples with a few members, and
+//! `docs/reference/protocol.md` specifies the wire format.
 //!
 //! # Invariants
 //!
-//! * Decoding never panics, and allocates memory only in proportion to the input.
-//! * Only the member itself raises its incarnation. The version of a member in a view never
+//! * Decoding never panics, and its allocations are proportional to the size of the input.
+//! * Only a member can increment its own incarnation, and a member's version in a view never
 //!   decreases.
-//! * The same inputs and the same seed give the same outputs. No hash map is iterated if its order
-//!   could affect an output.
+//! * The same inputs and seed always produce the same outputs. Hash maps are never iterated where
+//!   their order could affect an output.
 //!
 //! Run the tests with `cargo test -p phalanx-gossip`.
 

@@ -1,37 +1,38 @@
-//! Reads hosts and [`ContactPoint`]s from text.
+//! Parsing for hosts and [`ContactPoint`]s.
 
 use std::fmt;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 
-/// An address at which a node asks to join. It has a host name or an IP address, and a TCP port.
-/// The name is resolved again at every attempt.
+/// An address used to join a cluster, often called a seed node.
 ///
-/// The text form is `host:port`. An IPv6 address is in brackets, such as `[2001:db8::1]:26502`.
+/// A contact point is a host name or IP address plus a TCP port, written as `host:port`. IPv6
+/// addresses must be enclosed in brackets, as in `[2001:db8::1]:26502`. Host names are resolved
+/// again on every attempt to join.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ContactPoint {
     /// A DNS name or an IP address, without brackets.
     pub host: String,
-    /// The port, never 0.
+    /// The TCP port, which must not be 0.
     pub port: u16,
 }
 
-/// The reason why a text is not a [`ContactPoint`].
+/// Error returned when a string can't be parsed as a [`ContactPoint`].
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ContactPointError {
-    /// The host is not a name or an address.
+    /// The host is not a valid name or IP address.
     #[error(transparent)]
     Host(#[doc(hidden)] HostError),
-    /// There is no port.
+    /// The port is missing.
     #[error("missing port; use {host}:26502")]
     #[non_exhaustive]
     NoPort {
-        /// The host from the text.
+        /// The host that was given.
         host: String,
     },
-    /// There is a part of a URL after the port, such as `?token=`. The error does not repeat it,
-    /// because it may be a secret.
+    /// The port is followed by a URL path, query or fragment, such as `?token=`. The error doesn't
+    /// include it, since it may contain a secret.
     #[error(
         "expected nothing after the port; to pass a join token, use the token setting or write \
          token@host:port"
@@ -41,58 +42,58 @@ pub enum ContactPointError {
     #[error("port must be a number from 1 to 65535, got {port:?}")]
     #[non_exhaustive]
     Port {
-        /// The port from the text.
+        /// The port that was given.
         port: String,
     },
-    /// There is a join token before the host, or something similar.
+    /// The host is preceded by what looks like a join token, as in `token@host:port`.
     #[error(
         "cannot use the part before @ as a join token here; use the node's token setting instead"
     )]
     Token,
-    /// There is more than one contact point, or there are quotes or brackets around it.
+    /// The input contains several contact points, or is wrapped in quotes or brackets.
     #[error(
         "expected a comma-separated list without brackets, quotes, spaces or semicolons, as in \
          a:26502,b:26502"
     )]
     Separator,
-    /// There is more than one colon.
+    /// The input contains more than one colon.
     #[error("too many colons; expected host:port, with commas between contact points")]
     Colons,
-    /// The text is a URL.
+    /// The input is a URL rather than `host:port`.
     #[error("expected host:port without the {scheme}:// prefix")]
     Scheme {
-        /// The scheme from the text.
+        /// The URL's scheme.
         scheme: String,
     },
-    /// There is an IPv6 address without brackets.
+    /// An IPv6 address is missing its brackets.
     #[error("IPv6 addresses must be enclosed in brackets, as in [::1]:26502")]
     Unbracketed,
 }
 
-/// The reason why a text is not a host.
+/// Error returned when a string is not a valid host.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum HostError {
-    /// There is a character that is not allowed in names and addresses.
+    /// The host contains a character that isn't allowed in names or addresses.
     #[error("invalid character {0:?} in host")]
     Character(char),
-    /// The text is a URL, or has a port after the host.
+    /// The host includes a URL scheme or a port.
     #[error("expected a host without a scheme or port; the port is a separate setting")]
     HasSchemeOrPort,
-    /// The text is empty.
+    /// The host is empty.
     #[error("host must not be empty")]
     Empty,
-    /// There are brackets or colons, but the text is not an IPv6 address.
+    /// The host contains brackets or colons but is not a valid IPv6 address.
     #[error("brackets and colons are only allowed in a valid IPv6 address")]
     NotIpv6,
-    /// The address is `0.0.0.0` or `::`, which other nodes cannot reach.
+    /// The host is `0.0.0.0` or `::`, which other nodes can't connect to.
     #[error("a wildcard address can only be used for binding")]
     Wildcard,
 }
 
 phalanx_time::debug_as_text! { ContactPointError; HostError; }
 
-/// Returns the host in `text`, without the brackets around an IPv6 address.
+/// Validates a host name or IP address, and strips the brackets from an IPv6 address.
 pub fn parse_host(text: &str) -> Result<&str, HostError> {
     let has_port = |(host, port): (&str, &str)| {
         let is_port = !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit());
@@ -120,13 +121,13 @@ pub fn parse_host(text: &str) -> Result<&str, HostError> {
     }
 }
 
-/// Returns whether `text` is an IPv6 address, with or without a zone (`fe80::1%eth0`).
+/// Returns whether `text` is an IPv6 address, optionally with a zone as in `fe80::1%eth0`.
 fn is_ipv6(text: &str) -> bool {
     let (address, zone) = text.split_once('%').unwrap_or((text, "0"));
     !zone.is_empty() && address.parse::<Ipv6Addr>().is_ok()
 }
 
-/// Returns whether `text` looks like a list of several contact points.
+/// Returns whether `text` looks like an attempt to list several contact points.
 fn is_list(text: &str) -> bool {
     let count = |bracket| text.matches(bracket).count();
     let is_wrapped = || {

@@ -1,23 +1,27 @@
-//! [`Generation`] numbers the runs of a member, and [`Incarnation`] numbers the versions of its
-//! record within one run.
+//! Version numbers for members.
+//!
+//! A [`Generation`] identifies one run of a member, and an [`Incarnation`] orders the records it
+//! publishes during that run.
 
 use std::fmt;
 
 use bincode::{BorrowDecode, Encode};
 use serde::{Deserialize, Deserializer, Serialize, de};
 
-/// One run of a member. The number is the time of its start, in milliseconds since the Unix epoch.
-/// If the cluster knows a generation of this id that is as high or higher, the number is raised
-/// above it during the join.
+/// Identifies one run of a member.
+///
+/// A generation is normally the member's start time, in milliseconds since the Unix epoch. If the
+/// cluster has already seen an equal or higher generation for the same id, the member moves to a
+/// higher one while joining.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(transparent)]
 pub struct Generation(u64);
 
 impl Generation {
-    /// The highest generation, 2^53. All JSON readers can represent it exactly.
+    /// The maximum generation, 2^53, which any JSON parser can represent exactly.
     pub const MAX: Self = Self(1 << 53);
 
-    /// Creates the generation with this number, or [`Generation::MAX`] if the number is higher.
+    /// Creates a generation, clamping `value` to [`Generation::MAX`].
     #[must_use]
     pub const fn new(value: u64) -> Self {
         if value > Self::MAX.0 {
@@ -27,22 +31,24 @@ impl Generation {
         }
     }
 
-    /// Returns the number.
+    /// Returns the generation as an integer.
     #[must_use]
     pub const fn get(self) -> u64 {
         self.0
     }
 
-    /// Returns whether this is the highest generation. It is refused, because nothing could
-    /// supersede it. All others are accepted, even if they are in the future, because clocks can be
-    /// wrong.
+    /// Returns whether this is the maximum generation, which is refused because nothing could ever
+    /// supersede it.
+    ///
+    /// Since clocks can be wrong, every other generation is accepted, even if it lies in the
+    /// future.
     #[doc(hidden)]
     #[must_use]
     pub const fn is_max(self) -> bool {
         self.0 >= Self::MAX.0
     }
 
-    /// Returns the next generation.
+    /// Returns the next generation, saturating at the maximum.
     #[doc(hidden)]
     #[must_use]
     pub const fn next(self) -> Self {
@@ -65,8 +71,10 @@ impl fmt::Display for Generation {
     }
 }
 
-/// The version of a member's record within a generation. Only the member itself raises it, to
-/// refute a suspicion or to announce a change.
+/// The version of a member's record within a generation, known in SWIM as the incarnation number.
+///
+/// Only the member itself can increment it, which it does to refute a suspicion or announce a
+/// change.
 #[derive(
     Clone,
     Copy,
@@ -86,25 +94,25 @@ impl fmt::Display for Generation {
 pub struct Incarnation(u32);
 
 impl Incarnation {
-    /// The first incarnation of each generation.
+    /// The incarnation that every generation starts with.
     pub const FIRST: Self = Self(0);
-    /// The last incarnation. A member that has reached it cannot refute, and needs a new
-    /// generation.
+    /// The maximum incarnation. A member that reaches it can no longer refute suspicions and needs
+    /// a new generation.
     pub const MAX: Self = Self(u32::MAX);
 
-    /// Creates the incarnation with this number.
+    /// Creates an incarnation from an integer.
     #[must_use]
     pub const fn new(value: u32) -> Self {
         Self(value)
     }
 
-    /// Returns the number.
+    /// Returns the incarnation as an integer.
     #[must_use]
     pub const fn get(self) -> u32 {
         self.0
     }
 
-    /// Returns the next incarnation, or `None` after [`Incarnation::MAX`].
+    /// Returns the next incarnation, or `None` if this is [`Incarnation::MAX`].
     #[must_use]
     pub const fn next(self) -> Option<Self> {
         match self.0.checked_add(1) {

@@ -1,4 +1,4 @@
-//! [`MemberId`] is the name of a member.
+//! Member ids and their validation.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// The longest member id, in bytes of UTF-8.
+/// Maximum length of a member id, in bytes.
 pub const MEMBER_ID_LEN_MAX: usize = 64;
 
-/// The name of a member. It has 1 to 64 bytes of printable ASCII without spaces.
+/// A member's name, consisting of 1 to 64 printable ASCII characters with no spaces.
 ///
-/// The id of a broker is its node id in decimal digits. The id of a gateway is its `memberId`. To
-/// clone an id is cheap, because clones share memory.
+/// Brokers use their node id in decimal, and gateways use their `memberId` setting. Ids are
+/// reference-counted, so they are cheap to clone.
 ///
 /// # Examples
 ///
@@ -29,11 +29,11 @@ pub const MEMBER_ID_LEN_MAX: usize = 64;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MemberId(Arc<str>);
 
-/// The reason why a text is not a [`MemberId`].
+/// Error returned when a string is not a valid [`MemberId`].
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MemberIdError {
-    /// There is a space, or a character that is not printable ASCII.
+    /// The id contains a space or a character outside printable ASCII.
     #[error(
         "invalid character {found:?} at byte {at}; member ids must be printable ASCII without \
         spaces"
@@ -42,17 +42,17 @@ pub enum MemberIdError {
     Character {
         /// The invalid character.
         found: char,
-        /// Its byte offset.
+        /// The character's byte offset in the id.
         at: usize,
     },
-    /// The text is empty.
+    /// The id is empty.
     #[error("member id must not be empty")]
     Empty,
-    /// The text has more than 64 bytes.
+    /// The id is longer than 64 bytes.
     #[error("member id must be at most {MEMBER_ID_LEN_MAX} bytes, got {len}")]
     #[non_exhaustive]
     TooLong {
-        /// The length of the text in bytes.
+        /// The id's length in bytes.
         len: usize,
     },
 }
@@ -60,21 +60,22 @@ pub enum MemberIdError {
 phalanx_time::debug_as_text! { MemberIdError; }
 
 impl MemberId {
-    /// Checks `text` and converts it into an id.
+    /// Creates a member id from a string.
     ///
     /// # Errors
     ///
-    /// [`MemberIdError`] if the text is empty, too long or not printable ASCII.
+    /// Returns [`MemberIdError`] if `text` is empty, is too long, or contains anything other than
+    /// printable ASCII without spaces.
     pub fn new(text: &str) -> Result<Self, MemberIdError> {
         Self::validate(text)?;
         Ok(Self(Arc::from(text)))
     }
 
-    /// Checks whether `text` is a valid member id, without an allocation.
+    /// Checks that `text` is a valid member id without allocating.
     ///
     /// # Errors
     ///
-    /// The same as those of [`MemberId::new`].
+    /// Returns the same errors as [`MemberId::new`].
     #[doc(hidden)]
     pub fn validate(text: &str) -> Result<(), MemberIdError> {
         if text.is_empty() {
@@ -92,7 +93,7 @@ impl MemberId {
         }
     }
 
-    /// Returns the id as text.
+    /// Returns the id as a string slice.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -113,7 +114,7 @@ impl Borrow<str> for MemberId {
     }
 }
 
-/// This allows functions to take ids, references to ids, and members.
+/// Lets a function accept an id, a reference to an id or a member.
 impl AsRef<Self> for MemberId {
     fn as_ref(&self) -> &Self {
         self

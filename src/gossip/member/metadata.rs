@@ -1,50 +1,53 @@
-//! [`Metadata`] is data that an application publishes about its own node. It must be small, because
-//! every member stores it.
+//! Key-value data that an application publishes about its node.
+//!
+//! Every member stores a copy, so [`Metadata`] has to stay small.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Serialize, Serializer};
 
-/// The most entries.
+/// Maximum number of metadata entries per member.
 pub const METADATA_ENTRIES_MAX: usize = 256;
-/// The longest key, in bytes.
+/// Maximum length of a metadata key, in bytes.
 pub const METADATA_KEY_LEN_MAX: usize = 128;
-/// The most bytes that keys and values take together.
+/// Maximum combined size of a member's metadata keys and values, in bytes.
 pub const METADATA_LEN_MAX: usize = 64 * 1024;
 
-/// The reason why metadata was not changed.
+/// Error returned when metadata can't be updated.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MetadataError {
-    /// The length of a key is not between 1 and 128 bytes.
+    /// A key is empty or longer than 128 bytes.
     #[error("metadata key must be 1 to {METADATA_KEY_LEN_MAX} bytes, got {len}")]
     #[non_exhaustive]
     Key {
-        /// The length of the key in bytes.
+        /// The key's length in bytes.
         len: usize,
     },
-    /// There would be more than 256 entries.
+    /// The update would exceed the limit of 256 entries.
     #[error("metadata is limited to {METADATA_ENTRIES_MAX} entries")]
     Entries,
-    /// Keys and values would have more than 65,536 bytes together.
+    /// The update would take the combined size of the keys and values above 65,536 bytes.
     #[error(
         "metadata must be at most {METADATA_LEN_MAX} bytes because every member stores a copy, got \
          {len}; send larger data over a stream"
     )]
     #[non_exhaustive]
     Len {
-        /// The number of bytes that there would be.
+        /// The size the metadata would have had, in bytes.
         len: usize,
     },
-    /// The node is leaving, or has ended.
+    /// The node is leaving or has stopped.
     #[error("the node is not running; see `Node::stopped` for the reason")]
     NotRunning,
 }
 
 phalanx_time::debug_as_text! { MetadataError; }
 
-/// Values by key. `Debug` shows only the lengths of the values.
+/// A small key-value map that a member publishes about itself.
+///
+/// The `Debug` output shows each value's length instead of its contents.
 #[doc(alias = "tags")]
 #[doc(alias = "labels")]
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -54,11 +57,11 @@ pub struct Metadata {
 }
 
 impl Metadata {
-    /// Sets a value.
+    /// Inserts a value, replacing any previous value for the key.
     ///
     /// # Errors
     ///
-    /// [`MetadataError`] if this would exceed a limit. Then nothing has changed.
+    /// Returns [`MetadataError`] and leaves the map unchanged if a limit would be exceeded.
     pub fn insert(&mut self, key: &str, value: impl Into<Vec<u8>>) -> Result<(), MetadataError> {
         let value = value.into();
         if key.is_empty() || key.len() > METADATA_KEY_LEN_MAX {
@@ -78,19 +81,21 @@ impl Metadata {
         Ok(())
     }
 
-    /// Removes a value. Returns whether there was one.
+    /// Removes a key, returning whether it was present.
     pub fn remove(&mut self, key: &str) -> bool {
         let removed = self.entries.remove(key);
         self.len -= removed.as_ref().map_or(0, |value| key.len() + value.len());
         removed.is_some()
     }
 
-    /// Sets the keys that have a value, and removes those that have `None`. If a key is repeated,
-    /// its last change counts. The limits apply to the result, not to the steps in between.
+    /// Applies several changes atomically.
+    ///
+    /// `Some` sets a key and `None` removes it. If a key appears more than once, the last change
+    /// wins. Limits are only checked against the final result.
     ///
     /// # Errors
     ///
-    /// [`MetadataError`] if the result would exceed a limit. Then nothing has changed.
+    /// Returns [`MetadataError`] and leaves the map unchanged if the result would exceed a limit.
     pub fn update<K: AsRef<str>, V: Into<Vec<u8>>>(
         &mut self,
         changes: impl IntoIterator<Item = (K, Option<V>)>,
@@ -110,7 +115,8 @@ impl Metadata {
         Ok(())
     }
 
-    /// Returns the keys whose values differ, or that only one of the two has, in order.
+    /// Returns a sorted list of the keys that differ between the two maps, including keys missing
+    /// from either one.
     #[doc(hidden)]
     #[must_use]
     pub fn diff(&self, other: &Self) -> Vec<String> {
@@ -122,20 +128,20 @@ impl Metadata {
         keys
     }
 
-    /// Returns the value of a key.
+    /// Returns the value for `key`, if present.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&[u8]> {
         self.entries.get(key).map(Vec::as_slice)
     }
 
-    /// Returns all entries in the order of their keys.
+    /// Returns an iterator over the entries, sorted by key.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &[u8])> {
         self.entries
             .iter()
             .map(|(key, value)| (key.as_str(), value.as_slice()))
     }
 
-    /// Returns whether there are no entries.
+    /// Returns `true` if the map contains no entries.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
@@ -143,7 +149,8 @@ impl Metadata {
 }
 
 impl Serialize for Metadata {
-    /// Writes a map. A value is a string if it is UTF-8, and a sequence of bytes otherwise.
+    /// Serializes as a map. Values are written as strings if they are valid UTF-8, and as byte
+    /// sequences otherwise.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         #[derive(Serialize)]
         #[serde(untagged)]

@@ -1,7 +1,7 @@
-//! The types that describe a member, such as its id, generation, state and record, and the rule
-//! which record supersedes which.
+//! Types that describe a member: its id, generation, state and record.
 //!
-//! All higher layers use these types. This module sends, stores and verifies nothing.
+//! This module also defines which of two records takes precedence. It is used by all higher layers,
+//! and doesn't send, store or verify anything itself.
 
 pub mod contact_point;
 mod generation;

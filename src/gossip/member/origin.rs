@@ -1,4 +1,4 @@
-//! [`ClusterOrigin`] identifies a cluster by the time at which it formed.
+//! Cluster origins, which tell clusters apart even when they share a name.
 
 use std::fmt;
 
@@ -7,16 +7,19 @@ use serde::{Serialize, Serializer};
 
 use phalanx_time::{Timestamp, UtcDateTime};
 
-/// The time at which a cluster formed, in milliseconds since 1970 (8 bytes, big endian), and 8
-/// random bytes. If two clusters merge, the lower origin stays, which is the older one.
+/// Identifies a cluster by when it was formed.
 ///
-/// It is neither a proof nor a secret. If a clock is wrong, the date is wrong, but this has no
-/// other effect.
+/// An origin consists of the formation time in milliseconds since the Unix epoch (8 bytes,
+/// big-endian), followed by 8 random bytes. When two clusters merge, they keep the lower origin,
+/// which belongs to the older cluster.
+///
+/// Origins aren't secret and don't authenticate anything. An incorrect clock produces an incorrect
+/// date, but does no other harm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, BorrowDecode)]
 pub struct ClusterOrigin(pub [u8; 16]);
 
 impl ClusterOrigin {
-    /// Returns the origin of a cluster that forms now.
+    /// Creates the origin for a cluster formed at `now`.
     #[must_use]
     pub fn new(now: Timestamp, random: [u8; 8]) -> Self {
         let mut bytes = [0; 16];
@@ -25,15 +28,14 @@ impl ClusterOrigin {
         Self(bytes)
     }
 
-    /// Returns when the cluster formed, by the clock of the node that admitted the first other one.
+    /// Returns when the cluster was formed, according to the node that accepted its first join.
     #[must_use]
     pub fn formed_at(&self) -> Timestamp {
         let millis = self.0.first_chunk().expect("an origin is at least 8 bytes");
         Timestamp::from_millis(u64::from_be_bytes(*millis))
     }
 
-    /// Returns the date and the short id for display, such as
-    /// `formed 2026-12-18 15:38:14Z (3f9c02a1)`.
+    /// Formats the date and short id for display, as in `formed 2026-12-18 15:38:14Z (3f9c02a1)`.
     #[must_use]
     pub fn describe(&self) -> String {
         let formed = UtcDateTime(self.formed_at()).to_string().replace('T', " ");
@@ -48,7 +50,7 @@ impl Serialize for ClusterOrigin {
 }
 
 impl fmt::Display for ClusterOrigin {
-    /// Writes the first four random bytes in hexadecimal digits.
+    /// Formats the first four random bytes as hex.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0[8..12]
             .iter()
@@ -56,12 +58,12 @@ impl fmt::Display for ClusterOrigin {
     }
 }
 
-/// The name and the origin of a cluster.
+/// A cluster's name and origin.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterInfo {
-    /// The configured name. Another cluster can have the same one.
+    /// The configured cluster name, which isn't necessarily unique.
     pub name: String,
-    /// Its origin, or `None` if the node has never met another member.
+    /// The cluster's origin, or `None` if this node hasn't met another member yet.
     pub origin: Option<ClusterOrigin>,
 }
 
@@ -77,7 +79,7 @@ mod tests {
         assert!(older < newer);
         assert_eq!(older.formed_at(), at);
         assert_eq!(older.describe(), "formed 2026-12-18 15:38:14Z (3f9c02a1)");
-        // The date from a peer can have any value.
+        // A peer can send any date at all.
         assert!(ClusterOrigin([255; 16]).describe().ends_with("(ffffffff)"));
     }
 }

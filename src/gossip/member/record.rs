@@ -1,5 +1,6 @@
-//! [`MemberRecord`] is what a member says about itself. Suspicions by other members are not part of
-//! it.
+//! The record that each member publishes about itself.
+//!
+//! A [`MemberRecord`] doesn't include other members' suspicions, which travel separately.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -9,42 +10,43 @@ use serde::{Deserialize, Serialize};
 
 use super::{Generation, Incarnation, MemberId, MemberState, MemberVersion};
 
-/// What a member had published about itself at the time of an [`Event`](crate::event::Event).
+/// A snapshot of what a member had published about itself when an [`Event`](crate::event::Event)
+/// occurred.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 pub struct MemberRecord {
-    /// The id of the member.
+    /// The member's id.
     pub id: MemberId,
-    /// Its generation.
+    /// The member's generation, which increases with every restart.
     pub generation: Generation,
-    /// The version of the record within the generation.
+    /// The record's version within its generation.
     #[doc(hidden)]
     pub incarnation: Incarnation,
-    /// Whether it is active, draining or has left.
+    /// Whether the member is active, is draining or has left.
     #[doc(hidden)]
     pub lifecycle: Lifecycle,
-    /// The advertised address for TCP. If `udp` is true, it is also the one for UDP.
+    /// The member's advertised address, used for TCP and, if enabled, UDP.
     pub addr: SocketAddr,
-    /// True if it has a UDP socket.
+    /// Whether the member accepts UDP datagrams.
     #[doc(hidden)]
     pub udp: bool,
-    /// The kind of node.
+    /// Whether the member is a broker or a gateway.
     pub role: Role,
-    /// The protocol versions that it supports.
+    /// The protocol versions the member supports.
     #[doc(hidden)]
     #[serde(skip)]
     pub protocols: ProtocolRange,
-    /// The version and hash of its metadata.
+    /// The version and hash of the member's metadata.
     #[doc(hidden)]
     #[serde(skip)]
     pub metadata: MetadataVersion,
-    /// The hash of its signed identity, or `None` without TLS.
+    /// The hash of the member's signed identity, or `None` if TLS is disabled.
     #[doc(hidden)]
     #[serde(skip)]
     pub identity: Option<IdentityDigest>,
 }
 
 impl MemberRecord {
-    /// Returns the generation, incarnation and state of this record.
+    /// Returns the record's generation, incarnation and state.
     #[doc(hidden)]
     #[must_use]
     pub fn version(&self) -> MemberVersion {
@@ -56,20 +58,20 @@ impl MemberRecord {
     }
 }
 
-/// The lifecycle phase that a member announces for itself.
+/// The stage of its lifecycle that a member has announced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Lifecycle {
-    /// It is a regular member.
+    /// The member is operating normally.
     Active,
-    /// It is still a member, but hands over its work before it leaves.
+    /// The member is still in the cluster, but is handing off its work before leaving.
     Draining,
-    /// It has left gracefully.
+    /// The member has left gracefully.
     Left,
 }
 
 impl Lifecycle {
-    /// Returns the state of the member in other views, if no member accuses it.
+    /// Returns the state other nodes will see, provided nobody has accused the member.
     #[must_use]
     pub const fn state(self) -> MemberState {
         match self {
@@ -79,21 +81,21 @@ impl Lifecycle {
     }
 }
 
-/// The kind of node that a member is, in Zeebe's terms. Both are full members.
+/// Whether a node is a broker or a gateway, in Zeebe's terms.
 ///
-/// For the roles of your application, such as `worker` or `api`, use the metadata instead. There
-/// will be no third role here.
+/// Both are full members, and no further roles will be added. Use metadata for application-specific
+/// roles such as `worker` or `api`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// A node whose settings are in `zeebe.broker`.
+    /// A node configured under `zeebe.broker`.
     Broker,
-    /// A node whose settings are in `zeebe.gateway`.
+    /// A node configured under `zeebe.gateway`.
     Gateway,
 }
 
 impl Role {
-    /// Returns the name in logs, JSON and metrics.
+    /// Returns the name used in logs, JSON and metrics.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -109,20 +111,20 @@ impl fmt::Display for Role {
     }
 }
 
-/// The protocol versions that a node supports, from `min` to `max`.
+/// An inclusive range of supported protocol versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, BorrowDecode)]
 pub struct ProtocolRange {
-    /// The lowest version.
+    /// The oldest supported version.
     pub min: u8,
-    /// The highest version.
+    /// The newest supported version.
     pub max: u8,
 }
 
 impl ProtocolRange {
-    /// The versions that this build supports.
+    /// The versions supported by this build.
     pub const CURRENT: Self = Self { min: 1, max: 1 };
 
-    /// Returns the highest version that both support, if there is one.
+    /// Returns the highest version in both ranges, or `None` if they don't overlap.
     #[must_use]
     pub fn highest_common(self, other: Self) -> Option<u8> {
         let highest = self.max.min(other.max);
@@ -130,16 +132,16 @@ impl ProtocolRange {
     }
 }
 
-/// The version and the hash of a member's metadata. Version 0 means that there is no metadata.
+/// The version and hash of a member's metadata. Version 0 means the member hasn't published any.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, BorrowDecode)]
 pub struct MetadataVersion {
-    /// The version. The member raises it at every change.
+    /// A counter that the member increments on every change.
     pub version: u64,
-    /// The salted hash of the content.
+    /// A salted hash of the metadata.
     pub digest: Option<MetadataDigest>,
 }
 
-/// The first 16 bytes of SHA-256 over a salt and the content of metadata.
+/// A salted SHA-256 hash of a member's metadata, truncated to 16 bytes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, BorrowDecode)]
 pub struct MetadataDigest(pub [u8; 16]);
 
@@ -149,7 +151,7 @@ impl fmt::Debug for MetadataDigest {
     }
 }
 
-/// The first 16 bytes of the SHA-256 hash of a signed identity.
+/// The SHA-256 hash of a signed identity, truncated to 16 bytes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, BorrowDecode)]
 pub struct IdentityDigest(pub [u8; 16]);
 

@@ -1,4 +1,4 @@
-//! [`MemberState`] and [`MemberVersion`] define which statement about a member supersedes which.
+//! Member states, and the ordering that decides which of two updates wins.
 
 use std::fmt;
 
@@ -6,24 +6,26 @@ use serde::{Deserialize, Serialize};
 
 use super::{Generation, Incarnation};
 
-/// The state of a member in a view. At equal generation and incarnation, the later variant
-/// supersedes the earlier one: `left > dead > suspect > alive`.
+/// A member's state, as seen by one node.
+///
+/// When two updates have the same generation and incarnation, their states break the tie:
+/// `left > dead > suspect > alive`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum MemberState {
-    /// There is no suspicion of it.
+    /// The member is not suspected of having failed.
     Alive,
-    /// It missed a probe. It can refute the suspicion until a timer ends.
+    /// The member failed a probe, and has until the suspicion times out to refute it.
     Suspect,
-    /// It did not refute the suspicion in time, or its process has ended.
+    /// The member didn't refute a suspicion in time, or its process has exited.
     Dead,
-    /// It has left gracefully.
+    /// The member left the cluster gracefully.
     Left,
 }
 
 impl MemberState {
-    /// Returns the name in logs, JSON and metrics.
+    /// Returns the name used in logs, JSON and metrics.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -34,8 +36,9 @@ impl MemberState {
         }
     }
 
-    /// Returns whether the member is alive or suspect. Only live members count, get probes and get
-    /// gossip.
+    /// Returns `true` if the member is alive or suspect.
+    ///
+    /// Only live members count towards the cluster's size and receive probes and gossip.
     #[must_use]
     pub const fn is_live(self) -> bool {
         matches!(self, Self::Alive | Self::Suspect)
@@ -48,28 +51,29 @@ impl fmt::Display for MemberState {
     }
 }
 
-/// The version of a statement about a member. A higher version supersedes a lower one. The derived
-/// order compares the generation first, then the incarnation, then the state.
+/// The version of an update about a member.
+///
+/// Versions are compared by generation, then incarnation, then state, and a higher version
+/// supersedes a lower one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MemberVersion {
-    /// The generation of the member.
+    /// The member's generation.
     pub generation: Generation,
-    /// The incarnation within the generation.
+    /// The member's incarnation within that generation.
     pub incarnation: Incarnation,
-    /// The state of the member.
+    /// The member's state.
     pub state: MemberState,
 }
 
 impl MemberVersion {
-    /// Returns whether a statement with this version supersedes one with the version `current`. An
-    /// equal version does not.
+    /// Returns `true` if this version is strictly higher than `current`.
     #[must_use]
     pub fn supersedes(&self, current: &Self) -> bool {
         self > current
     }
 
-    /// Returns whether both versions have the same generation and incarnation. The states can
-    /// differ.
+    /// Returns `true` if both versions have the same generation and incarnation, regardless of
+    /// state.
     #[must_use]
     pub fn is_same_incarnation(&self, other: &Self) -> bool {
         self.generation == other.generation && self.incarnation == other.incarnation
@@ -104,8 +108,8 @@ mod tests {
     #[test]
     fn state_precedence_is_left_dead_suspect_alive() {
         use MemberState::{Alive, Dead, Left, Suspect};
-        // Each row has a known state, and each column an offered one. The value is true if the
-        // offered one supersedes the known one.
+        // Rows are the current state and columns are the incoming state. `true` means the incoming
+        // state wins.
         let table = [
             (
                 Alive,

@@ -1,4 +1,4 @@
-//! [`SwimConfig`] has the tuning parameters of failure detection and gossip.
+//! Tuning parameters for failure detection and gossip.
 
 use std::num::NonZeroUsize;
 use std::time::Duration;
@@ -8,70 +8,83 @@ use crate::member::MEMBER_ID_LEN_MAX;
 use crate::wire::datagram;
 use crate::wire::update::RECORD_LEN_MAX;
 
-/// The smallest limit for datagrams, in bytes. Two ids of maximal length, a message and one signed
-/// record fit into it.
+/// The lowest allowed datagram size limit, in bytes.
+///
+/// This leaves room for two maximum-length member ids, a message and one signed record.
 pub const DATAGRAM_LEN_MIN: usize = 576;
 
-/// The tuning parameters of failure detection and gossip. [`SwimConfig::lan`] has Zeebe's defaults.
+/// Tuning parameters for failure detection and gossip.
 ///
-/// Build it with `..SwimConfig::lan()`, because later versions add fields.
+/// Start from a preset such as [`SwimConfig::lan`], which uses Zeebe's defaults. Future versions
+/// will add fields, so fill in the ones you don't set with `..SwimConfig::lan()`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SwimConfig {
-    /// The highest local health score. The times of probes are multiplied by at most this number
-    /// plus one. 0 turns local health off.
-    pub awareness_max: u32,
-    /// Send refutations at once, instead of with the next gossip tick. They go to all members if
-    /// there are at most 64, else to 8
-    /// members. Each refutation costs that many datagrams.
-    pub broadcast_disputes: bool,
-    /// The same for changes of this node's own record, and for members that this node admits. The
-    /// record of an admitted member goes to 8 members at once in any
-    /// case.
-    pub broadcast_updates: bool,
-    /// The longest datagram, including header and tag, in bytes. It is at least
-    /// 576.
-    pub datagram_len_max: usize,
-    /// The longest duration of a suspicion. If no other member confirms the suspicion, this node
-    /// waits this long before it declares the suspect dead.
+    /// Upper bound on Lifeguard's local health score.
     ///
-    /// In a mass failure, suspicions wait for each other. The limit is then this timeout, or 5/4 of
-    /// the shortest suspicion if that is more. With the default settings, it is more from about 470
-    /// members on.
+    /// A node that appears unhealthy multiplies its probe interval and timeout by its score plus
+    /// one. Set this to 0 to disable local health awareness.
+    pub awareness_max: u32,
+    /// Whether to send refutations immediately instead of waiting for the next gossip tick.
+    ///
+    /// Each refutation costs one datagram per recipient. It is sent to every member in clusters of
+    /// up to 64, and to 8 members in larger ones.
+    pub broadcast_disputes: bool,
+    /// Like `broadcast_disputes`, but for changes to this node's own record and for members that
+    /// join through this node.
+    ///
+    /// Even when this is disabled, a new member's record is sent to 8 members immediately.
+    pub broadcast_updates: bool,
+    /// Maximum datagram size in bytes, including the header and authentication tag. Must be at
+    /// least 576.
+    pub datagram_len_max: usize,
+    /// Maximum suspicion timeout, which is how long a suspect has to refute if no other member
+    /// confirms the suspicion.
+    ///
+    /// During a mass failure, suspicions are extended so that they expire together, up to this
+    /// timeout or 1.25 times the minimum suspicion timeout, whichever is longer. With the default
+    /// settings, the latter only applies to clusters of about 470 members or more.
     pub failure_timeout: Duration,
-    /// The number of random members to which a gossip tick sends updates.
+    /// Number of random members to send updates to on each gossip tick.
     pub gossip_fanout: NonZeroUsize,
-    /// The time between gossip ticks while updates wait to be sent.
+    /// Interval between gossip ticks while there are updates to send.
     pub gossip_interval: Duration,
-    /// Send a suspect one additional datagram with the accusation at once.
+    /// Whether to notify a member immediately, in an extra datagram, when this node starts to
+    /// suspect it.
     pub notify_suspect: bool,
-    /// The time between probes, before it is multiplied by the local health score plus one.
+    /// Interval between probes, which SWIM calls the protocol period.
+    ///
+    /// This is multiplied by the local health score plus one.
     pub probe_interval: Duration,
-    /// The time without an ack after which a probe sends ping-reqs and a fallback probe over TCP,
-    /// before it is multiplied by the local health score plus one. The probe has not failed at this
-    /// time. Acks count until the interval ends, so longer round trips work.
+    /// How long to wait for a direct ack before probing indirectly and over TCP.
+    ///
+    /// This is multiplied by the local health score plus one. Exceeding it doesn't fail the probe:
+    /// acks are accepted until the end of the probe interval, so links with longer round-trip times
+    /// still work.
     pub probe_timeout: Duration,
-    /// The number of independent confirmations that shorten a suspicion to its shortest duration.
-    /// In a cluster of n members, at most n − 3 count. It is at most 8. With 0,
-    /// every suspicion lasts `failure_timeout`.
+    /// Number of independent confirmations needed to reduce the suspicion timeout to its minimum.
+    ///
+    /// Must be at most 8, and is capped at n − 3 in a cluster of n members. If set to 0, every
+    /// suspicion lasts for `failure_timeout`.
     pub suspicion_confirmations: u32,
-    /// The shortest duration of a suspicion. In a cluster of more than ten members, it is 3 · log10
-    /// n · `probe_interval` if that is longer, but never more than `failure_timeout`.
+    /// Minimum suspicion timeout.
+    ///
+    /// In a cluster of n > 10 members, the minimum is raised to 3 · log10 n · `probe_interval` if
+    /// that is longer, but never beyond `failure_timeout`.
     pub suspicion_floor: Duration,
-    /// The number of members that ping the target before an accusation. One is this node, the
-    /// others are relays.
+    /// Number of members that try to ping a target before it is suspected, counting both this node
+    /// and its relays.
     pub suspect_probes: NonZeroUsize,
-    /// The time between syncs with a random member.
+    /// Interval between push-pull syncs with a random member.
     pub sync_interval: Duration,
-    /// The time for which the tombstone of a member stays, so that an old record does not bring the
-    /// member back.
+    /// How long tombstones are kept to prevent stale records from resurrecting a member.
     pub tombstone_ttl: Duration,
 }
 
-/// The reason why a [`SwimConfig`] is invalid.
+/// Error returned when a [`SwimConfig`] is invalid.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SwimConfigError {
-    /// The limit for datagrams is too low for one record.
+    /// `datagram_len_max` is too small to fit a record.
     #[error("datagram_len_max must be at least {DATAGRAM_LEN_MIN}, got {len}")]
     DatagramTooShort {
         /// The configured length in bytes.
@@ -88,13 +101,13 @@ pub enum SwimConfigError {
     /// `suspicion_confirmations` is too high.
     #[error("suspicion_confirmations must be at most {CONFIRMATIONS_MAX}, got {count}")]
     TooManyConfirmations {
-        /// The configured number.
+        /// The configured number of confirmations.
         count: u32,
     },
-    /// A duration is zero.
+    /// An interval or timeout is zero.
     #[error("{what} must not be zero")]
     Zero {
-        /// The name of the field.
+        /// The name of the offending field.
         what: &'static str,
     },
 }
@@ -102,7 +115,7 @@ pub enum SwimConfigError {
 phalanx_time::debug_as_text! { SwimConfigError; }
 
 impl SwimConfig {
-    /// Returns the defaults for one local network. They are Zeebe's.
+    /// Returns settings suitable for a local network, matching Zeebe's defaults.
     #[must_use]
     pub const fn lan() -> Self {
         Self {
@@ -124,8 +137,8 @@ impl SwimConfig {
         }
     }
 
-    /// Returns the defaults for members that are far from each other. The timeouts are longer, and
-    /// a gossip tick sends updates to more members.
+    /// Returns settings suitable for a wide-area network, with longer timeouts and a larger gossip
+    /// fanout.
     #[must_use]
     pub const fn wan() -> Self {
         Self {
@@ -140,10 +153,11 @@ impl SwimConfig {
         }
     }
 
-    /// Returns values for tests on one machine. Other members notice a crash after about 0.1 s, and
-    /// a process that hangs after 0.7 s. This is also true for a cluster of two. The cost is ten
-    /// probes a second from each member. A process that pauses for half a second may be declared
-    /// dead.
+    /// Returns aggressive settings for tests that run on a single machine.
+    ///
+    /// Crashes are detected in about 0.1 s and hung processes in 0.7 s, even in a two-node cluster.
+    /// In exchange, each member sends ten probes per second, and a process that pauses for half a
+    /// second may be declared dead.
     #[must_use]
     pub const fn local() -> Self {
         Self {
@@ -157,11 +171,11 @@ impl SwimConfig {
         }
     }
 
-    /// Checks the relations between the fields.
+    /// Checks that the settings are in range and consistent with each other.
     ///
     /// # Errors
     ///
-    /// [`SwimConfigError`] for the first relation that is not true.
+    /// Returns a [`SwimConfigError`] describing the first problem found.
     #[doc(hidden)]
     pub fn validate(&self) -> Result<(), SwimConfigError> {
         for (what, duration) in [
@@ -194,15 +208,16 @@ impl SwimConfig {
         Ok(())
     }
 
-    /// Returns how long a tombstone is kept even if there are too many, so that records still in
-    /// flight after a mass failure don't resurrect its member.
+    /// Returns the minimum time to keep a tombstone, even when over the limit, so that records
+    /// still circulating after a mass failure can't resurrect the member.
     pub(crate) fn tombstone_ttl_min(&self) -> Duration {
         self.failure_timeout.saturating_mul(2)
     }
 
-    /// Returns the actual probe interval, before local health changes it. It is `probe_interval`,
-    /// or three times `probe_timeout` if that is longer, so that the ping of a relay fits into the
-    /// rest of the interval.
+    /// Returns the probe interval that is actually used, before scaling for local health.
+    ///
+    /// This is `probe_interval`, raised if necessary to three times `probe_timeout` to leave time
+    /// for an indirect probe.
     #[doc(hidden)]
     #[must_use]
     pub fn effective_probe_interval(&self) -> Duration {
@@ -211,8 +226,8 @@ impl SwimConfig {
     }
 }
 
-// The sum is a header with two ids of maximal length, a tag, a message with one such id, and a
-// record of maximal length.
+// There must be room for a header with two ids, a tag, a message with one id and a record, all at
+// their maximum length.
 const _: () = assert!(
     DATAGRAM_LEN_MIN
         >= 36

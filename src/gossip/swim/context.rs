@@ -1,5 +1,4 @@
-//! [`SwimContext`] has what all parts use and none owns. The parts borrow it for the length of a
-//! call.
+//! State shared by all of the SWIM components, which borrow it for the duration of a call.
 
 use std::collections::VecDeque;
 
@@ -10,10 +9,10 @@ use super::{Event, SwimAction, SwimConfig, SwimStats};
 #[cfg(feature = "fault-injection")]
 use crate::fault_injection::FaultSwitch;
 
-/// The number of actions for which memory is kept while no action waits.
+/// Capacity to retain in the action queue once it has drained.
 const ACTIONS_SPARE: usize = 8;
 
-/// Settings, randomness, counters, and the actions that [`Swim::poll`](super::Swim::poll) returns.
+/// The config, RNG and counters, plus the actions waiting for [`Swim::poll`](super::Swim::poll).
 #[derive(Debug)]
 pub(crate) struct SwimContext {
     pub(crate) config: SwimConfig,
@@ -36,18 +35,16 @@ impl SwimContext {
         }
     }
 
-    /// Asks the caller of [`Swim`](super::Swim) to do something.
     pub(crate) fn push(&mut self, action: SwimAction) {
         self.actions.push_back(action);
     }
 
-    /// Reports a change of the view.
     pub(crate) fn report(&mut self, event: Event) {
         self.push(SwimAction::Event(event));
     }
 
-    /// Returns the next action. If there is none and no update waits either, this frees the memory
-    /// that a burst of updates took.
+    /// Pops the next action. Once there are no actions or updates left, this also releases any
+    /// capacity left over from a spike in traffic.
     pub(crate) fn next_action(&mut self, has_updates: bool) -> Option<SwimAction> {
         if self.actions.is_empty() && !has_updates {
             self.actions.shrink_to(ACTIONS_SPARE);

@@ -1,63 +1,60 @@
-//! Encodes and decodes with bincode. No other module calls bincode.
+//! A thin wrapper around bincode, which no other module calls directly.
 //!
-//! It uses the standard configuration, which is little endian with integers of variable length.
-//! Decoding has a limit for memory, not for bytes. A sequence counts as `size_of::<T>() × len`. For
-//! this reason, the limit is a multiple of [`FRAME_LEN_MAX`].
+//! We use bincode's standard configuration, which is little-endian with variable-length integers.
+//! Its decoding limit measures memory rather than input bytes, counting a sequence as
+//! `size_of::<T>() × len`, so the limit is set to a multiple of [`FRAME_LEN_MAX`].
 //!
-//! Types that `phalanx` exports must not implement bincode's traits, or replacing bincode would be a
-//! breaking change. Wire structs encode those fields with `#[bincode(with_serde)]` instead.
+//! Types that `phalanx` exports must not implement bincode's traits, or replacing bincode would be
+//! a breaking change. Wire structs encode those fields with `#[bincode(with_serde)]` instead.
 //!
-//! One value can have several encodings, because a number can have a longer form than necessary.
-//! For this reason, always hash, compare and forward the received bytes, and never encode a
-//! received value again.
+//! The encoding isn't canonical, since an integer can be written with more bytes than it needs.
+//! Always hash, compare and forward the bytes you received instead of re-encoding the value.
 
 use bincode::config::{Configuration, Limit, LittleEndian, Varint};
 use bincode::{BorrowDecode, Encode};
 
-/// The longest payload of a frame, in bytes.
+/// Maximum length of a frame's payload, in bytes.
 pub const FRAME_LEN_MAX: usize = 512 * 1024;
-/// The most memory that decoding one value may use, in bytes. It is 8 times the size of the largest
-/// frame.
+/// Maximum memory used to decode a single value, in bytes. This is eight times the maximum frame
+/// size.
 pub const DECODE_MEMORY_MAX: usize = 8 * FRAME_LEN_MAX;
 
 type BincodeConfig = Configuration<LittleEndian, Varint, Limit<DECODE_MEMORY_MAX>>;
 
 const CONFIG: BincodeConfig = bincode::config::standard().with_limit::<DECODE_MEMORY_MAX>();
 
-/// The reason why bytes cannot be decoded. The sender is at fault. Nothing has changed.
+/// Error returned when a peer sends bytes that can't be decoded. No state is modified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DecodeError {
-    /// The bytes end too early, exceed the limit, or have an invalid value.
+    /// The input is truncated, exceeds the limit or contains an invalid value.
     #[error("malformed {what}")]
     Malformed {
-        /// The type of the expected value.
+        /// What was being decoded.
         what: &'static str,
     },
-    /// There are more bytes after the value than its place allows.
+    /// The value is followed by more trailing bytes than are allowed.
     #[error("{left} trailing bytes after {what}")]
     Trailing {
-        /// The type of the expected value.
+        /// What was being decoded.
         what: &'static str,
-        /// The number of additional bytes.
+        /// The number of trailing bytes.
         left: usize,
     },
 }
 
-/// Appends `value` to `out`.
 pub(crate) fn encode_into<T: Encode>(value: &T, out: &mut Vec<u8>) {
     bincode::encode_into_std_write(value, out, bincode::config::standard())
         .expect("encoding a wire type into a Vec cannot fail");
 }
 
-/// Returns the encoding of `value`.
 pub(crate) fn encode<T: Encode>(value: &T) -> Vec<u8> {
     let mut out = Vec::with_capacity(64);
     encode_into(value, &mut out);
     out
 }
 
-/// Decodes the value at the start of `bytes`. Returns the value and its length in bytes.
+/// Decodes a value from the start of `bytes`, returning it along with the number of bytes consumed.
 pub(crate) fn decode_prefix<'a, T: BorrowDecode<'a, ()>>(
     what: &'static str,
     bytes: &'a [u8],
@@ -65,8 +62,8 @@ pub(crate) fn decode_prefix<'a, T: BorrowDecode<'a, ()>>(
     bincode::borrow_decode_from_slice(bytes, CONFIG).map_err(|_| DecodeError::Malformed { what })
 }
 
-/// Decodes the value at the start of `bytes`. The rest is skipped, because a later release may append
-/// fields. The caller must limit the length of `bytes`.
+/// Decodes a value from the start of `bytes`, ignoring the rest so that later releases can append
+/// fields. The caller is responsible for limiting the input's length.
 pub(crate) fn decode<'a, T: BorrowDecode<'a, ()>>(
     what: &'static str,
     bytes: &'a [u8],
@@ -74,7 +71,7 @@ pub(crate) fn decode<'a, T: BorrowDecode<'a, ()>>(
     decode_prefix(what, bytes).map(|(value, _)| value)
 }
 
-/// Returns the start of a text, up to `len_max` bytes. It never cuts a character.
+/// Truncates a string to at most `len_max` bytes without splitting a character.
 #[must_use]
 pub fn truncate_str(text: &str, len_max: usize) -> &str {
     let mut ends = (0..=len_max.min(text.len()))

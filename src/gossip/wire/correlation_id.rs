@@ -1,19 +1,20 @@
-//! [`CorrelationId`] is the id of a connection in the logs of both ends.
+//! Ids for finding the same connection in both nodes' logs.
 //!
-//! Nodes do not send it, but calculate it. It is the first four bytes of SHA-256 over `Phalanx
-//! correlation v1` and some random bytes. The dialer sends these bytes in any case, before either
-//! end can refuse the other:
+//! A [`CorrelationId`] is never transmitted. Instead, each end takes the first four bytes of the
+//! SHA-256 hash of `Phalanx correlation v1` and some random bytes, which the dialer sends anyway
+//! before either end can refuse the connection:
 //!
 //! | connection | random bytes |
 //! |---|---|
-//! | TLS over TCP | the 32 random bytes of the ClientHello (RFC 8446 §4.1.2), which are not encrypted |
-//! | plaintext | the nonce of the dialer's hello |
-//! | QUIC | the connection id that the dialer chooses for the listener (RFC 9000 §7.2) |
+//! | TLS over TCP | the ClientHello's 32-byte random (RFC 8446 §4.1.2), which is sent in the clear |
+//! | plaintext | the nonce in the dialer's hello |
+//! | QUIC | the connection id that the dialer picks for the listener (RFC 9000 §7.2) |
 //!
-//! If only one end has TLS, both ends still find the same id. A node with TLS reads the hello of
-//! the other kind, and a node without TLS reads the ClientHello. The id proves nothing. With 32
-//! bits, it is good enough to find the lines of one connection in the logs of a day, but it is not
-//! unique for ever.
+//! This works even if only one end has TLS enabled, because TLS nodes can read a plaintext hello
+//! and plaintext nodes can read a ClientHello.
+//!
+//! The id has no security value. Its 32 bits are enough to pick out one connection from a day's
+//! logs, but ids will eventually repeat.
 
 use std::fmt;
 
@@ -23,18 +24,18 @@ use super::frame::{FRAME_HEADER_LEN, Frame, FrameHeader};
 use super::hash::sha256;
 use super::hello::Hello;
 
-/// The id of a connection in the logs of both ends. It is written as 8 hexadecimal digits.
+/// An id that both ends of a connection include in their logs, displayed as 8 hex digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CorrelationId([u8; 4]);
 
-/// The position of the random bytes in a TLS record that begins with a ClientHello.
+/// Where the random bytes are in a TLS record that starts with a ClientHello.
 const CLIENT_RANDOM: std::ops::Range<usize> = 11..43;
-/// The number of bytes from the beginning of a connection that are enough to find its id. The
-/// longest hello fits into them.
+/// How many of a connection's initial bytes are needed to derive its id. This is enough for the
+/// longest possible hello.
 pub const CONNECTION_PREFIX_LEN: usize = 1_024;
 
 impl CorrelationId {
-    /// Calculates the id from random bytes.
+    /// Derives an id from the dialer's random bytes.
     #[doc(hidden)]
     #[must_use]
     pub fn from_random(random: &[u8]) -> Self {
@@ -46,26 +47,28 @@ impl CorrelationId {
         )
     }
 
-    /// Returns the id of a connection without TLS on which the dialer has sent this hello.
+    /// Derives a plaintext connection's id from the dialer's hello.
     #[doc(hidden)]
     #[must_use]
     pub fn from_hello(hello: &Hello) -> Self {
         Self::from_random(&hello.nonce)
     }
 
-    /// Returns the id of a connection whose dialer begins with these bytes. Returns `None` if they
-    /// are neither a ClientHello nor a [`Frame::Hello`], or too few.
+    /// Derives an id from the first bytes that the dialer sent.
+    ///
+    /// Returns `None` if there aren't enough bytes, or they are neither a ClientHello nor a
+    /// [`Frame::Hello`].
     #[doc(hidden)]
     #[must_use]
     pub fn from_prefix(bytes: &[u8]) -> Option<Self> {
         Self::from_client_hello(bytes).or_else(|| Self::from_frame(bytes))
     }
 
-    /// Does the same as [`CorrelationId::from_prefix`], but only for TLS.
+    /// Like [`CorrelationId::from_prefix`], but only recognises TLS.
     #[doc(hidden)]
     #[must_use]
     pub fn from_client_hello(bytes: &[u8]) -> Option<Self> {
-        // This is true for a handshake record that begins with a ClientHello.
+        // Record type 0x16 is a handshake, and handshake type 1 is a ClientHello.
         let is_client_hello = bytes.first() == Some(&0x16) && bytes.get(5) == Some(&1);
         let random = bytes.get(CLIENT_RANDOM).filter(|_| is_client_hello)?;
         Some(Self::from_random(random))

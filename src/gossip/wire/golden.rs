@@ -1,9 +1,8 @@
-//! Compares the bytes of all messages with `golden.txt`, so that each change of the wire format
-//! is noticed.
+//! Catches changes to the wire format by comparing every message's encoding with `golden.txt`.
 //!
-//! There was no release yet, so a change may update the file:
-//! `UPDATE_BYTES=1 cargo test -p phalanx-gossip golden`. After the first release, its lines must
-//! not change, except as "Changing the protocol" in `docs/reference/protocol.md` allows.
+//! Until the first release, you can regenerate the file with
+//! `UPDATE_BYTES=1 cargo test -p phalanx-gossip golden`. After that, existing lines may only change
+//! as permitted by "Changing the protocol" in `docs/reference/protocol.md`.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -19,8 +18,7 @@ use super::update::tests::record;
 use super::update::{AccusationKind, AccusationRef, encode_accusation, encode_record};
 use crate::member::{Generation, Incarnation, Lifecycle};
 
-/// The most bytes of a message that the file has. For a longer message, it has the hash of the
-/// rest.
+/// How many bytes of each message to write out in full. Any remainder is replaced by its hash.
 const SHOWN_MAX: usize = 160;
 
 fn samples() -> Vec<(String, Vec<u8>)> {

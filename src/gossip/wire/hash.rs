@@ -1,14 +1,14 @@
-//! The hashes that all nodes must calculate in the same way. A 64-bit hash is the first eight bytes
-//! of SHA-256, big endian.
+//! Hashes that every node must compute identically.
 //!
-//! Collisions must be negligible, since a sync would miss the difference between two ids or views
-//! with the same hash.
+//! The 64-bit hashes are the first eight bytes of SHA-256, read as a big-endian integer. Collisions
+//! need to be vanishingly rare, since a sync can't tell two ids or views apart if their hashes
+//! match.
 
 use aws_lc_rs::digest::{Context, SHA256, digest};
 
 use crate::member::{MEMBER_ID_LEN_MAX, MemberRecord};
 
-/// The length of generation and incarnation in a term, in bytes.
+/// Combined length of an encoded generation and incarnation, in bytes.
 const VERSION_LEN: usize = 12;
 
 /// Returns the SHA-256 hash of `bytes`.
@@ -18,7 +18,7 @@ pub fn sha256(bytes: &[u8]) -> [u8; 32] {
     hash.as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
-/// Returns the hash that stands for a member id in digests.
+/// Returns the hash that represents a member id in digests.
 #[must_use]
 pub fn id_hash(id: &str) -> u64 {
     short_hash(id.as_bytes())
@@ -30,7 +30,7 @@ pub fn short_hash(bytes: &[u8]) -> u64 {
     first_eight(digest(&SHA256, bytes).as_ref())
 }
 
-/// Returns the hash that stands for the cluster name in datagrams without TLS.
+/// Returns the hash that represents the cluster name in datagram headers.
 #[must_use]
 pub fn cluster_hash(cluster: &str) -> u64 {
     let mut context = Context::new(&SHA256);
@@ -39,12 +39,13 @@ pub fn cluster_hash(cluster: &str) -> u64 {
     first_eight(context.finish().as_ref())
 }
 
-/// Returns the term of one live member in the view hash. The view hash is the wrapping sum of all
-/// terms. So a change of one member needs only one subtraction and one addition, and the order of
-/// the members does not matter.
+/// Returns a live member's contribution to the view hash.
+///
+/// The view hash is the wrapping sum of these terms, so it doesn't depend on the order of the
+/// members and can be updated with one subtraction and one addition.
 #[must_use]
 pub fn view_hash_term(record: &MemberRecord) -> u64 {
-    // One call with all bytes is three times as fast as a `Context`, which allocates memory.
+    // Hashing a single buffer is three times as fast as using a `Context`, which allocates.
     let id = record.id.as_str().as_bytes();
     let mut bytes = [0; VERSION_LEN + MEMBER_ID_LEN_MAX];
     bytes[..8].copy_from_slice(&record.generation.get().to_be_bytes());

@@ -1,12 +1,13 @@
-//! The form in which nodes send metadata. Records contain only a hash of it, [`metadata_digest`].
+//! The wire format for member metadata.
 //!
-//! Everybody can read records, because gossip is not encrypted. For this reason, a record has only
-//! the first half of SHA-256 over a random salt and the content. Without the salt, nobody can check
-//! a guess at the content. Salt and content are sent only over authenticated connections. The
-//! hash lets a node check the reply of any member.
+//! Gossip isn't encrypted, so anyone can read a record. Records therefore only carry a
+//! [`metadata_digest`], which is the first half of a SHA-256 hash over a random salt and the
+//! metadata. The salt and metadata are only sent over authenticated connections, and without the
+//! salt an eavesdropper can't confirm a guess. The digest also lets a node verify metadata no
+//! matter which member supplied it.
 //!
-//! A [`MetadataDelta`] has only the changed keys. The receiver rebuilds the content, and checks the
-//! same hash.
+//! A [`MetadataDelta`] contains only the keys that changed. The receiver applies it and checks the
+//! result against the same digest.
 
 use bincode::{BorrowDecode, Encode};
 
@@ -16,10 +17,11 @@ use crate::member::{
     Incarnation, METADATA_ENTRIES_MAX, METADATA_KEY_LEN_MAX, Metadata, MetadataDigest,
 };
 
-/// The most changes in a delta. This allows to remove all keys and to add as many others.
+/// Maximum number of changes in a delta, which is enough to remove every key and add a full set of
+/// new ones.
 pub const DELTA_CHANGES_MAX: usize = 2 * METADATA_ENTRIES_MAX;
 
-/// Returns the hash of metadata that records contain. Use a new random salt for each version.
+/// Computes the metadata hash carried in records. Each version must use a fresh random salt.
 #[must_use]
 pub fn metadata_digest(salt: [u8; 32], metadata: &Metadata) -> MetadataDigest {
     let mut covered = [b"Phalanx metadata v1".as_slice(), &salt].concat();
@@ -31,45 +33,45 @@ pub fn metadata_digest(salt: [u8; 32], metadata: &Metadata) -> MetadataDigest {
     )
 }
 
-/// A request for the newest metadata of one member that the receiver has.
+/// Asks a peer for its latest copy of a member's metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 pub struct MetadataDeltaRequest {
-    /// The id of the owner.
+    /// The id of the member that owns the metadata.
     pub id: String,
-    /// The generation of the owner.
+    /// The owner's generation.
     pub generation: u64,
-    /// The reply needs a record with at least this incarnation.
+    /// The minimum incarnation that the record in the reply must have.
     pub incarnation_min: Incarnation,
-    /// The version of the metadata that the sender has, or 0 to ask for all entries.
+    /// The metadata version the requester already holds, or 0 to request every entry.
     pub base: u64,
 }
 
 /// The changes between two versions of a member's metadata.
 #[derive(Clone, PartialEq, Eq, Encode, BorrowDecode)]
 pub struct MetadataDelta {
-    /// The owner's record with the new version and its hash.
+    /// The owner's record, which contains the new version and its hash.
     pub record: Vec<u8>,
-    /// The salt of the new version.
+    /// The salt used to hash the new version.
     pub salt: [u8; 32],
-    /// The version to which the changes apply. With 0, they apply to empty metadata.
+    /// The version to apply the changes to, where 0 means empty metadata.
     pub base: u64,
-    /// The changes, at most [`DELTA_CHANGES_MAX`].
+    /// Up to [`DELTA_CHANGES_MAX`] changes.
     pub changes: Vec<MetadataKeyChange>,
 }
 
-/// The last change of one key. `Debug` leaves out the value.
+/// The most recent change to a key. The `Debug` output omits the value.
 #[derive(Clone, PartialEq, Eq, Encode, BorrowDecode)]
 pub struct MetadataKeyChange {
-    /// The key, of at most [`METADATA_KEY_LEN_MAX`] bytes.
+    /// The key, up to [`METADATA_KEY_LEN_MAX`] bytes long.
     pub key: String,
-    /// The version with this change. It is 0 if the delta has no base.
+    /// The version that introduced this change, or 0 if the delta has no base.
     pub version: u64,
     /// The new value, or `None` if the key was removed.
     pub value: Option<Vec<u8>>,
 }
 
 impl MetadataDelta {
-    /// Returns an upper limit for its encoded length in bytes.
+    /// Returns an upper bound on the encoded length, in bytes.
     #[must_use]
     pub fn encoded_len(&self) -> usize {
         let len =
@@ -77,7 +79,8 @@ impl MetadataDelta {
         64 + self.record.len() + self.changes.iter().map(len).sum::<usize>()
     }
 
-    /// Returns whether the changes are within their limits. Receivers store the removed keys too.
+    /// Checks the number of changes and their key lengths. This includes removed keys, since
+    /// receivers store those too.
     pub(super) fn is_valid(&self) -> bool {
         let has_valid_key = |change: &MetadataKeyChange| change.key.len() <= METADATA_KEY_LEN_MAX;
         self.changes.len() <= DELTA_CHANGES_MAX && self.changes.iter().all(has_valid_key)
@@ -85,7 +88,7 @@ impl MetadataDelta {
 }
 
 impl std::fmt::Debug for MetadataDelta {
-    /// Leaves out the changes and the salt.
+    /// Omits the changes and the salt.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "MetadataDelta({} changes)", self.changes.len())
     }

@@ -1,24 +1,25 @@
-//! The formats of datagrams and frames. They are encoded with bincode and have fixed limits.
+//! Wire formats for datagrams and frames, encoded with bincode and subject to fixed size limits.
 //!
-//! | module | owns |
+//! | module | contents |
 //! |---|---|
-//! | [`codec`] | the bincode configuration; no other module calls bincode |
-//! | [`datagram`] | the header and the tag of a datagram |
-//! | [`message`] | the body of a datagram: one message, and the updates that follow it |
-//! | [`metadata`] | the metadata of nodes, with a hash that records contain |
-//! | [`update`] | records and accusations, which borrow the received bytes |
-//! | [`frame`] | the messages of a connection, each with a length |
-//! | [`correlation_id`] | the id of a connection in the logs of both ends |
-//! | [`hello`] | the messages of the handshake |
-//! | [`refusal_help`] | the meaning of each refusal code for humans, and a remedy |
-//! | [`refusal`] | the codes of refusals, in datagrams, logs, JSON and documentation |
-//! | [`hash`] | the hashes that all nodes must calculate in the same way |
-//! | `next_release` | the additions of a simulated next release, only with the feature `fault-injection` |
+//! | [`codec`] | the bincode configuration, and the only calls into bincode |
+//! | [`datagram`] | datagram headers and authentication tags |
+//! | [`message`] | datagram bodies: one message plus piggybacked updates |
+//! | [`metadata`] | metadata deltas, and the metadata hash carried in records |
+//! | [`update`] | zero-copy records and accusations |
+//! | [`frame`] | length-prefixed frames sent over connections |
+//! | [`correlation_id`] | ids for finding a connection in both nodes' logs |
+//! | [`hello`] | handshake messages |
+//! | [`refusal_help`] | an explanation and remedy for each refusal code |
+//! | [`refusal`] | refusal codes, as used on the wire and in logs, JSON and documentation |
+//! | [`hash`] | hashes that every node must compute identically |
+//! | `next_release` | a simulated future release (requires the `fault-injection` feature) |
 //!
-//! Decoding never panics, and allocates memory only in proportion to the input. It skips what a
-//! later release may add: fields behind the known ones, and new kinds of frame, request and update.
-//! Datagrams have no field for data of the application. `docs/reference/protocol.md` specifies every
-//! byte, and has the rules for changes.
+//! Decoding never panics, and its allocations are proportional to the size of the input. For
+//! forward compatibility, it skips unknown trailing fields and unknown kinds of frame, request and
+//! update. Datagrams never carry application data.
+//!
+//! See `docs/reference/protocol.md` for the full specification and the rules for changing it.
 
 pub mod codec;
 pub mod correlation_id;

@@ -1,24 +1,24 @@
-//! The bytes of a simulated next release, for tests of rolling updates. Only the feature
-//! `fault-injection` compiles this module.
+//! Wire format additions from a simulated future release, for testing rolling upgrades.
 //!
-//! That release appends a field to everything that may grow, and sends the frames and updates whose
-//! numbers are reserved. A node plays it if its own record has the versions [`PROTOCOLS`].
+//! The simulated release appends a field to every extensible message and sends frames and updates
+//! with reserved numbers. A node behaves this way if its own record advertises [`PROTOCOLS`]. This
+//! module is only compiled with the `fault-injection` feature.
 
 use crate::member::ProtocolRange;
 
-/// The versions that it speaks.
+/// The protocol versions that the simulated release supports.
 pub const PROTOCOLS: ProtocolRange = ProtocolRange {
     min: ProtocolRange::CURRENT.max,
     max: ProtocolRange::CURRENT.max + 1,
 };
-/// Its new field. No number in bincode begins with this byte.
+/// The extra field it appends. No bincode integer can start with this byte.
 pub const FIELD: [u8; 3] = [0xff; 3];
-/// The reserved kind of frame, also on message connections.
+/// A reserved frame kind, which is also used on message connections.
 pub const FRAME_KIND: u8 = 0xff;
-/// An update of the reserved kind.
+/// An update with a reserved kind.
 pub const UPDATE: [u8; 5] = [250, 3, 0xff, 0xff, 0xff];
 
-/// Appends [`FIELD`] to the encoded value of a node, if its versions are those of the next release.
+/// Appends [`FIELD`] to an encoded value if `own` identifies the node as the simulated release.
 #[must_use]
 pub fn extend(own: ProtocolRange, mut bytes: Vec<u8>) -> Vec<u8> {
     if own == PROTOCOLS {

@@ -1,5 +1,7 @@
-//! [`RefusalCode`] is the reason for a refusal of a connection, a join or a message. It has the
-//! same name in logs, JSON, metrics, exit messages and docs.
+//! Codes that explain why a connection, join or message was refused.
+//!
+//! Each [`RefusalCode`] goes by the same name in logs, JSON, metrics, exit messages and the
+//! documentation.
 
 use std::fmt;
 
@@ -7,7 +9,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 macro_rules! codes {
     ($( $(#[$doc:meta])+ $name:ident = $number:literal $kind:ident, )+) => {
-        /// The reason for a refusal. Nodes send the number, and people read the name.
+        /// Why a node refused a peer.
+        ///
+        /// Codes are sent as numbers on the wire and displayed by name.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
         pub enum RefusalCode {
@@ -15,37 +19,37 @@ macro_rules! codes {
         }
 
         impl RefusalCode {
-            /// Every code, by number.
+            /// All refusal codes, in numerical order.
             pub const ALL: &'static [Self] = &[$( Self::$name, )+];
 
-            /// Returns the number that nodes send.
+            /// Returns the number that represents this code on the wire.
             #[must_use]
             pub const fn number(self) -> u16 {
                 match self { $( Self::$name => $number, )+ }
             }
 
-            /// Returns the code with this number, or [`RefusalCode::Unspecified`] if this version
-            /// does not know it.
+            /// Looks up a code by number, falling back to [`RefusalCode::Unspecified`] if it is
+            /// unknown to this version.
             #[doc(hidden)]
             #[must_use]
             pub const fn from_number(number: u16) -> Self {
                 match number { $( $number => Self::$name, )+ _ => Self::Unspecified }
             }
 
-            /// Returns the name.
+            /// Returns the code's name, such as `UnknownIssuer`.
             #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self { $( Self::$name => stringify!($name), )+ }
             }
 
-            /// Returns whether another attempt is useless without a change of the configuration.
+            /// Returns `true` if retrying won't help until the configuration is changed.
             #[must_use]
             pub const fn is_permanent(self) -> bool {
                 match self { $( Self::$name => codes!(@ $kind), )+ }
             }
 
-            /// Returns the code with the right remedy. If there is a permanent cause, it is that
-            /// code.
+            /// Returns the code whose remedy applies: `cause` if it is permanent, and `self`
+            /// otherwise.
             #[doc(hidden)]
             #[must_use]
             pub const fn root_cause(self, cause: Option<Self>) -> Self {
@@ -61,98 +65,99 @@ macro_rules! codes {
 }
 
 codes! {
-    /// This version does not know the reason.
+    /// The reason is unknown to this version.
     Unspecified = 0 transient,
-    /// Only one side has TLS.
+    /// Only one side has TLS enabled.
     SecurityMismatch = 1 permanent,
-    /// There is no common version of the protocol.
+    /// The nodes have no protocol version in common.
     ProtocolMismatch = 2 permanent,
-    /// The cluster names differ.
+    /// The nodes have different cluster names.
     ClusterNameMismatch = 3 permanent,
-    /// The configured cluster ids differ.
+    /// The nodes are configured with different cluster ids.
     ClusterIdMismatch = 4 permanent,
-    /// Another node with this member id is alive at another address, or has another key.
+    /// The member id is already in use by a node that is alive at another address or has a
+    /// different key.
     MemberIdInUse = 5 permanent,
-    /// The contact point did not find the joining node at its advertised address. A cause may
-    /// explain it.
+    /// The contact point couldn't reach the joining node at its advertised address. A second code
+    /// may give the underlying cause.
     DialBackFailed = 6 transient,
-    /// The proof does not belong to this connection, because something between the two ends
-    /// terminates TLS.
+    /// The handshake proof was made for a different connection, because something between the two
+    /// nodes is terminating TLS.
     ConnectionNotBound = 7 permanent,
     /// A certificate has expired.
     CertificateExpired = 8 permanent,
-    /// A certificate is not valid yet.
+    /// A certificate is not yet valid.
     CertificateNotYetValid = 9 transient,
-    /// The certificate is not trusted, and neither is a CA above it.
+    /// Neither the certificate nor any CA in its chain is trusted.
     UnknownIssuer = 10 permanent,
-    /// A certificate signature does not verify.
+    /// A certificate's signature is invalid.
     BadSignature = 11 permanent,
-    /// A certificate is signed with a weak key or digest.
+    /// A certificate was signed using a weak key or hash algorithm.
     WeakSignature = 12 permanent,
-    /// The key usage or extended key usage of a certificate does not allow this use.
+    /// A certificate's key usage or extended key usage doesn't permit this use.
     WrongUsage = 13 permanent,
-    /// A certificate was signed by one that is not a CA.
+    /// A certificate's issuer is not a CA.
     NotACa = 14 permanent,
-    /// The certificate does not have the required name.
+    /// The certificate doesn't contain the expected name.
     NameMismatch = 15 permanent,
-    /// The certificate was refused for a reason without its own code. The log of the node that
-    /// refused has the reason.
+    /// The certificate was rejected for some other reason. See the refusing node's log for details.
     CertificateRejected = 16 permanent,
-    /// The TLS handshake failed for another reason.
+    /// The TLS handshake failed for a reason that no other code covers.
     HandshakeFailed = 17 transient,
-    /// The other side did not respond during the handshake.
+    /// The peer stopped responding during the handshake.
     HandshakeTimeout = 18 transient,
-    /// Nothing responds at the address.
+    /// Nothing is responding at the address.
     Unreachable = 19 transient,
-    /// The node has too much to do. Try again later.
+    /// The node is overloaded. Try again later.
     Busy = 20 transient,
-    /// The sender is not a member (any more) and must join first.
+    /// The sender is not currently a member and must join first.
     JoinFirst = 21 transient,
-    /// The node is leaving.
+    /// The node is leaving the cluster.
     Leaving = 22 transient,
     /// The node connected to itself.
     OwnAddress = 23 transient,
-    /// The generation is the highest possible one.
+    /// The node's generation is at the maximum.
     GenerationTooFar = 24 permanent,
-    /// The bytes received break the protocol.
+    /// The peer sent data that violates the protocol.
     ProtocolViolation = 25 transient,
-    /// No such join is pending.
+    /// The join in question is not pending.
     NotPending = 26 transient,
-    /// Another member answered than the expected one.
+    /// A different member answered at the address.
     WrongMember = 27 transient,
-    /// The join raised its generation too often.
+    /// The joining node had to retry with a higher generation too many times.
     TooManyRetries = 28 transient,
-    /// Too many bytes wait to be sent on the connection.
+    /// The connection's send queue overflowed.
     Overflow = 29 transient,
-    /// A certificate cannot be read.
+    /// A certificate could not be parsed.
     BadCertificate = 30 permanent,
-    /// The other side has sent no certificate.
+    /// The peer didn't present a certificate.
     CertificateRequired = 31 permanent,
-    /// A CA above the certificate may not issue these names.
+    /// The certificate violates the name constraints of a CA in its chain.
     NameConstraint = 32 permanent,
-    /// There are more CAs above the certificate than one of them allows.
+    /// The certificate chain exceeds a CA's path length limit.
     PathTooLong = 33 permanent,
     /// A certificate has an unknown critical extension.
     UnknownExtension = 34 permanent,
-    /// The key of the certificate is too weak, or cannot sign a handshake.
+    /// The certificate's key is too weak or can't be used to sign handshakes.
     WeakKey = 35 permanent,
-    /// There are too many certificates, or too many unlisted intermediates.
+    /// The peer sent too many certificates, or too many intermediates that aren't in the chain
+    /// file.
     ChainTooComplex = 36 permanent,
-    /// The certificate fits no identity rule.
+    /// The certificate doesn't match any identity rule.
     IdentityMismatch = 37 permanent,
-    /// The join tokens differ.
+    /// The nodes have different join tokens.
     TokenMismatch = 38 permanent,
-    /// Only one side has a join token.
+    /// Only one side is configured with a join token.
     TokenRequired = 39 permanent,
-    /// One side requires a post-quantum key exchange, and the other does not support it.
+    /// One side requires post-quantum key exchange, which the other doesn't support.
     PostQuantumRequired = 40 permanent,
-    /// The connection was closed, because it was idle or another one replaced it.
+    /// The connection was closed because it was idle or had been replaced.
     ConnectionClosed = 41 transient,
-    /// The member id is held by a member with another key that is still considered live.
+    /// The member id belongs to a node with a different key, which is still considered live.
     IdNotFreeYet = 42 transient,
-    /// The key of a certificate, or of a CA above it, is revoked.
+    /// The certificate's key, or the key of a CA in its chain, has been revoked.
     CertificateRevoked = 43 permanent,
-    /// The certificate is not trusted, but its owner will soon use one that is.
+    /// The certificate isn't trusted, but its owner is about to switch to one that is.
     CertificateOutdated = 44 transient,
     /// The member was built without the `messaging` feature, so it accepts no messages or streams.
     MessagingDisabled = 45 permanent,

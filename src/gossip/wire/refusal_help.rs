@@ -1,23 +1,23 @@
-//! [`RefusalHelp`] explains each refusal code to people, and gives a remedy.
+//! Human-readable explanations and remedies for refusal codes.
 //!
-//! The table applies to both ends of a connection, so it never says "this node".
+//! The same wording is shown on both ends of a connection, so it must never say "this node".
 
 use super::refusal::RefusalCode;
 
-/// The meaning of a refusal code, and a remedy.
+/// An explanation of a refusal code and how to fix it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RefusalHelp {
-    /// The cause as the end of a sentence, such as `a certificate has expired`.
+    /// The cause, phrased to complete a sentence, such as `a certificate has expired`.
     pub meaning: &'static str,
-    /// The action with which an operator can fix it.
+    /// What an operator can do about it.
     pub remedy: &'static str,
-    /// A command that shows the cause.
+    /// A command that helps diagnose the problem.
     command: Option<&'static str>,
 }
 
 impl RefusalHelp {
-    /// Returns the remedy and the command that shows the cause.
+    /// Returns the remedy, followed by a diagnostic command if there is one.
     #[must_use]
     pub fn remedy_and_command(self) -> String {
         match self.command {
@@ -26,7 +26,7 @@ impl RefusalHelp {
         }
     }
 
-    /// Returns everything in one line.
+    /// Formats the cause, remedy and command on a single line.
     #[must_use]
     pub fn line(self) -> String {
         format!("{}; {}", self.meaning, self.remedy_and_command())
@@ -34,7 +34,7 @@ impl RefusalHelp {
 }
 
 impl RefusalCode {
-    /// Returns the meaning of the code for humans, and a remedy.
+    /// Returns an explanation and remedy for this code.
     #[doc(hidden)]
     #[must_use]
     pub const fn help(self) -> RefusalHelp {
@@ -59,12 +59,13 @@ impl RefusalCode {
         }
     }
 
-    /// States the cause of a refusal once, using the exact error in `detail` if there is one.
+    /// Describes a refusal without repeating itself, using the exact error in `detail` if
+    /// available.
     #[doc(hidden)]
     #[must_use]
     pub fn describe(self, by_us: bool, detail: Option<&str>) -> String {
-        // For these two, the refused node works out the cause itself. Any other detail from a
-        // refusal by the peer may be a bare TLS alert, which explains nothing.
+        // For these two codes, the refused node works out the cause by itself. For any other
+        // refusal by the peer, `detail` may just be a bare TLS alert, which explains nothing.
         let is_explained = by_us || matches!(self, Self::SecurityMismatch | Self::UnknownIssuer);
         let meaning = self.help().meaning;
         match detail {
@@ -80,7 +81,8 @@ const CLOCK: Option<&str> = Some("date -u");
 const DATES: Option<&str> = Some("date -u; phalanx certs inspect CHAIN.pem");
 const CHAIN: Option<&str> = Some("phalanx certs inspect CHAIN.pem");
 
-/// Returns meaning, remedy and command. A new code does not compile without a row here.
+/// Returns the meaning, remedy and diagnostic command. The match is exhaustive so that new codes
+/// can't be added without them.
 const fn row(code: RefusalCode) -> (&'static str, &'static str, Option<&'static str>) {
     match code {
         RefusalCode::Unspecified => (

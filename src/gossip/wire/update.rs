@@ -1,10 +1,11 @@
-//! An update is a statement about a member. A record comes from the member itself, and an
-//! accusation from another one.
+//! Membership updates, as spread by gossip.
 //!
-//! Decoded updates borrow the received bytes, so that they need no allocation. This matters,
-//! because most updates are known already. The bytes of a record are stored and forwarded
-//! unchanged, because its signature covers them. They include the fields of later versions, which
-//! this version skips.
+//! An update is either a record, which a member publishes about itself, or an accusation made by
+//! another member.
+//!
+//! Most updates that a node receives are already known, so decoding borrows from the input to avoid
+//! allocating. Records are stored and forwarded byte for byte to keep their signatures valid,
+//! including any fields from later versions that this version skips.
 
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
@@ -18,23 +19,26 @@ use crate::member::{
     MemberVersion, MetadataVersion, ProtocolRange, Role,
 };
 
-/// The length of an Ed25519 signature, in bytes.
+/// Length of an Ed25519 signature, in bytes.
 pub const SIGNATURE_LEN: usize = 64;
-/// The longest record as an update, in bytes. It includes the signature, and the fields of later
-/// versions. Each record must fit into the shortest datagram, because every node forwards it.
+/// Maximum length of an encoded record in bytes, including its signature and any fields added by
+/// later versions.
+///
+/// Every node has to be able to forward every record, so this must fit within the lowest datagram
+/// size limit.
 pub const RECORD_LEN_MAX: usize = 256;
 
-/// An update that borrows the received bytes.
+/// An update that borrows from the buffer it was decoded from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UpdateRef<'a> {
-    /// A statement by another member.
+    /// A claim made about a member by someone else.
     Accusation(AccusationRef<'a>),
-    /// A statement by the member itself.
+    /// A member's own description of itself.
     Record(RecordRef<'a>),
 }
 
 impl<'a> UpdateRef<'a> {
-    /// Returns the id of the member that it is about.
+    /// Returns the id of the member that this update is about.
     #[must_use]
     pub const fn member_id(&self) -> &'a str {
         match self {
@@ -43,7 +47,7 @@ impl<'a> UpdateRef<'a> {
         }
     }
 
-    /// Returns the generation, the incarnation and the state that it states.
+    /// Returns the update's generation, incarnation and state.
     #[must_use]
     pub fn version(&self) -> MemberVersion {
         match self {
@@ -53,39 +57,39 @@ impl<'a> UpdateRef<'a> {
     }
 }
 
-/// A received record that is not copied yet. For the fields, see [`MemberRecord`].
+/// A borrowed counterpart to [`MemberRecord`], decoded from received bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordRef<'a> {
-    /// The id of the member. It is a valid [`MemberId`].
+    /// The member's id, guaranteed to be a valid [`MemberId`].
     pub id: &'a str,
-    /// The generation of the member.
+    /// The member's generation.
     pub generation: Generation,
-    /// The version of the record within the generation.
+    /// The record's version within its generation.
     pub incarnation: Incarnation,
-    /// The participation of the member.
+    /// Whether the member is active, is draining or has left.
     pub lifecycle: Lifecycle,
-    /// The advertised address.
+    /// The member's advertised address.
     pub addr: SocketAddr,
-    /// True if the member has a UDP socket.
+    /// Whether the member accepts UDP datagrams.
     pub udp: bool,
-    /// The kind of node.
+    /// Whether the member is a broker or a gateway.
     pub role: Role,
     /// The protocol versions that the member supports.
     pub protocols: ProtocolRange,
     /// The version and hash of the member's metadata.
     pub metadata: MetadataVersion,
-    /// The hash of the member's signed identity, or `None` without TLS.
+    /// The hash of the member's signed identity, or `None` if TLS is disabled.
     pub identity: Option<IdentityDigest>,
-    /// The signed bytes.
+    /// The bytes covered by the signature.
     pub body: &'a [u8],
-    /// The member's signature over `body`. It is empty or has [`SIGNATURE_LEN`] bytes.
+    /// The member's signature over `body`, which is either empty or [`SIGNATURE_LEN`] bytes long.
     pub signature: &'a [u8],
-    /// The whole received update. Store these bytes and forward them.
+    /// The entire update as it was received. These are the bytes to store and forward.
     pub encoded: &'a [u8],
 }
 
 impl RecordRef<'_> {
-    /// Returns the generation, incarnation and state of this record.
+    /// Returns the record's generation, incarnation and state.
     #[must_use]
     pub fn version(&self) -> MemberVersion {
         MemberVersion {
@@ -95,7 +99,7 @@ impl RecordRef<'_> {
         }
     }
 
-    /// Copies the record.
+    /// Converts this into an owned record.
     #[must_use]
     pub fn to_record(&self) -> MemberRecord {
         self.to_record_with_id(
@@ -103,7 +107,7 @@ impl RecordRef<'_> {
         )
     }
 
-    /// Copies the record, but takes `id` instead of a new copy of the id.
+    /// Converts this into an owned record, reusing `id` to avoid an allocation.
     pub(crate) fn to_record_with_id(&self, id: MemberId) -> MemberRecord {
         MemberRecord {
             id,
@@ -120,19 +124,19 @@ impl RecordRef<'_> {
     }
 }
 
-/// The kind of an accusation.
+/// What an accusation claims about a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum AccusationKind {
-    /// The member did not ack a probe.
+    /// The member failed a probe.
     Suspect,
-    /// The member did not refute a suspicion in time, or its process has ended.
+    /// The member didn't refute a suspicion in time, or its process has exited.
     Dead,
-    /// An operator requests all nodes to forget the tombstone of the member.
+    /// An operator has asked every node to drop the member's tombstone.
     Forgotten,
 }
 
 impl AccusationKind {
-    /// Returns the state that it accuses a member of.
+    /// Returns the state that the member is accused of being in.
     #[must_use]
     pub const fn state(self) -> MemberState {
         match self {
@@ -142,24 +146,26 @@ impl AccusationKind {
     }
 }
 
-/// A received accusation. It has no signature, and is about one version of a member that the
-/// receiver must know.
+/// An accusation decoded from received bytes.
+///
+/// Accusations are unsigned, and refer to a specific version of a member that the receiver must
+/// already know.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccusationRef<'a> {
-    /// The id of the accused member. It is a valid [`MemberId`].
+    /// The accused member's id, guaranteed to be a valid [`MemberId`].
     pub id: &'a str,
-    /// The accused generation.
+    /// The generation being accused.
     pub generation: Generation,
-    /// The accused incarnation.
+    /// The incarnation being accused.
     pub incarnation: Incarnation,
-    /// The kind of the accusation.
+    /// What the member is accused of.
     pub kind: AccusationKind,
-    /// The id of the member that accuses. It is a valid [`MemberId`].
+    /// The accuser's id, guaranteed to be a valid [`MemberId`].
     pub accuser: &'a str,
 }
 
 impl AccusationRef<'_> {
-    /// Returns the generation, incarnation and state of this accusation.
+    /// Returns the accusation's generation, incarnation and state.
     #[must_use]
     pub fn version(&self) -> MemberVersion {
         MemberVersion {
@@ -170,20 +176,20 @@ impl AccusationRef<'_> {
     }
 }
 
-/// Encodes a record as an update, with its signature. The signature is empty if records are not
+/// Encodes a record and its signature as an update. Pass an empty signature if records aren't
 /// signed.
 #[must_use]
 pub fn encode_record(record: &MemberRecord, signature: &[u8]) -> Vec<u8> {
     encode_signed_body(&record_body(record), signature)
 }
 
-/// Like [`encode_record`], but takes the bytes that were signed.
+/// Like [`encode_record`], but takes the already encoded body that was signed.
 #[must_use]
 pub fn encode_signed_body(body: &[u8], signature: &[u8]) -> Vec<u8> {
     codec::encode(&WireUpdate::Record { body, signature })
 }
 
-/// Returns the bytes of a record for [`record_statement`].
+/// Encodes a record's body, as passed to [`record_statement`].
 #[must_use]
 pub fn record_body(record: &MemberRecord) -> Vec<u8> {
     codec::encode(&(
@@ -216,8 +222,9 @@ pub fn encode_accusation(accusation: &AccusationRef<'_>) -> Vec<u8> {
     })
 }
 
-/// Returns the bytes that a member signs with its gossip key pair for a record with this body. The
-/// length of the cluster name precedes the name, so that its end is always clear.
+/// Returns the bytes that a member signs with its signing key to authenticate a record.
+///
+/// The cluster name is length-prefixed so that the boundary between it and the body is unambiguous.
 #[must_use]
 pub fn record_statement(cluster: &str, body: &[u8]) -> Vec<u8> {
     let mut statement = Vec::with_capacity(CONTEXT.len() + 1 + cluster.len() + body.len());
@@ -228,11 +235,13 @@ pub fn record_statement(cluster: &str, body: &[u8]) -> Vec<u8> {
     statement
 }
 
-/// Decodes the update at the start of `bytes`. Returns the update and its length in bytes.
+/// Decodes an update from the start of `bytes`, returning it along with the number of bytes
+/// consumed.
 ///
 /// # Errors
 ///
-/// [`DecodeError`] if the bytes are not an update. Then ignore the rest of the bytes too.
+/// Returns [`DecodeError`] if the update is malformed, in which case the remaining bytes should be
+/// ignored too.
 pub fn decode_update(bytes: &[u8]) -> Result<(UpdateRef<'_>, usize), DecodeError> {
     let (wire, used) = codec::decode_prefix::<WireUpdate<'_>>("update", bytes)?;
     let update = match wire {
@@ -246,19 +255,19 @@ pub fn decode_update(bytes: &[u8]) -> Result<(UpdateRef<'_>, usize), DecodeError
     Ok((update, used))
 }
 
-/// Returns the length of the update at the start of `bytes`, if a later version has defined its kind.
-/// Such an update is a number and a byte string.
+/// If `bytes` starts with a kind of update from a later version, returns its length. These always
+/// consist of a kind followed by a byte string.
 pub(super) fn unknown_update_len(bytes: &[u8]) -> Option<usize> {
     bytes.first().filter(|kind| UNKNOWN_KINDS.contains(kind))?;
     let (_, len) = codec::decode_prefix::<(u8, &[u8])>("update", bytes).ok()?;
     Some(len)
 }
 
-/// Decodes a record that takes all of `bytes`.
+/// Decodes `bytes` as exactly one record.
 ///
 /// # Errors
 ///
-/// [`DecodeError`] if they are anything else.
+/// Returns [`DecodeError`] if the input isn't a valid record or has trailing bytes.
 pub fn decode_record(bytes: &[u8]) -> Result<RecordRef<'_>, DecodeError> {
     match decode_update(bytes)? {
         (UpdateRef::Record(record), used) if used == bytes.len() => Ok(record),
@@ -270,12 +279,13 @@ pub fn decode_record(bytes: &[u8]) -> Result<RecordRef<'_>, DecodeError> {
     }
 }
 
-/// The start of the signed bytes. It prevents the use of the signature for another purpose.
+/// A domain separation prefix, which prevents a record's signature from being reused for anything
+/// else.
 const CONTEXT: &[u8] = b"Phalanx record v1";
 
-/// The encoded number of [`WireUpdate::Record`].
+/// The discriminant for [`WireUpdate::Record`].
 pub(super) const RECORD: u8 = 0;
-/// The numbers that [`WireUpdate`] does not use, and that take one byte.
+/// Single-byte discriminants that [`WireUpdate`] doesn't use yet.
 const UNKNOWN_KINDS: RangeInclusive<u8> = 4..=250;
 
 #[derive(Encode, BorrowDecode)]
@@ -369,7 +379,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::member::MetadataDigest;
 
-    /// The same fields as an encoded record, but every value can be set, including invalid ones.
+    /// Mirrors the layout of an encoded record, but allows invalid values.
     #[derive(Encode)]
     struct WireRecord<'a> {
         id: &'a str,

@@ -1,9 +1,9 @@
-//! Lets suspicions that began close together end together.
+//! Makes suspicions that started close together expire together.
 //!
-//! Hosts that fail at the same moment become suspect one after another, and an application would
-//! rebalance after each death. So if at least three suspicions are due within three probe intervals,
-//! they all end with the last one. No suspicion is shortened, and none outlasts the ceiling, or 5/4
-//! of the floor if that is longer.
+//! Hosts that fail simultaneously become suspect one at a time, which would make an application
+//! rebalance after each death. To avoid that, if at least three suspicions are due within three
+//! probe intervals, they all expire with the last one. Batching never shortens a suspicion, and
+//! never extends one beyond the ceiling or 1.25 times the floor, whichever is longer.
 //!
 //! ```text
 //! a  |-----------------|· · · · ·|
@@ -25,12 +25,13 @@ use crate::swim::state::suspicion::{Suspicion, Suspicions};
 use crate::swim::{MASS_FAILURE_MIN, SMALL_CLUSTER_MAX, SwimConfig};
 use phalanx_time::Timestamp;
 
-/// How many probe intervals a suspicion may wait, which is how long a burst takes to find the rest.
+/// How many probe intervals a suspicion may be held back. This gives a burst time to find the
+/// remaining victims.
 const WINDOW_INTERVALS: u32 = 3;
-/// The maximum number of fully confirmed suspicions in a batch that still gets full final checks.
+/// Batches with more fully confirmed suspicions than this get shortened final checks.
 const FULL_CHECKS_MAX: usize = 8;
 
-/// Returns how long a suspicion may wait for others in a cluster of `n` live members.
+/// Returns how long a suspicion may be held back for its batch, given `n` live members.
 pub(crate) fn window(config: &SwimConfig, n: usize) -> Duration {
     if n > SMALL_CLUSTER_MAX {
         config.effective_probe_interval() * WINDOW_INTERVALS
@@ -44,7 +45,7 @@ impl Suspicion {
     fn batch_limit(&self) -> Timestamp {
         let timeout = &self.timeout;
         let longest = match timeout.confirmations_max {
-            // Plain SWIM has one fixed timeout.
+            // Plain SWIM uses a single fixed timeout.
             0 => timeout.ceiling,
             _ => timeout.ceiling.max(timeout.floor + timeout.floor / 4),
         };
@@ -53,7 +54,7 @@ impl Suspicion {
 }
 
 impl Suspicions {
-    /// Begins the final checks of the next batch, if it is due by `now`.
+    /// Starts the final checks for the next batch if it is due.
     pub(crate) fn start_batch(&mut self, now: Timestamp) {
         if self.next_batch_at().is_none_or(|at| at > now) {
             return;
@@ -82,7 +83,8 @@ impl Suspicions {
         }
     }
 
-    /// Returns the deadlines that are due, and the later ones for which all earlier ones can wait.
+    /// Collects the suspicions that are due, plus any later ones that the whole batch can afford to
+    /// wait for.
     fn next_batch(&self, now: Timestamp) -> Vec<(Timestamp, MemberIndex)> {
         let mut batch = Vec::new();
         let mut limit = None;

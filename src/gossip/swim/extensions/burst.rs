@@ -1,24 +1,25 @@
-//! Pings many members at once to find all victims of a mass failure.
+//! Pings many members simultaneously to find every victim of a mass failure.
 //!
-//! A node probes one member at a time, so the members of a lost rack would become suspect over
-//! several seconds. After several failed probes a node also assumes that it is itself at fault, so
-//! it would need minutes to notice that most members are gone. To avoid both, it pings a sample of
-//! members at once in two cases: two pings in a row have timed out, or two members have become
+//! Since a node probes one member at a time, the members of a lost rack would become suspect over
+//! several seconds. Worse, repeated probe failures make a node assume that it is unhealthy itself,
+//! so it could take minutes to notice that most of the cluster is gone. To avoid both problems, it
+//! pings a whole sample of members whenever two consecutive pings time out, or two members become
 //! suspect within two probe intervals.
 //!
-//! * If no member acks, this node is at fault, and nothing follows.
-//! * If a member acks, this node immediately probes each silent member, with a recent responder as
+//! * If nobody acks, the fault lies with this node and no further action is taken.
+//! * If anyone acks, the node immediately probes each silent member, using a recent responder as a
 //!   relay.
-//! * If most of them are still silent after half a probe interval, a larger burst follows. The
-//!   first burst is small, because its acks would keep a slow node busy for seconds.
+//! * If most of the sample is still silent half a probe interval later, a larger burst follows. The
+//!   first one is kept small because the acks could tie up a slow node for seconds.
 //!
-//! A burst itself causes no accusation. A probe that follows it does, if it fails and a relay got
-//! no ack from the member either. For a suspect, this accusation is a confirmation.
+//! A burst never accuses anyone by itself. That only happens when a follow-up probe fails and a
+//! relay can't get an ack either. If the member is already suspect, the accusation counts as a
+//! confirmation.
 //!
-//! Both triggers are rate-limited, so that a single unreliable member can't cause one burst after
-//! another. Once suspicions have started a burst, only timeouts from two different members start
-//! another within ten probe intervals, and a false alarm caused by timeouts blocks bursts for as
-//! long.
+//! Both triggers are rate-limited so that a single flaky member can't cause one burst after
+//! another. For ten probe intervals after a burst triggered by suspicions, only timeouts from two
+//! different members can start another. A burst triggered by timeouts that turns out to be a false
+//! alarm blocks all bursts for the same period.
 //!
 //! Tested by `lost_rack_changes_view_at_most_twice`.
 
@@ -32,51 +33,50 @@ use crate::swim::state::index::MemberIndex;
 use crate::swim::{MASS_FAILURE_MIN, SMALL_CLUSTER_MAX};
 use phalanx_time::Timestamp;
 
-/// The number of members in the first burst after timeouts.
+/// Size of the first burst when it is triggered by timeouts.
 const BURST_SIZE_MIN: usize = 4;
-/// The number of members in the first burst after suspicions. All nodes send such a burst, so about
-/// this many ping each member, whatever the size of the cluster.
+/// Size of the first burst when it is triggered by suspicions. Every node sends one, so each member
+/// is pinged by about this many nodes regardless of cluster size.
 const BURST_SIZE_AFTER_SUSPICIONS: usize = 16;
 /// Two suspicions trigger a burst if they begin within this many probe intervals.
 const SUSPICION_WINDOW_INTERVALS: u32 = 2;
-/// The number of members in each following burst.
+/// Size of follow-up bursts.
 const BURST_SIZE_MAX: usize = 32;
-/// The number of pings to each of them.
+/// How many times a burst pings a silent member.
 const PINGS: u32 = 3;
-/// The number of ping timeouts that triggers a burst.
+/// Number of ping timeouts needed to trigger a burst.
 const TIMEOUTS_THRESHOLD: u32 = 2;
-/// The cap of the timeout counter.
 const TIMEOUTS_MAX: u32 = 4;
-/// A burst starts only if a probe has failed within this many probe intervals, and if no burst was
-/// a false alarm within the same time. Suspicions trigger at most one burst in this time.
+/// Timeouts only trigger a burst if a probe has failed within this many probe intervals. This is
+/// also the cooldown after a false alarm, and between bursts triggered by suspicions.
 const FAILURE_WINDOW_INTERVALS: u32 = 10;
 
-/// The conditions for the next probe burst, and the running one.
+/// Tracks the burst triggers and any burst in progress.
 #[derive(Debug, Default)]
 pub(crate) struct ProbeBurst {
-    /// The number of direct pings that timed out. Each ack reduces it by one.
+    /// Incremented when a direct ping times out, and decremented when one is acked.
     timeouts: u32,
     /// The targets of the last two pings that timed out.
     timed_out: [Option<MemberIndex>; 2],
     failed_at: Option<Timestamp>,
-    /// The earliest start of the next burst. A false alarm moves it.
+    /// No burst may start before this time, which is pushed back after a false alarm.
     not_before: Timestamp,
-    /// The member that became suspect last, and when.
+    /// The most recent suspect, and when it became one.
     last_suspect: Option<(MemberIndex, Timestamp)>,
-    /// The earliest time at which suspicions trigger another burst.
+    /// When suspicions may next trigger a burst.
     next_suspicion_burst_at: Timestamp,
-    /// True if suspicions, and not timeouts, were the last trigger.
+    /// Whether the last burst was triggered by suspicions rather than timeouts.
     is_after_suspicions: bool,
     running: Option<ActiveProbeBurst>,
 }
 
 #[derive(Debug)]
 struct ActiveProbeBurst {
-    /// The intended number of members.
+    /// The requested sample size, which may exceed the number of members.
     size: usize,
     start: Timestamp,
     unacked: Vec<MemberIndex>,
-    /// The number of members that were pinged, and that have acked.
+    /// How many members were actually pinged.
     sampled: usize,
     acked: usize,
     pings: u32,
@@ -84,20 +84,19 @@ struct ActiveProbeBurst {
 }
 
 impl ProbeBurst {
-    /// Records that a probe has failed.
     pub(crate) const fn record_failure(&mut self, now: Timestamp) {
         self.failed_at = Some(now);
     }
 
-    /// Records that the last burst was not needed. This has no effect if suspicions started it,
-    /// because false suspicions must not prevent the bursts that a real failure needs.
+    /// Starts the cooldown after an unnecessary burst. Bursts triggered by suspicions are exempt,
+    /// so that false suspicions can't block the response to a real failure.
     fn record_false_alarm(&mut self, now: Timestamp, interval: Duration) {
         if !self.is_after_suspicions {
             self.not_before = now + interval * FAILURE_WINDOW_INTERVALS;
         }
     }
 
-    /// Handles the ack to a ping of a burst. Returns whether the running burst has waited for it.
+    /// Handles an ack to a burst ping. Returns whether the current burst was waiting for it.
     pub(crate) fn handle_ack(&mut self, from: MemberIndex, sent_at: Timestamp) -> bool {
         let Some(burst) = self.running.as_mut().filter(|burst| burst.start <= sent_at) else {
             return false;
@@ -109,7 +108,6 @@ impl ProbeBurst {
         is_new_ack
     }
 
-    /// Removes a forgotten member.
     pub(crate) fn forget(&mut self, index: MemberIndex) {
         let Self {
             timeouts: _,
@@ -128,7 +126,6 @@ impl ProbeBurst {
         }
     }
 
-    /// Returns when the next step is due.
     pub(crate) fn next_timeout(&self) -> Option<Timestamp> {
         self.running.as_ref().map(|burst| burst.next_at)
     }
@@ -145,7 +142,7 @@ impl ProbeBurst {
 }
 
 impl ProbeHandler<'_> {
-    /// Counts an acked probe against the need for a burst.
+    /// Counts an acked probe as evidence that no burst is needed.
     pub(crate) fn record_ack_for_bursts(&mut self, probe: &Probe) {
         let burst = &mut self.prober.burst;
         burst.timeouts = burst.timeouts.saturating_sub(1);
@@ -155,7 +152,7 @@ impl ProbeHandler<'_> {
         }
     }
 
-    /// Counts a direct ping that timed out, and starts a burst if it wasn't the only one.
+    /// Records that a direct ping timed out, and starts a burst if enough of them have.
     pub(crate) fn start_burst_after_timeout(&mut self, target: MemberIndex) {
         let burst = &mut self.prober.burst;
         burst.timed_out = [burst.timed_out[1], Some(target)];
@@ -167,8 +164,8 @@ impl ProbeHandler<'_> {
         }
     }
 
-    /// Handles a new public suspicion. Starts a burst if the previous one is recent, concerns
-    /// another member, and is not refuted.
+    /// Handles a new public suspicion, starting a burst if a different member became suspect
+    /// recently and hasn't refuted.
     pub(crate) fn handle_suspicion(&mut self, suspect: MemberIndex) {
         let now = self.now;
         let view = self.sender.view;
@@ -210,7 +207,6 @@ impl ProbeHandler<'_> {
         });
     }
 
-    /// Runs the next step of the probe burst, if it is due.
     pub(crate) fn advance_burst(&mut self) {
         let running = &mut self.prober.burst.running;
         let Some(mut burst) = running.take_if(|burst| burst.next_at <= self.now) else {
@@ -219,7 +215,7 @@ impl ProbeHandler<'_> {
         let config = &self.sender.context.config;
         let timeout = config.probe_timeout;
         let interval = config.effective_probe_interval();
-        // If this node was late, the missing acks prove nothing.
+        // If this node is running late, missing acks don't prove anything.
         let is_late = self.now.saturating_since(burst.next_at) > timeout / 2;
         if is_late {
             return;
@@ -240,8 +236,9 @@ impl ProbeHandler<'_> {
                 self.sender.ping_without_updates(*index, nonce, channel);
             }
         } else if burst.pings == PINGS {
-            // Confirmations shorten suspicions. Without a batch that makes up for it, members that
-            // pause together would have less time to refute than a single one.
+            // Confirmations shorten the suspicion timeout. Only add them when batching will
+            // compensate, or members that pause together would get less time to refute than a
+            // member that pauses alone.
             let confirms = self.order.len() >= SMALL_CLUSTER_MAX
                 && burst.sampled - burst.acked >= MASS_FAILURE_MIN;
             burst.unacked.retain(|index| {
@@ -258,7 +255,7 @@ impl ProbeHandler<'_> {
             if burst.acked > 0 && burst.acked + 1 >= burst.sampled {
                 self.prober.burst.record_false_alarm(burst.start, interval);
             }
-            // Acks to older pings show that this node is slow.
+            // Receiving acks for older pings suggests that this node is slow.
             let is_late = self.prober.late_acks.has_stray_since(burst.start);
             let is_useful = burst.acked > 0 || (!is_late && burst.size < BURST_SIZE_MAX);
             if 2 * burst.unacked.len() > burst.size.min(self.order.len()) && is_useful {
@@ -274,7 +271,7 @@ impl ProbeHandler<'_> {
         self.sender.view.members.version(index).state == MemberState::Alive
     }
 
-    /// Returns whether a member is suspect, and an accusation by this node would count.
+    /// Returns whether the member is suspect and this node's confirmation would count.
     fn can_confirm(&self, index: MemberIndex) -> bool {
         let view = self.sender.view;
         !view.suspicions.is_known(index, view.local.id().as_str())

@@ -27,9 +27,9 @@ const CHECK_PINGS: u32 = 3;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FinalCheck {
-    /// How many pings have been due so far.
+    /// How many pings have come due so far.
     pings: u32,
-    /// When the next ping is due or, after the last one, the death.
+    /// When to send the next ping or, after the last one, declare the suspect dead.
     pub(crate) next_at: Timestamp,
     length: CheckLength,
 }
@@ -64,7 +64,7 @@ impl FinalCheck {
 }
 
 impl Suspicion {
-    /// Returns when the final check must begin for the suspicion to last for `duration`.
+    /// Returns when the final check must start for the suspicion to last `duration` in total.
     pub(crate) fn check_start(&self, duration: Duration) -> Timestamp {
         let check = self.timeout.ping_interval * CHECK_PINGS;
         self.start + duration.saturating_sub(check)
@@ -72,8 +72,8 @@ impl Suspicion {
 }
 
 impl Suspicions {
-    /// Returns the next step of a final check that is due by `now`. If it is
-    /// [`SuspicionStep::DeclareDead`], the caller must cancel the suspicion.
+    /// Returns the next final-check step that is due. After [`SuspicionStep::DeclareDead`], the
+    /// caller must cancel the suspicion.
     pub(crate) fn step(&mut self, now: Timestamp) -> Option<SuspicionStep> {
         let &(_, index) = self.checking.first().filter(|(at, _)| *at <= now)?;
         let check = self.get(index)?.check?;
@@ -94,8 +94,8 @@ impl Suspicions {
         })
     }
 
-    /// Records that a suspect's process has exited and starts its final check. Returns whether
-    /// that is news.
+    /// Records that a suspect's process has exited and starts its final check. Returns `false` if
+    /// this was already known.
     pub(crate) fn set_proven(&mut self, index: MemberIndex) -> bool {
         let is_changed = !self.is_proven(index);
         self.change(index, |suspicion| {
@@ -112,11 +112,12 @@ impl Suspicions {
 }
 
 impl ProbeHandler<'_> {
-    /// Sends one ping of a final check, and usually a ping-req with it.
+    /// Sends one of the final check's pings, usually along with a ping-req.
     pub(crate) fn check_suspect(&mut self, suspect: MemberIndex, ping: u32, length: CheckLength) {
         let relay = match (ping, length, self.known_relay(suspect)) {
             (0, CheckLength::Short, _) => None,
-            // This relay is only a guess, so it must not replace those of the later pings.
+            // This relay is only a guess, so use it for the first ping and leave the later ones to
+            // better candidates.
             (0, CheckLength::Full, _) => self.sample_known_relay(suspect),
             // The direct path is broken, so even a short check needs the relay.
             (_, _, Some(relay)) => Some(relay),

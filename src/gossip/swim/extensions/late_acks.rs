@@ -1,9 +1,9 @@
 //! Treats late acks as a sign that this node is slow.
 //!
-//! An overloaded node still receives its acks, only late. Lifeguard counts those probes as
-//! successes, so the node keeps probing at full speed, and the extra traffic of ping-reqs and bursts
-//! adds to its load. One late member is probably just far away, but after two different members in
-//! a row, the node worsens its local health and starts no bursts until an ack arrives on time.
+//! An overloaded node still receives its acks, just late. Lifeguard counts those probes as
+//! successes, so the node keeps probing at full speed while ping-reqs and bursts add to its load. A
+//! single late member is probably just far away, but if two different members ack late in a row,
+//! the node raises its local health score and holds off on bursts until an ack arrives on time.
 //!
 //! Tested by `late_acks_from_several_members_worsen_local_health`.
 
@@ -17,7 +17,7 @@ use phalanx_time::Timestamp;
 pub(crate) struct LateAcks {
     /// Up to two members that have acked late since the last timely ack.
     members: Vec<MemberIndex>,
-    /// When an ack last arrived too late for its ping, or only through a relay.
+    /// When an ack last arrived too late to count, or came through a relay.
     stray_at: Option<Timestamp>,
 }
 
@@ -30,7 +30,7 @@ impl LateAcks {
         self.stray_at > Some(since)
     }
 
-    /// Returns whether this node is probably the slow one.
+    /// Returns whether the delays are probably this node's fault.
     pub(crate) const fn is_slow(&self) -> bool {
         self.members.len() > 1
     }

@@ -1,7 +1,7 @@
-//! Additions to SWIM and Lifeguard.
+//! Extensions to SWIM and Lifeguard.
 //!
-//! Each file opens with the problem it solves and names a test that fails without it. They are plain
-//! methods that the core calls directly; none of them can be switched off.
+//! Each module explains the problem it solves and names a test that fails without it. Extensions
+//! are ordinary methods called directly by the core protocol, and can't be disabled.
 
 pub(super) mod batch;
 pub(super) mod burst;

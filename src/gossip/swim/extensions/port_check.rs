@@ -1,9 +1,10 @@
-//! Detects a killed process from its closed connections and its closed port.
+//! Detects killed processes from their closed connections and closed ports.
 //!
-//! Probes need seconds to notice that a process was killed. The kernel of its host shows it at
-//! once, because it closes the connections of the process (FIN) and refuses new ones. A refusal
-//! alone proves nothing, because a firewall refuses connections too. But a firewall never closes an
-//! open connection, it can only reset one. So both together are a proof:
+//! Probing takes seconds to notice that a process was killed, but its kernel gives it away
+//! immediately by closing its connections (FIN) and refusing new ones. A refused connection isn't
+//! enough on its own, since firewalls refuse connections too. However, a firewall can only reset an
+//! established connection, never close it cleanly, so the two signs together prove that the process
+//! has exited:
 //!
 //! ```text
 //! this node                          host of X
@@ -12,32 +13,31 @@
 //!   |<-- refused -----------------------|
 //! ```
 //!
-//! Then this node gossips that X is dead, and begins its final check (see
-//! [`super::final_check`]).
+//! The node then gossips that X is dead and starts its final check (see [`super::final_check`]).
 //!
-//! | this node knows | then a refused port |
+//! | prior evidence | does a refused connection prove that X is dead? |
 //! |---|---|
-//! | that a connection with X was closed without a `Bye` frame | proves the death |
-//! | that the last connection with X was reset or lost | proves nothing |
-//! | no connection with X, and another member says that X is dead | proves the death |
-//! | none of this | proves nothing |
+//! | a connection to X was closed without a `Bye` frame | yes |
+//! | the last connection to X was reset or lost | no |
+//! | there was no connection to X, but another member reports it dead | yes |
+//! | none | no |
 //!
-//! The end of a connection counts as evidence for `failure_timeout`, and the accusation by another
-//! member for one probe interval. The evidence is void when a process listens at the port, or when
-//! X acks a ping that was sent later. A newer record of X does not make it void, because another
-//! member may have delayed that record. In this case, this node checks the port again.
+//! A disconnect counts as evidence for `failure_timeout`, and another member's accusation for one
+//! probe interval. The evidence is discarded if the port turns out to be open or X acks a later
+//! ping. A newer record from X only triggers another port check, since the record may have been
+//! delayed on its way through other members.
 //!
-//! The kernel closes the files of a killed process one by one, so its listener can outlive its
-//! connections. After a closed connection, the port therefore counts as open only if the new
-//! connection lasts for [`CLOSING_TIME`]. Other checks do not wait, because a probe needs their
-//! result within its interval.
+//! The kernel closes a killed process's files one at a time, so the listener can briefly outlive
+//! the connections. After a clean close, the port is therefore only considered open if the new
+//! connection survives for [`CLOSING_TIME`]. Other checks skip this wait, because a probe needs the
+//! result before its interval ends.
 //!
-//! A proxy beside this node that restarts also closes connections and refuses new ones. With UDP,
-//! the final check then reaches X. Without UDP it does not, so the proof needs a *witness*: a
-//! member that acks a ping on a connection, sent after the first one closed. Only a port check
-//! after that ack counts.
+//! Restarting a proxy on this node's side also closes connections and refuses new ones. With UDP,
+//! the final check still reaches X and clears it. Without UDP, the proof requires a *witness*: some
+//! other member that acks a ping sent over a connection after the close. Only port checks started
+//! after that ack count.
 //!
-//! Tested by `crashes_are_detected_within_second` and, for the witness,
+//! Tested by `crashes_are_detected_within_second` and, for witnesses,
 //! `crash_proof_without_udp_needs_fresh_ack`.
 
 use std::collections::BTreeMap;
@@ -50,17 +50,17 @@ use crate::swim::state::index::MemberIndex;
 use crate::swim::{DisconnectKind, PortState, Swim, SwimAction};
 use phalanx_time::Timestamp;
 
-/// The most port checks that run at the same time.
+/// Maximum number of concurrent port checks.
 const PORT_CHECKS_MAX: usize = 256;
-/// The longest time that a busy host needs to close the files of a killed process.
+/// How long a busy host may take to close a killed process's files.
 const CLOSING_TIME: Duration = Duration::from_millis(400);
-/// The number of members that are probed to find a witness.
+/// Number of members to ping when looking for a witness.
 const WITNESSES: usize = 3;
 
-/// The running port checks, and the evidence about each member.
+/// Port checks in progress, and the evidence collected about each member.
 #[derive(Debug, Default)]
 pub(crate) struct PortChecks {
-    /// The checked members and the starts of their checks, by the numbers of the checks.
+    /// The target and start time of each check, keyed by check id.
     running: BTreeMap<u64, (MemberIndex, Timestamp)>,
     last_check: u64,
     evidence: BTreeMap<MemberIndex, ProcessExitEvidence>,
@@ -84,29 +84,29 @@ enum PortCheckTrigger {
     RemoteAccusation,
 }
 
-/// Evidence that decides whether a refused port proves the exit of a process.
+/// Prior evidence, which determines how to interpret a refused connection.
 #[derive(Clone, Copy, Debug)]
 struct ProcessExitEvidence {
     generation: Generation,
-    /// True if a refused port proves that the process has ended.
+    /// Whether a refused connection would prove that the process has exited.
     is_proof: bool,
     until: Timestamp,
-    /// When it appeared. Only an ack to a ping from then on shows that the member still runs.
+    /// When the evidence was recorded. Acks to earlier pings don't show that the member is still
+    /// running.
     since: Timestamp,
     witness: WitnessAckState,
 }
 
-/// Whether a member has shown that the connections of this node work.
+/// Whether a witness has confirmed that this node's own connections are working.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WitnessAckState {
     NotNeeded,
     Awaited,
-    /// Its ack has arrived at this time. Port checks from then on count.
+    /// A witness acked at this time. Only port checks started since then count.
     Acked(Timestamp),
 }
 
 impl PortChecks {
-    /// Removes a forgotten member.
     pub(crate) fn forget(&mut self, index: MemberIndex) {
         let Self {
             running,
@@ -127,9 +127,11 @@ impl Swim {
         self.finish(now);
     }
 
-    /// Reports that an authenticated connection with this generation of a member has ended without
-    /// a `Bye` frame. This node checks the port of the member, and probes the member next. `end` is
-    /// `None` if it is not known how the connection ended.
+    /// Reports that an authenticated connection to a member ended without a `Bye` frame.
+    ///
+    /// This triggers a port check and moves the member to the front of the probe order.
+    /// `generation` is the peer's generation on that connection. Pass `None` for `end` if you don't
+    /// know how the connection ended.
     pub fn handle_link_lost(
         &mut self,
         now: Timestamp,
@@ -149,8 +151,9 @@ impl Swim {
 }
 
 impl ProbeHandler<'_> {
-    /// Asks for idle connections to a probe's target and to its mirror in the probe order, so that
-    /// within half a round there is a connection to close when either process exits.
+    /// Requests idle connections to the probe's target and to its mirror image in the probe order.
+    /// This covers every member within half a round, so there will be a connection for the kernel
+    /// to close if either process exits.
     pub(crate) fn monitor(&mut self, target: MemberIndex) {
         for member in std::iter::once(target).chain(self.order.opposite()) {
             let to = self.sender.view.members.member(member).id().clone();
@@ -179,8 +182,8 @@ impl ProbeHandler<'_> {
         }
     }
 
-    /// Handles another member's accusation that this one is dead. If there is no evidence from a
-    /// connection, this node checks the port.
+    /// Handles another member's `Dead` accusation by checking the port, unless there is already
+    /// evidence about this member.
     pub(crate) fn handle_death_accusation(&mut self, member: MemberIndex) {
         if self.evidence(member).is_none() {
             let ttl = self.sender.context.config.effective_probe_interval();
@@ -194,8 +197,8 @@ impl ProbeHandler<'_> {
         }
     }
 
-    /// Checks the port of a member again if there is evidence that its process has ended. Call this
-    /// when a newer record has ended a suspicion.
+    /// Repeats the port check if there is still evidence that the process has exited. Call this
+    /// when a newer record clears a suspicion.
     pub(crate) fn recheck_port(&mut self, member: MemberIndex) {
         if self
             .evidence(member)
@@ -205,13 +208,12 @@ impl ProbeHandler<'_> {
         }
     }
 
-    /// Checks whether a process listens at the port of a live member. Returns the number of the
-    /// check, or `None` if none was started.
+    /// Starts a port check on a live member. Returns the check's id, or `None` if it wasn't
+    /// started.
     pub(crate) fn check_port(&mut self, member: MemberIndex) -> Option<u64> {
         self.start_port_check(member, PortCheckTrigger::LocalEvidence)
     }
 
-    /// Handles the result of a check.
     pub(crate) fn handle_port(&mut self, check: u64, state: PortState) -> Option<ProbeResult> {
         self.prober.probes.handle_port(check, state);
         let (member, started_at) = self.prober.ports.running.remove(&check)?;
@@ -227,8 +229,8 @@ impl ProbeHandler<'_> {
             .then_some(ProbeResult::ProcessEnded(member))
     }
 
-    /// Returns whether a refused port check can count, although this node's own proxy may have
-    /// refused it. If that needs a witness, probes some members.
+    /// Returns whether a refused connection can be blamed on the member rather than on a proxy in
+    /// front of this node. If that requires a witness, pings a few members to find one.
     fn rule_out_own_proxy(&mut self, member: MemberIndex, checked_at: Timestamp) -> bool {
         let view = self.sender.view;
         if view.exchanges_datagrams(view.members.member(member)) {
@@ -257,8 +259,8 @@ impl ProbeHandler<'_> {
         false
     }
 
-    /// Handles the ack to a ping over a connection. Checks the ports again whose evidence has
-    /// waited for it.
+    /// Handles an ack received over a connection, repeating any port checks that were waiting for a
+    /// witness.
     pub(crate) fn handle_witness(&mut self, sent_at: Timestamp) {
         let evidence = self.prober.ports.evidence.iter();
         let witnessed: Vec<_> = evidence
@@ -273,8 +275,8 @@ impl ProbeHandler<'_> {
         }
     }
 
-    /// Records that a member still runs, because it has responded to something that was sent at
-    /// this time.
+    /// Records that a member responded to something sent at `sent_at`, which overrides any older
+    /// evidence that it has exited.
     pub(crate) fn record_alive(&mut self, member: MemberIndex, sent_at: Timestamp) {
         let evidence = self.prober.ports.evidence.get(&member);
         if evidence.is_some_and(|evidence| evidence.is_proof && evidence.since <= sent_at) {
@@ -294,7 +296,7 @@ impl ProbeHandler<'_> {
         self.prober.ports.evidence.insert(member, evidence);
     }
 
-    /// Returns the evidence about the current generation of a member, if it is still valid.
+    /// Returns any unexpired evidence about the member's current generation.
     fn evidence(&self, member: MemberIndex) -> Option<&ProcessExitEvidence> {
         let generation = self.sender.view.members.version(member).generation;
         let evidence = self.prober.ports.evidence.get(&member)?;
@@ -309,7 +311,8 @@ impl ProbeHandler<'_> {
         if !is_live || view.local.has_left() || !has_capacity {
             return None;
         }
-        // A member that accuses another one has seen its port closed, or has waited much longer.
+        // Remote accusations need no wait, as the accuser has either seen the port closed or
+        // already waited much longer.
         let is_closing =
             !is_remote_accusation && self.evidence(member).is_some_and(|it| it.is_proof);
         let wait = if is_closing {

@@ -1,11 +1,12 @@
-//! Keeps an accusation to itself if this node may be the one at fault.
+//! Avoids gossiping accusations when this node may be the one at fault.
 //!
-//! A node with a bad network gets no acks and would accuse every member, forcing the whole cluster
-//! to refute. Lifeguard only slows such a node down. Here it also stops gossiping accusations while
-//! nobody answers it or its local health is poor, unless a relay's nack confirms the silence.
+//! A node with a bad network receives no acks and would end up accusing everyone, forcing the whole
+//! cluster to refute. Lifeguard only slows that node down. We go further and keep its accusations
+//! private while its local health is poor or nobody is answering it, unless a nack shows that a
+//! relay can't reach the target either.
 //!
-//! Since no other member will tell the suspect about a private suspicion, this node does so on every
-//! gossip tick, both directly and through a relay, and probes it again soon.
+//! No other member will tell the suspect about a private suspicion, so this node does so on every
+//! gossip tick, both directly and through a relay. It also moves the suspect up the probe order.
 //!
 //! Tested by `unhealthy_node_does_not_gossip_suspicions` and
 //! `private_suspicion_is_sent_through_relay`.
@@ -20,10 +21,11 @@ use crate::swim::state::suspicion::Suspicions;
 use phalanx_time::Timestamp;
 
 impl Prober {
-    /// Returns whether to gossip the suspicion that follows a failed probe. Call this before the
-    /// failure affects local health.
+    /// Returns whether the suspicion raised by a failed probe should be gossiped. Must be called
+    /// before the failure is counted against local health.
     pub(crate) fn may_gossip_suspicion(&self, probe: &Probe) -> bool {
-        // A burst probes many members at once, so it needs a relay's confirmation for each.
+        // A burst probes many members at the same time, so each accusation needs a nack to back it
+        // up.
         probe.has_nack() || self.is_credible(probe.started()) && probe.cause != ProbeCause::Burst
     }
 
@@ -31,7 +33,7 @@ impl Prober {
         self.is_credible(now - config.effective_probe_interval() * 2)
     }
 
-    /// Returns whether this node is healthy and has had a response since the given time.
+    /// Returns whether this node is healthy and has received an ack or nack since the given time.
     fn is_credible(&self, since: Timestamp) -> bool {
         self.awareness.score() < UNHEALTHY_SCORE && self.last_response_at >= since
     }

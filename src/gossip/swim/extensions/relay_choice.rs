@@ -1,9 +1,9 @@
-//! Prefers relays that are known to work over SWIM's uniformly random ones.
+//! Prefers relays that are known to work, instead of picking them uniformly at random as SWIM does.
 //!
 //! When a link between two sites breaks, only a few members can still reach both sides, and two
-//! random relays will often miss them. So a node remembers which relay last reached each target. It
-//! also always asks the member that answered it most recently, because a missing nack only says
-//! something about this node if the relay is up.
+//! random relays will often miss them. A node therefore remembers which relay last reached each
+//! target. It also always includes the member that responded most recently, because a missing nack
+//! only reflects on this node's health if the relay is up.
 //!
 //! Tested by `restart_behind_broken_link_kills_nobody`.
 
@@ -22,7 +22,7 @@ const RESPONDERS_MAX: usize = 4;
 pub(crate) struct RelayHistory {
     /// The members that acked most recently, latest first.
     responders: Vec<MemberIndex>,
-    /// The relay that last reached each member that direct pings don't.
+    /// For each member that isn't answering direct pings, the last relay that reached it.
     known_relays: BTreeMap<MemberIndex, MemberIndex>,
 }
 
@@ -52,8 +52,8 @@ impl RelayHistory {
 }
 
 impl ProbeHandler<'_> {
-    /// Picks the latest responder, then the target's known relay, then random members. Among those,
-    /// alive members come before suspects, and UDP before TCP.
+    /// Picks the latest responder, then the target's known relay, then random members. The random
+    /// picks favour alive members over suspects, and UDP over TCP.
     pub(crate) fn choose_relays(&mut self, target: MemberIndex) -> Vec<MemberIndex> {
         let context = &mut *self.sender.context;
         let count = context.config.suspect_probes.get() - 1;
@@ -79,8 +79,8 @@ impl ProbeHandler<'_> {
         relay.filter(|relay| self.sender.view.members.version(*relay).state.is_live())
     }
 
-    /// Returns the known relay of a random member. A relay that reaches one member behind a broken
-    /// link can probably reach the target too.
+    /// Borrows the known relay for a random member. A relay that can reach one member behind a
+    /// broken link can probably reach the target too.
     pub(crate) fn sample_known_relay(&mut self, target: MemberIndex) -> Option<MemberIndex> {
         let members = &self.sender.view.members;
         let relays = self.prober.relay_history.known_relays.values().copied();

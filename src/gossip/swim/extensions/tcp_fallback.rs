@@ -1,8 +1,8 @@
-//! Probes over TCP when datagrams go unanswered, as memberlist does.
+//! Falls back to TCP when a UDP ping goes unanswered, as memberlist does.
 //!
-//! Firewalls often pass TCP but drop UDP, which SWIM can't tell from a dead member. So along with
-//! its ping-reqs, a node pings the target over a connection. If only that ping is acked, all gossip
-//! with the member moves to the connection until it acks a datagram again.
+//! Firewalls often allow TCP but drop UDP, which SWIM can't distinguish from a dead member. Along
+//! with its ping-reqs, a node therefore pings the target over a connection. If only that ping is
+//! acked, all gossip with the member switches to the connection until it acks a datagram again.
 //!
 //! A member that refuses the connection is up but hasn't heard of this node yet, so the probe ends
 //! without an accusation.
@@ -16,7 +16,7 @@ use crate::swim::{Channel, FallbackProbeOutcome, Swim, SwimAction};
 use phalanx_time::Timestamp;
 
 impl Swim {
-    /// Handles the result of [`SwimAction::FallbackProbe`], a probe over a connection.
+    /// Handles the outcome of a [`SwimAction::FallbackProbe`].
     pub fn handle_fallback(&mut self, now: Timestamp, probe: u64, outcome: FallbackProbeOutcome) {
         let Some(Ping {
             target,
@@ -61,8 +61,8 @@ impl ProbeHandler<'_> {
         self.sender.context.push(action);
     }
 
-    /// Repeats a probe's direct ping after the fallback was acked. Members drop datagrams from nodes
-    /// they don't know, so the first ping may have failed although UDP works.
+    /// Repeats a probe's direct ping once the fallback has been acked. Members drop datagrams from
+    /// nodes they don't know, so the first ping may have failed even though UDP works.
     fn retry_ping(&mut self, probe: u64, target: MemberIndex) {
         let view = self.sender.view;
         if view.local.member().record().udp && view.members.member(target).record().udp {
@@ -74,8 +74,8 @@ impl ProbeHandler<'_> {
         }
     }
 
-    /// Copies a probe's ping into a datagram if gossip with the target has moved to TCP, so as to
-    /// notice when the firewall opens.
+    /// If gossip with the target has switched to TCP, also sends the probe's ping as a datagram to
+    /// find out when UDP starts working again.
     pub(crate) fn retry_datagrams(&mut self, target: MemberIndex, nonce: u64) {
         if self.sender.channel_to(target) == Channel::Connection {
             self.sender

@@ -1,10 +1,11 @@
-//! Probes a member that is alive in this view but dead in a peer's.
+//! Probes members that this node considers alive but a peer considers dead.
 //!
-//! A node never adopts another's verdict, so if it missed the gossip about a death, typically during
-//! a partition, it would keep the member alive until its regular turn, which can be minutes away.
+//! A node never adopts a peer's verdict. If it missed the gossip about a death, typically during a
+//! partition, it would keep the member alive until its next regular probe, which could be minutes
+//! away.
 //!
-//! A port check would be quicker but unsafe: after a partition most tombstones belong to healthy
-//! members, and a firewall rejecting the check would make one of them look dead.
+//! A port check would be quicker but unsafe: after a partition, most tombstones belong to healthy
+//! members, and a firewall rejecting the check would make them look dead.
 //!
 //! Tested by `reconnected_member_learns_of_death_during_its_partition`.
 
@@ -12,8 +13,8 @@ use crate::swim::probe::in_flight::ProbeCause;
 use crate::swim::probe::prober::ProbeHandler;
 use crate::swim::state::index::MemberIndex;
 
-/// Tombstones stop triggering probes once this many are in flight. A sync after a partition can
-/// bring hundreds, and any that are real will come again with the next one.
+/// Tombstones stop triggering probes once this many probes are in flight. A sync after a partition
+/// can deliver hundreds, and any genuine deaths will come up again in the next sync.
 pub(crate) const TOMBSTONE_PROBES_MAX: usize = 32;
 
 impl ProbeHandler<'_> {

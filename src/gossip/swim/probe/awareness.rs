@@ -1,8 +1,8 @@
 //! Lifeguard's Local Health Multiplier (§IV-A), which memberlist calls *awareness*.
 //!
-//! A node that is overloaded or badly connected misses acks through its own fault. It keeps a score
-//! of such evidence, from 0 to `awareness_max`, and multiplies its probe interval and probe timeout
-//! by the score plus one. Suspicion timeouts don't depend on the score.
+//! An overloaded or badly connected node misses acks through no fault of the members it probes.
+//! Each node tracks signs of this in a score from 0 to `awareness_max`, and multiplies its probe
+//! interval and probe timeout by the score plus one. The score doesn't affect suspicion timeouts.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ pub(crate) enum HealthEvent {
     },
     /// A timer fired more than half a probe interval late.
     WokeLate,
-    /// Several members in a row have acked after the probe timeout.
+    /// Several members in a row acked after the probe timeout.
     LateAcks,
     DeclaredDeath,
 }
@@ -35,7 +35,7 @@ pub(crate) struct LocalHealth {
     score: u32,
     score_max: u32,
     refutation_cooldown: Duration,
-    /// When a refutation will count again.
+    /// Refutations don't affect the score until this time.
     cooldown_until: Timestamp,
 }
 
@@ -51,17 +51,17 @@ impl LocalHealth {
 
     pub(crate) fn record(&mut self, event: HealthEvent) {
         let change = match event {
-            // Lifeguard: a successful probe, -1.
+            // Lifeguard subtracts 1 for a successful probe.
             HealthEvent::ProbeSucceeded => -1,
-            // Lifeguard: a failed probe, +1, and a missed nack, +1. We charge nothing if any nack
-            // arrived, since it shows that this node's network works and the target is silent
-            // towards others too.
+            // Lifeguard adds 1 for a failed probe and 1 for each missed nack. We add nothing if any
+            // nack arrived, since that shows that our network works and that the relay can't reach
+            // the target either.
             HealthEvent::ProbeFailed { has_nack: true, .. } => 0,
             HealthEvent::ProbeFailed { nacks_missing, .. } => {
                 nacks_missing.saturating_add(1).cast_signed()
             }
-            // Lifeguard: refuting a suspicion, +1. We count one per `failure_timeout`, since
-            // repeated accusations may say more about the accuser's network than about ours.
+            // Lifeguard adds 1 for refuting a suspicion. We only do so once per `failure_timeout`,
+            // since repeated accusations may say more about the accuser's network than about ours.
             HealthEvent::Refuted { at } if at < self.cooldown_until => 0,
             HealthEvent::Refuted { at } => {
                 self.cooldown_until = at + self.refutation_cooldown;
@@ -72,7 +72,7 @@ impl LocalHealth {
             HealthEvent::WokeLate => 1,
             // Distant members ack late too, so this alone never makes a node unhealthy.
             HealthEvent::LateAcks => i32::from(self.score + 1 < UNHEALTHY_SCORE),
-            // The failed probes of that member weren't this node's fault after all.
+            // The member really was dead, so its failed probes weren't this node's fault after all.
             HealthEvent::DeclaredDeath => -3,
         };
         self.score = self.score.saturating_add_signed(change).min(self.score_max);

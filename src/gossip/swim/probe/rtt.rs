@@ -1,12 +1,13 @@
-//! [`RttHistogram`] and [`PeerProbeStats`] measure how long acks to this node's probes take. These
-//! figures are for operators and programs, and have no effect on the protocol.
+//! Round-trip statistics for this node's probes.
+//!
+//! These are reported to operators and applications, and don't affect the protocol.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::member::MemberId;
 
-/// The upper bounds of the buckets of [`RttHistogram`]. One more bucket is for longer round trips.
+/// Upper bounds for the [`RttHistogram`] buckets. An extra bucket catches anything longer.
 pub const RTT_BUCKET_BOUNDS: [Duration; 14] = [
     Duration::from_micros(100),
     Duration::from_micros(250),
@@ -24,27 +25,28 @@ pub const RTT_BUCKET_BOUNDS: [Duration; 14] = [
     Duration::from_millis(2_500),
 ];
 
-/// A histogram of round-trip times since the start. It counts either probes with a direct ack, or
-/// requests.
+/// A histogram of round-trip times since startup, either for directly acked probes or for requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RttHistogram {
-    /// The number of round trips in each bucket. A bucket goes from the bound before it up to and
-    /// including the bound at the same index of [`RTT_BUCKET_BOUNDS`]. The last bucket is for round
-    /// trips longer than all bounds.
+    /// The number of samples in each bucket.
+    ///
+    /// Each bucket covers round trips longer than the previous bound, up to and including the bound
+    /// at the same index in [`RTT_BUCKET_BOUNDS`]. The last bucket holds those that exceed every
+    /// bound.
     pub counts: [u64; RTT_BUCKET_BOUNDS.len() + 1],
-    /// The sum of all round trips.
+    /// The sum of all recorded round-trip times.
     pub sum: Duration,
 }
 
 impl RttHistogram {
-    /// Returns the number of round trips.
+    /// Returns the total number of samples.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.counts.iter().sum()
     }
 
-    /// Counts one round trip.
+    /// Adds a sample to the histogram.
     pub fn record(&mut self, round_trip: Duration) {
         let bucket = RTT_BUCKET_BOUNDS.partition_point(|bound| *bound < round_trip);
         self.counts[bucket] += 1;
@@ -52,24 +54,22 @@ impl RttHistogram {
     }
 }
 
-/// The results of this node's probes of one member, since the member is in the view.
+/// Statistics for this node's probes of one member, since that member was added to the view.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PeerProbeStats {
-    /// The number of probes that have ended.
+    /// The number of completed probes.
     pub probes: u64,
-    /// The number of these without a direct ack.
+    /// The number of completed probes that received no direct ack.
     pub lost: u64,
-    /// The round trip of the last probe with a direct ack.
+    /// The round-trip time of the last directly acked probe.
     pub round_trip: Option<Duration>,
 }
 
-/// The results of this node's probes, by member.
 #[derive(Debug, Default)]
 pub(crate) struct ProbeStats(BTreeMap<MemberId, PeerProbeStats>);
 
 impl ProbeStats {
-    /// Counts a probe that has ended. `round_trip` is `None` if the target itself did not respond
-    /// by datagram.
+    /// Records a completed probe. `round_trip` is `None` if there was no direct ack.
     pub(crate) fn record(&mut self, target: &MemberId, round_trip: Option<Duration>) {
         let peer = self.0.entry(target.clone()).or_default();
         peer.probes += 1;

@@ -1,10 +1,12 @@
-//! [`LeaveAnnouncer`] announces this node's leave until enough members have acknowledged it.
+//! Announces that this node is leaving, retrying until enough members have acknowledged it.
 //!
-//! The announcement is a ping, followed by this node's `left` record, so the ack proves that the
-//! record has arrived. In a small cluster it goes to every member. In a larger one it goes to some
-//! members, and the others get only the record. Members that do not ack get it again,
-//! [`LEAVE_ATTEMPTS_MAX`] times in total. Every second attempt uses the connection, since a node that
-//! has only just started may not have discovered yet that a firewall drops its datagrams.
+//! The announcement is a ping with this node's `left` record piggybacked on it, so an ack confirms
+//! that the record arrived. A small cluster is pinged in full. In a larger one, only a sample is
+//! pinged and the remaining members just receive the record.
+//!
+//! Members that don't ack are retried, for a total of [`LEAVE_ATTEMPTS_MAX`] attempts. Every second
+//! attempt goes over a connection, since a node that has only just started may not have discovered
+//! yet that a firewall is dropping its datagrams.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,12 +15,13 @@ use crate::swim::Channel;
 use crate::swim::state::index::MemberIndex;
 use phalanx_time::Timestamp;
 
-/// The most times that this node announces its leave to one member.
+/// Maximum number of attempts to announce a leave to each member.
 pub const LEAVE_ATTEMPTS_MAX: u32 = 5;
-/// The number of acks that finishes a leave. A smaller cluster needs one from each member.
+/// Number of acks needed to complete a leave. If there are fewer other members than this, all of
+/// them must ack.
 pub const LEAVE_ACKS: usize = 3;
 
-/// The progress of this node's leave. The default value is idle, like a finished leave.
+/// Tracks a leave announcement. The default value is idle, just like a completed one.
 #[derive(Debug, Default)]
 pub(crate) struct LeaveAnnouncer {
     unacked: BTreeSet<MemberIndex>,
@@ -29,7 +32,7 @@ pub(crate) struct LeaveAnnouncer {
 }
 
 impl LeaveAnnouncer {
-    /// Starts announcing the leave to these members. The first round is due at once.
+    /// Starts announcing the leave to the given members, with the first round due immediately.
     pub(crate) fn new(now: Timestamp, to: &[MemberIndex]) -> Self {
         Self {
             unacked: to.iter().copied().collect(),
@@ -40,8 +43,7 @@ impl LeaveAnnouncer {
         }
     }
 
-    /// Counts an acknowledgement. If this was the last one needed, returns the number of
-    /// acknowledgements.
+    /// Records an ack. If that completes the leave, returns the total number of acks.
     pub(crate) fn handle_ack(&mut self, from: MemberIndex) -> Option<usize> {
         if !self.unacked.remove(&from) {
             return None;
@@ -54,7 +56,6 @@ impl LeaveAnnouncer {
         })
     }
 
-    /// Returns the step that is due by `now`.
     pub(crate) fn step(&mut self, now: Timestamp, interval: Duration) -> LeaveStep {
         if self.next_at.is_none_or(|next_at| next_at > now) {
             return LeaveStep::NotDue;
@@ -68,7 +69,7 @@ impl LeaveAnnouncer {
         LeaveStep::Announce(self.unacked.iter().copied().collect())
     }
 
-    /// Removes a member that is no longer live.
+    /// Stops pinging a member that is no longer live.
     pub(crate) fn forget(&mut self, index: MemberIndex) {
         let Self {
             unacked,
@@ -80,7 +81,7 @@ impl LeaveAnnouncer {
         unacked.remove(&index);
     }
 
-    /// Returns the channel for the current round, given the one a member would normally get.
+    /// Returns the channel to use in this round, given the member's usual one.
     pub(crate) const fn channel(&self, usual: Channel) -> Channel {
         if self.rounds.is_multiple_of(2) {
             Channel::Connection
@@ -98,12 +99,11 @@ impl LeaveAnnouncer {
     }
 }
 
-/// The next step of a leave.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum LeaveStep {
-    /// The next round is not due yet, or the leave has finished.
+    /// The next round isn't due yet, or the leave is already complete.
     NotDue,
-    /// The leave has just finished. `acks` members have acknowledged it.
+    /// The leave has just completed, with acks from this many members.
     Finished { acks: usize },
     /// Announce the leave to these members.
     Announce(Vec<MemberIndex>),

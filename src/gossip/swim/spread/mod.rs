@@ -1,5 +1,5 @@
-//! Dissemination of updates: piggybacked gossip, the schedule of syncs, and the announcement that
-//! this node leaves.
+//! Spreads updates through the cluster using piggybacked gossip, push-pull syncs and leave
+//! announcements.
 
 pub(super) mod dissemination;
 pub(super) mod leave;

@@ -1,61 +1,62 @@
-//! [`UpdateQueue`] has the updates that wait to be sent (SWIM, DSN 2002, sections 4.1 and 5).
+//! The queue of updates waiting to be piggybacked on messages (SWIM §4.1 and §5).
 //!
-//! The queue has at most one update about each member, because a newer one replaces an older one.
-//! Each datagram takes the updates that were sent least often. Among these, newer ones come first.
-//! After [`transmissions_max`] transmissions, an update is dropped. If an update does not fit into
-//! a datagram, it waits for the next one.
+//! The queue holds at most one update per member, with newer updates replacing older ones.
+//! Datagrams are filled with the least-transmitted updates first, breaking ties in favour of the
+//! newest, and anything that doesn't fit waits for the next datagram. An update is dropped once it
+//! has been sent [`transmissions_max`] times.
 //!
-//! If this node receives an update that is in the queue, that counts as a transmission too
-//! ([`UpdateQueue::count_received`]). So an update that most members know already is dropped early,
-//! and others are sent more often. Demers et al. (PODC 1987, section 1.4) call this counters with
-//! feedback.
+//! When the queue is long, receiving an update that is already queued also counts as a transmission
+//! (see [`UpdateQueue::count_received`]). Widely known updates are then retired early, leaving more
+//! room for the rest. Demers et al. (PODC 1987, §1.4) call this "counters with feedback".
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use crate::swim::state::index::{MEMBERS_MAX, MemberIndex};
 
-/// The most updates that are skipped because they do not fit, to find one that does.
+/// How many oversized updates to skip while looking for one that still fits.
 const SKIPPED_MAX: usize = 8;
-/// The number by which replaced updates can exceed the others before they are removed.
+/// The lists are compacted once replaced updates outnumber current ones by more than this.
 const REPLACED_EXTRA_MAX: usize = 64;
 
-/// The number of updates for which a list reserves memory at first. Few datagrams hold more.
+/// Initial capacity for a list. Few datagrams hold more updates than this.
 const LIST_LEN: usize = 40;
 
-/// ⌊e^k⌋ for each k from 0. The last number is above the largest number of members.
+/// ⌊e^k⌋ for k = 0, 1, 2 and so on, until it exceeds the maximum cluster size.
 const POWERS_OF_E: [usize; 13] = [
     1, 2, 7, 20, 54, 148, 403, 1_096, 2_980, 8_103, 22_026, 59_874, 162_754,
 ];
 const _: () = assert!(MEMBERS_MAX + 2 < POWERS_OF_E[12]);
 
-/// Returns how often an update is sent in a cluster of `n` members. This is 3 · ⌈ln(n + 1)⌉ times,
-/// the λ log n of the SWIM paper with the λ of its figures.
+/// Returns the retransmit limit for a cluster of `n` members.
+///
+/// The limit is 3 · ⌈ln(n + 1)⌉, which is the SWIM paper's λ log n with the value of λ used in its
+/// figures.
 pub fn transmissions_max(n: usize) -> u32 {
-    // This avoids a logarithm, because it runs for every datagram.
+    // This runs for every datagram, so use a lookup table instead of computing the logarithm.
     3 * POWERS_OF_E.partition_point(|power| *power <= n) as u32
 }
 
-/// The updates that wait to be sent.
+/// A queue of updates waiting to be gossiped.
 ///
-/// There is one list for each number of transmissions, with the newest update first. To fill a
-/// datagram, the lists are read from the front. An update that was sent moves to the next list. A
-/// replaced update stays in its list until it is read, or until there are too many replaced ones.
+/// Updates are kept in one list per transmit count, newest first. Filling a datagram takes updates
+/// from the front of each list and moves them to the next list. Replaced updates are removed
+/// lazily, when they reach the front or too many of them have accumulated.
 #[derive(Debug, Default)]
 pub struct UpdateQueue {
     lists: Vec<VecDeque<QueuedUpdate>>,
-    /// The newest update about each member. The function [`slot_of`] returns the index.
+    /// The current update for each member, indexed by [`slot_of`].
     newest: Vec<PendingUpdateInfo>,
-    /// The number of waiting updates, without replaced ones.
+    /// The number of queued updates, not counting replaced ones.
     len: usize,
     pushed: u64,
-    /// The number of replaced updates in the lists.
+    /// The number of replaced updates still sitting in the lists.
     replaced: usize,
 }
 
 #[derive(Debug)]
 struct QueuedUpdate {
-    /// The number of the update. Newer updates have higher numbers.
+    /// A sequence number that increases with each update.
     seq: u64,
     about: MemberIndex,
     bytes: Arc<[u8]>,
@@ -63,14 +64,14 @@ struct QueuedUpdate {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct PendingUpdateInfo {
-    /// The number of the update, or 0 if none waits.
+    /// The update's sequence number, or 0 if none is queued.
     seq: u64,
-    /// The number of times that this node has received the update while it waits.
+    /// How many times the update has been received since it was queued.
     times_received: u32,
 }
 
 impl UpdateQueue {
-    /// Adds an encoded update. It replaces an older one about the same member.
+    /// Queues an encoded update, replacing any older update about the same member.
     pub(crate) fn push(&mut self, about: MemberIndex, bytes: Arc<[u8]>) {
         self.remove(about);
         self.pushed += 1;
@@ -88,15 +89,14 @@ impl UpdateQueue {
         self.insert(0, update);
     }
 
-    /// Counts that this node has received the queued update about a member from another member.
-    /// This is a transmission less for this node, because the sender knows the update already.
+    /// Records that a peer sent us the update we have queued about a member. That peer evidently
+    /// knows it already, which saves us one transmission.
     pub(crate) fn count_received(&mut self, about: MemberIndex) {
         if let Some(newest) = self.newest.get_mut(slot_of(about)) {
             newest.times_received = newest.times_received.saturating_add(1);
         }
     }
 
-    /// Removes the update about a member.
     pub(crate) fn remove(&mut self, about: MemberIndex) {
         self.replaced += usize::from(self.mark_replaced(about));
         if self.replaced > self.len() + REPLACED_EXTRA_MAX {
@@ -107,7 +107,7 @@ impl UpdateQueue {
         }
     }
 
-    /// Marks the update about a member as replaced. Returns whether there was one.
+    /// Marks a member's queued update as replaced, returning whether there was one.
     fn mark_replaced(&mut self, about: MemberIndex) -> bool {
         let is_queued = self.contains(about);
         if is_queued {
@@ -117,11 +117,11 @@ impl UpdateQueue {
         is_queued
     }
 
-    /// Writes updates into the last one of `bodies`, then into new bodies that begin with `start`,
-    /// within the limits of `budget`. Returns whether some updates did not fit.
+    /// Appends updates to the last of `bodies`, adding new bodies prefixed with `start` as far as
+    /// `budget` allows. Returns `true` if some updates didn't fit.
     ///
-    /// It makes one pass, so that no update is written twice. Its cost depends on the number of
-    /// written updates, not on the length of the queue.
+    /// This makes a single pass, so no update is written twice. The cost is proportional to the
+    /// number of updates written rather than the length of the queue.
     pub(crate) fn fill(
         &mut self,
         bodies: &mut Vec<Vec<u8>>,
@@ -161,8 +161,8 @@ impl UpdateQueue {
             for update in too_long.into_iter().rev() {
                 list.push_front(update);
             }
-            // These updates come from the list before. This list was read without them, so that no
-            // update is written twice.
+            // Only now add the updates sent from the previous list. Adding them before reading this
+            // list would have sent them twice.
             self.requeue(transmissions, std::mem::replace(&mut written, sent));
         }
         self.requeue(lists, written);
@@ -172,13 +172,13 @@ impl UpdateQueue {
         skipped > 0
     }
 
-    /// Moves updates, the newest first, to the list for this number of transmissions.
+    /// Moves `updates`, which must be sorted newest first, into the list for the given transmit
+    /// count.
     fn requeue(&mut self, transmissions: usize, updates: VecDeque<QueuedUpdate>) {
         match self.lists.get_mut(transmissions) {
             Some(list) if list.is_empty() && !updates.is_empty() => *list = updates,
             _ => {
-                // The oldest update comes first, so that each one goes to the front of the list or
-                // near it.
+                // Insert the oldest first, so that each update lands at or near the front.
                 for update in updates.into_iter().rev() {
                     self.insert(transmissions, update);
                 }
@@ -186,7 +186,8 @@ impl UpdateQueue {
         }
     }
 
-    /// Inserts an update into the list for this number of transmissions, after the newer ones.
+    /// Inserts an update into the list for the given transmit count, keeping it sorted newest
+    /// first.
     fn insert(&mut self, transmissions: usize, update: QueuedUpdate) {
         if self.lists.len() <= transmissions {
             self.lists.resize_with(transmissions + 1, VecDeque::new);
@@ -201,7 +202,7 @@ impl UpdateQueue {
         }
     }
 
-    /// Removes all updates except those about these members. The kept ones count as never sent.
+    /// Keeps only the updates about the given members, and resets their transmit counts.
     pub(crate) fn retain_about(&mut self, kept: &[MemberIndex]) {
         let mut newest: BTreeMap<_, _> = self
             .lists
@@ -218,40 +219,41 @@ impl UpdateQueue {
         }
     }
 
-    /// Removes all updates, and frees the memory of the queue.
+    /// Empties the queue and releases its memory.
     pub(crate) fn clear(&mut self) {
         self.lists.fill_with(VecDeque::new);
         self.newest = Vec::new();
         (self.len, self.replaced) = (0, 0);
     }
 
-    /// Returns the highest number of transmissions of any update so far.
+    /// Returns the highest transmit count that any update has reached so far.
     #[must_use]
     pub fn highest_transmission_count(&self) -> u32 {
         u32::try_from(self.lists.len().saturating_sub(1)).unwrap_or(u32::MAX)
     }
 
-    /// Returns whether no update waits.
+    /// Returns `true` if no updates are queued.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Returns whether so many updates wait that one which arrives from others counts as sent once
-    /// more, so that less known ones are sent sooner. In a shorter queue, each member sends each
-    /// update equally often, as in the published protocols, so that hardly any member misses one.
+    /// Returns whether the queue is backed up enough to count received duplicates as transmissions,
+    /// so that lesser-known updates go out sooner.
+    ///
+    /// With a shorter queue, every member sends each update the full number of times, as in the
+    /// published protocols, which makes it very unlikely that anyone misses one.
     pub(crate) fn is_long(&self) -> bool {
         const LONG_QUEUE_LEN: usize = 256;
         self.len() >= LONG_QUEUE_LEN
     }
 
-    /// Returns whether an update about a member waits.
     pub(crate) fn contains(&self, about: MemberIndex) -> bool {
         let newest = self.newest.get(slot_of(about));
         newest.is_some_and(|newest| newest.seq > 0)
     }
 
-    /// Returns the number of waiting updates.
+    /// Returns the number of queued updates.
     #[must_use]
     pub fn len(&self) -> usize {
         self.len
@@ -259,35 +261,35 @@ impl UpdateQueue {
 }
 
 impl QueuedUpdate {
-    /// Returns whether the update is valid, because no newer one has replaced it.
+    /// Returns `false` if the update has been replaced.
     fn is_newest(&self, newest: &[PendingUpdateInfo]) -> bool {
         newest[slot_of(self.about)].seq == self.seq
     }
 }
 
-/// Returns the index of a member in [`UpdateQueue::newest`]. The local member has the index 0.
+/// Returns a member's position in [`UpdateQueue::newest`]. The local member wraps around to 0.
 const fn slot_of(MemberIndex(row): MemberIndex) -> usize {
     row.wrapping_add(1) as usize
 }
 
-/// The limits of [`UpdateQueue::fill`].
+/// Limits for a call to [`UpdateQueue::fill`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct UpdateBudget {
-    /// The most bodies, including the given ones.
+    /// Maximum number of bodies, including those passed in.
     pub(crate) bodies_max: usize,
-    /// The longest body, in bytes.
+    /// Maximum body length in bytes.
     pub(crate) len_max: usize,
-    /// The longest datagram, in bytes.
+    /// Maximum datagram length in bytes.
     pub(crate) datagram_len_max: usize,
-    /// Only updates that were sent fewer times than this are written.
+    /// Skip updates that have already been sent this many times.
     pub(crate) sent_max: u32,
-    /// The number of transmissions after which an update is removed.
+    /// Drop updates once they have been sent this many times.
     pub(crate) transmissions_max: u32,
 }
 
 impl UpdateBudget {
-    /// Appends an update to the last body, or to a new one that begins with `start`. Returns
-    /// whether it fits.
+    /// Appends an update to the last body, or to a new one prefixed with `start`. Returns `false`
+    /// if there's no room.
     fn try_append(self, bodies: &mut Vec<Vec<u8>>, start: &[u8], update: &[u8]) -> bool {
         if let Some(last) = bodies.last_mut()
             && last.len() + update.len() <= self.len_max
@@ -333,8 +335,8 @@ mod tests {
 
     #[test]
     fn retransmit_limit_matches_swim_paper() {
-        // The expected numbers are 3 · ⌈ln(n + 1)⌉. The figures of the paper step at 19 → 20 and 53
-        // → 54.
+        // The limit should be 3 · ⌈ln(n + 1)⌉. The paper's figures show it stepping up at n = 20
+        // and n = 54.
         for (n, expected) in [
             (1, 3),
             (2, 6),
@@ -412,7 +414,7 @@ mod tests {
         let sent = (0..9).take_while(|_| !take(&mut queue, few).is_empty());
         assert_eq!(sent.count(), 4);
         assert_eq!(take(&mut queue, budget(1, 9)), [b"a"]);
-        // The cluster has shrunk, so the update was sent too often already.
+        // Once the cluster shrinks, the update is already over the new limit.
         let shrunk = UpdateBudget {
             transmissions_max: 3,
             ..budget(1, 9)

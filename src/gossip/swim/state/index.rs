@@ -1,14 +1,14 @@
-//! [`MemberIndex`] is the number by which the parts of the failure detector refer to a member.
+//! Compact indices that the failure detector uses to refer to members.
 
-/// The most live members in the table.
+/// Maximum number of live members in the member table.
 pub const MEMBERS_MAX: usize = 65_536;
 
-/// The number of a row in the table. It refers to the same member until that member is forgotten.
+/// A row in the member table, which stays valid until the member is forgotten.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct MemberIndex(pub(crate) u32);
 
 impl MemberIndex {
-    /// The index of the local member, which has no row.
+    /// Stands for the local member, which isn't stored in the table.
     pub(crate) const LOCAL: Self = Self(u32::MAX);
 
     pub(super) const fn row(self) -> usize {

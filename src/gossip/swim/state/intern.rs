@@ -1,8 +1,8 @@
-//! [`StoredRecord`] is a record in memory. [`RecordInternPool`] lets all nodes of a process share them.
+//! In-memory records, and an optional pool for sharing them between nodes in one process.
 //!
-//! A record has the same bytes, signature and hashes on every node, and so has an accusation.
-//! Without a store, a simulation of a thousand nodes would have a million copies. A process with
-//! one node needs no store.
+//! A given record or accusation is identical on every node, down to its signature and hashes.
+//! Without a [`RecordInternPool`], simulating a thousand nodes would mean storing a million copies.
+//! A process that runs a single node doesn't need a pool.
 
 use std::hash::BuildHasher;
 use std::sync::Arc;
@@ -16,17 +16,19 @@ use crate::member::MemberRecord;
 use crate::wire::hash::{id_hash, view_hash_term};
 use crate::wire::update::RecordRef;
 
-/// A record, its bytes and its hashes. The fields keep their order in memory, because most updates
-/// need only the first one, and it then lies close to the bytes.
+/// A decoded record, along with its encoding and hashes.
+///
+/// Most updates only touch the first field, so `repr(C)` pins it at the start, close to the encoded
+/// bytes in memory.
 #[derive(Debug)]
 #[repr(C)]
 pub(crate) struct StoredRecord {
-    /// The bytes from its owner.
+    /// The record exactly as its owner encoded it.
     pub(crate) encoded: Arc<[u8]>,
     pub(crate) record: MemberRecord,
-    /// The [`id_hash`] of the member.
+    /// The member's [`id_hash`].
     pub(crate) id_hash: u64,
-    /// Its term in the view hash.
+    /// The record's contribution to the view hash.
     pub(crate) hash_term: u64,
 }
 
@@ -36,8 +38,8 @@ impl StoredRecord {
         Self::with_id_hash(id_hash, record, encoded)
     }
 
-    /// Creates a stored record from a received one. It shares the memory of the id with the
-    /// `previous` record of the same member.
+    /// Copies a received record, reusing the id allocation from the member's `previous` record if
+    /// there is one.
     pub(crate) fn received(record: &RecordRef<'_>, previous: Option<&Self>) -> Self {
         let encoded = record.encoded.into();
         match previous {
@@ -59,27 +61,28 @@ impl StoredRecord {
     }
 }
 
-/// Stores the records and accusations of all nodes of one process, each only once. Clones refer to
-/// the same store.
+/// Deduplicates records and accusations across the nodes in a process.
+///
+/// Clones share the same underlying pool.
 #[derive(Clone, Debug, Default)]
 pub struct RecordInternPool(Arc<Mutex<RecordInterner>>);
 
 #[derive(Debug, Default)]
 struct RecordInterner {
-    /// The records by their bytes. It is iterated only to remove unused ones, so its order has no
-    /// effect on outputs.
+    /// Records, keyed by their encoding. This is only iterated when sweeping, so its order can't
+    /// affect any output.
     records: HashTable<Arc<StoredRecord>>,
     hasher: RandomState,
     accusations: HashSet<Arc<[u8]>>,
-    /// When there are this many records and accusations, those that no node uses are removed.
+    /// Unused entries are swept once the pool reaches this size.
     sweep_at: usize,
 }
 
-/// The smallest value of [`RecordInterner::sweep_at`] after the first removal.
+/// Lower bound for [`RecordInterner::sweep_at`] after the first sweep.
 const SWEEP_MIN: usize = 1_024;
 
 impl RecordInternPool {
-    /// Returns the record with these bytes.
+    /// Returns the shared copy of a record, adding it to the pool if necessary.
     pub(crate) fn intern_record(
         &self,
         record: &RecordRef<'_>,
@@ -98,7 +101,7 @@ impl RecordInternPool {
         Arc::clone(entry.get())
     }
 
-    /// Returns the accusation with these bytes.
+    /// Returns the shared copy of an accusation, adding it to the pool if necessary.
     pub(crate) fn intern_accusation(&self, encoded: &[u8]) -> Arc<[u8]> {
         let mut interner = self.lock();
         if let Some(entry) = interner.accusations.get(encoded) {
@@ -116,7 +119,7 @@ impl RecordInternPool {
 }
 
 impl RecordInterner {
-    /// Removes the records and accusations that no node uses, if there are enough in total.
+    /// Drops entries that no node is using, if the pool has grown large enough.
     fn sweep(&mut self) {
         if self.len() < self.sweep_at {
             return;

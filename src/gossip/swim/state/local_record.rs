@@ -1,19 +1,24 @@
-//! [`LocalRecord`] keeps this node's own record, and handles updates about this node. Only the
-//! member itself raises its incarnation.
+//! Maintains this node's own record and responds to updates about it.
 //!
-//! | update about this node | reaction |
+//! Only a member can increment its own incarnation, which is how it refutes what others say about
+//! it.
+//!
+//! | update about this node | response |
 //! |---|---|
-//! | an accusation of the current version | a higher incarnation, in the same step |
-//! | an accusation of a later version of this generation | a higher incarnation; but none if records are signed, because then the version is forged |
-//! | a newer record of this generation, or a different record of the current version | a higher incarnation |
-//! | the same, but more than [`INCARNATION_JUMP_MAX`] above the current incarnation, or at the last possible one | [`SwimAction::NeedsGeneration`] |
-//! | a record of a later generation | [`SwimAction::NeedsGeneration`] |
-//! | an accusation of an older version of this generation | the current record again, because the accuser has missed it |
-//! | anything else that is older | none |
+//! | accusation against the current version | increment the incarnation in the same step |
+//! | accusation against a later incarnation in this generation | move past that incarnation, unless records are signed, in which case the version must be forged |
+//! | newer record in this generation, or a conflicting record at the current version | move past its incarnation |
+//! | as above, but more than [`INCARNATION_JUMP_MAX`] ahead or at the maximum incarnation | [`SwimAction::NeedsGeneration`] |
+//! | record from a later generation | [`SwimAction::NeedsGeneration`] |
+//! | accusation against an earlier incarnation in this generation | resend the current record, which the accuser has missed |
+//! | anything else that is older | ignore it |
 //!
-//! So a forged record or accusation costs this node one incarnation or one generation, but never
-//! locks it out. This node ignores an accusation of an incarnation that it never issued and cannot
-//! exceed, because all others ignore it too.
+//! A forged record or accusation can therefore be superseded at the cost of an incarnation or a
+//! generation. However, `phalanx-protocol` takes a later generation to mean that another process
+//! has this id, and stops the node.
+//!
+//! An accusation against an incarnation that this node never issued and can't exceed is safe to
+//! ignore, since every other member ignores it too.
 
 use std::fmt;
 use std::sync::Arc;
@@ -28,8 +33,7 @@ use crate::wire::update::{
 };
 use phalanx_time::Timestamp;
 
-/// The largest distance above its own incarnation that this node still refutes with a higher
-/// incarnation.
+/// How far ahead of this node's incarnation an update can be and still be refuted.
 pub const INCARNATION_JUMP_MAX: u32 = 1 << 20;
 
 /// The kind of update about this node that it has to supersede.
@@ -39,13 +43,13 @@ enum ForeignUpdate {
     Accusation,
 }
 
-/// The record of this node, and whether this node has left.
+/// This node's own record, and whether it has left.
 #[derive(Debug)]
 pub(crate) struct LocalRecord {
     member: Member,
     signer: RecordSigner,
     has_left: bool,
-    /// The highest `above` of any [`SwimAction::NeedsGeneration`] in this generation.
+    /// The highest `above` reported in a [`SwimAction::NeedsGeneration`] during this generation.
     generation_requested: Option<Generation>,
 }
 
@@ -64,7 +68,7 @@ impl LocalRecord {
         self.signer = signer;
     }
 
-    /// Applies a changed record. Returns whether there is a new version to publish. See
+    /// Updates the record, returning whether there is a new version to publish. See
     /// [`Swim::set_local`](crate::swim::Swim::set_local).
     pub(crate) fn update(
         &mut self,
@@ -95,7 +99,7 @@ impl LocalRecord {
         true
     }
 
-    /// Issues the `left` record. After that, this node refutes nothing.
+    /// Issues the `left` record, after which this node stops refuting.
     pub(crate) fn leave(&mut self, now: Timestamp) {
         let record = MemberRecord {
             lifecycle: Lifecycle::Left,
@@ -105,7 +109,7 @@ impl LocalRecord {
         self.has_left = true;
     }
 
-    /// Handles an update about this node. Returns whether this node has issued a newer record.
+    /// Handles an update about this node, returning whether it issued a newer record in response.
     pub(crate) fn handle_update(
         &mut self,
         now: Timestamp,
@@ -118,8 +122,8 @@ impl LocalRecord {
         }
     }
 
-    /// Returns whether an update accuses an older version of this node. Then the accuser has missed
-    /// the newer record.
+    /// Returns whether the update accuses an earlier incarnation, meaning that the accuser has
+    /// missed this node's latest record.
     pub(crate) fn is_outdated(&self, update: &UpdateRef<'_>) -> bool {
         let current = self.member.version();
         matches!(update, UpdateRef::Accusation(accusation)
@@ -175,19 +179,18 @@ impl LocalRecord {
         self.member.id()
     }
 
-    /// Returns whether this node signs its records.
     pub(crate) const fn is_signed(&self) -> bool {
         self.signer.is_signing()
     }
 
-    /// Returns whether this node has started to leave.
+    /// Returns `true` as soon as this node has started announcing its leave.
     pub(crate) const fn has_left(&self) -> bool {
         self.has_left
     }
 
-    /// Issues an incarnation above this one. If that is not possible, asks for a new generation,
-    /// but only if other members may accept the foreign update. They do if it is a record
-    /// or an accusation of the version that this node has issued.
+    /// Moves to a higher incarnation. If there is none, requests a new generation, but only if
+    /// other members might accept the update, meaning that it is a record or accuses this node's
+    /// current version.
     fn bump_incarnation(
         &mut self,
         now: Timestamp,
@@ -220,7 +223,7 @@ impl LocalRecord {
         true
     }
 
-    /// Asks for a generation above this one, unless this node has done so already.
+    /// Requests a generation higher than `above`, unless one has already been requested.
     fn request_generation(&mut self, context: &mut SwimContext, above: Generation) {
         if self.generation_requested < Some(above) {
             self.generation_requested = Some(above);
@@ -233,30 +236,27 @@ impl LocalRecord {
     }
 }
 
-/// Signs this node's own records, or leaves them unsigned. The layers above own the key.
+/// Signs this node's records using a key held by a higher layer. The default leaves them unsigned.
 ///
-/// Signing happens inside of the state machine, because a refutation is sent in the same step in
-/// which the accusation arrives.
+/// Signing has to happen inside the state machine so that an accusation can be refuted in the same
+/// step that receives it.
 #[derive(Clone, Default)]
 pub struct RecordSigner(Option<Arc<SignFn>>);
 
 type SignFn = dyn Fn(&[u8]) -> [u8; SIGNATURE_LEN] + Send + Sync;
 
 impl RecordSigner {
-    /// Creates a signer from a function. The function must return the same signature for the same
-    /// bytes each time.
+    /// Creates a signer from a signing function, which must be deterministic.
     #[must_use]
     pub fn new(sign: impl Fn(&[u8]) -> [u8; SIGNATURE_LEN] + Send + Sync + 'static) -> Self {
         Self(Some(Arc::new(sign)))
     }
 
-    /// Returns whether records are signed. If they are, no other node can issue records of this
-    /// one.
+    /// Returns whether records are signed, in which case nobody else can issue one for this node.
     const fn is_signing(&self) -> bool {
         self.0.is_some()
     }
 
-    /// Encodes and signs a record of this node.
     pub(crate) fn encode(&self, record: &MemberRecord) -> Arc<[u8]> {
         let body = record_body(record);
         #[cfg(feature = "fault-injection")]

@@ -1,5 +1,6 @@
-//! This node's view of the cluster: the member table, its own record and the running suspicions,
-//! and the rules that apply updates to them.
+//! This node's view of the cluster, and the rules for updating it.
+//!
+//! The view consists of the member table, the node's own record and any active suspicions.
 
 pub(super) mod apply;
 pub(super) mod index;

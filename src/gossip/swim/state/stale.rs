@@ -1,30 +1,30 @@
-//! [`StaleMembers`] has the members that have not acked since this node was suspended.
+//! Tracks members that haven't acked since this node resumed from being suspended.
 //!
-//! A node that resumes after minutes still sees members as alive that have left in the meantime.
-//! The others may have no tombstones of them, because they have restarted. They would add these
-//! members again. So the node neither gossips the record of a stale member nor puts it in pages.
+//! A node that resumes after several minutes still believes in members that have since left. If the
+//! rest of the cluster has restarted in the meantime, it has no tombstones for them and would add
+//! them back. To prevent this, a stale member's record is left out of both gossip and sync pages.
 //!
-//! The updates that have waited in the sockets of the node are as old as its view. So members that
-//! it learns of directly after the suspension are stale too.
+//! Updates that were sitting in the node's socket buffers are just as old as its view, so members
+//! discovered right after resuming are also considered stale.
 
 use std::collections::BTreeSet;
 
 use super::index::MemberIndex;
 use phalanx_time::Timestamp;
 
-/// The live members whose records this node does not pass on.
+/// Live members whose records this node is withholding.
 #[derive(Debug, Default)]
 pub(crate) struct StaleMembers {
     members: BTreeSet<MemberIndex>,
-    /// The end of the suspension. Acks to earlier pings may be minutes old.
+    /// When this node resumed. Acks to earlier pings could be minutes old.
     resumed_at: Timestamp,
-    /// Records that arrive before this time may have waited during the suspension.
+    /// Records received before this time may have been buffered while the node was suspended.
     backlog_until: Timestamp,
     is_ping_due: bool,
 }
 
 impl StaleMembers {
-    /// Marks members as stale until they ack a ping that was sent at `resumed_at` or later.
+    /// Marks members as stale until they ack a ping sent at or after `resumed_at`.
     pub(crate) fn mark(
         &mut self,
         members: impl Iterator<Item = MemberIndex>,
@@ -39,7 +39,7 @@ impl StaleMembers {
         };
     }
 
-    /// Returns the members to ping, once after each suspension.
+    /// Returns the members to ping, only once per suspension.
     pub(crate) fn poll_ping(&mut self) -> Option<Vec<MemberIndex>> {
         let is_due = std::mem::take(&mut self.is_ping_due);
         is_due.then(|| self.members.iter().copied().collect())

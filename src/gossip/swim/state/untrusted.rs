@@ -1,7 +1,8 @@
-//! [`UntrustedMembers`] has the members that other nodes trust and this node does not. They are in
-//! no member list, get no messages and cause no events. But they count in this node's view hash and
-//! are in its digests. Otherwise, each comparison with a node that trusts them would find a
-//! difference, and no sync could remove it.
+//! Tracks members that other nodes trust but this node doesn't.
+//!
+//! Untrusted members aren't listed, receive no messages and produce no events. They are still
+//! included in the view hash and in digests, because otherwise this node's view would never match
+//! that of a peer that trusts them, however often the two synced.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +10,10 @@ use crate::member::{Lifecycle, MemberId, MemberRecord, MemberVersion};
 use crate::wire::frame::DigestEntry;
 use crate::wire::hash::{id_hash, view_hash_term};
 
-/// The most untrusted members that are stored. Further ones do not count in the view hash, so views
-/// seem to differ.
+/// Maximum number of untrusted members to track. Any more are left out of the view hash, so views
+/// will appear to differ.
 pub const UNTRUSTED_MAX: usize = 1_024;
 
-/// The members that this node does not trust.
 #[derive(Debug, Default)]
 pub(crate) struct UntrustedMembers {
     by_id: BTreeMap<MemberId, MemberRecord>,
@@ -22,7 +22,7 @@ pub(crate) struct UntrustedMembers {
 }
 
 impl UntrustedMembers {
-    /// Returns the known version of the member with this [`id_hash`].
+    /// Looks up an untrusted member's version by its [`id_hash`].
     pub(crate) fn version_of_hash(&self, hash: u64) -> Option<MemberVersion> {
         let id = self.by_hash.get(&hash)?;
         self.version(id.as_str())
@@ -36,7 +36,7 @@ impl UntrustedMembers {
         self.by_id.is_empty()
     }
 
-    /// Returns the sum of their terms in the view hash.
+    /// Returns the untrusted members' share of the view hash.
     pub(crate) const fn view_hash(&self) -> u64 {
         self.view_hash
     }
@@ -49,7 +49,8 @@ impl UntrustedMembers {
         })
     }
 
-    /// Removes a member that is dead or forgotten at this version, as another member says.
+    /// Removes a member that a peer reports as dead or forgotten, if `version` supersedes the
+    /// stored one.
     pub(crate) fn remove_if_superseded(&mut self, id: &str, version: &MemberVersion) {
         let current = self.version(id);
         if current.is_some_and(|current| version.supersedes(&current)) {
@@ -64,8 +65,8 @@ impl UntrustedMembers {
         }
     }
 
-    /// Applies the record of an untrusted member, if it is newer than the known one and than the
-    /// version `current` in the member table.
+    /// Applies an untrusted member's record if it supersedes both the stored record and `current`,
+    /// the version in the member table.
     pub(crate) fn update(&mut self, record: MemberRecord, current: Option<MemberVersion>) {
         let version = record.version();
         let known = self.version(record.id.as_str());

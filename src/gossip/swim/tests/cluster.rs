@@ -1,5 +1,4 @@
-//! [`SwimCluster`] runs several members on a virtual network, and checks invariants after every
-//! step.
+//! A harness that runs several members on a virtual network and checks invariants after every step.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -7,9 +6,9 @@ use std::fmt::Write as _;
 use super::*;
 use crate::wire::datagram;
 
-/// The latency from any member to any other.
+/// One-way latency between any two members.
 const LATENCY: Duration = Duration::from_millis(1);
-/// The time after which a dial without a response fails.
+/// How long an unanswered dial takes to fail.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 enum NetworkEvent {
@@ -43,13 +42,13 @@ enum NetworkEvent {
 struct TestNode {
     swim: Swim,
     up: bool,
-    /// True if the host refuses connections, because the process has ended.
+    /// Whether the host refuses connections because the process has exited.
     refuses: bool,
     seen: BTreeMap<MemberId, (MemberState, MemberVersion)>,
     left: bool,
 }
 
-/// Members and the network between them.
+/// A group of members and the virtual network connecting them.
 pub(super) struct SwimCluster {
     pub(super) now: Timestamp,
     nodes: Vec<TestNode>,
@@ -67,7 +66,7 @@ pub(super) fn name(node: usize) -> String {
 }
 
 impl SwimCluster {
-    /// Creates `n` members that know each other.
+    /// Creates a cluster of `n` members that already know each other.
     pub(super) fn new(n: usize, config: &SwimConfig, seed: u64) -> Self {
         println!("seed {seed}");
         let mut cluster = Self {
@@ -108,7 +107,7 @@ impl SwimCluster {
         cluster
     }
 
-    /// Lets time pass.
+    /// Advances virtual time by `duration`.
     pub(super) fn run(&mut self, duration: Duration) {
         let end = self.now + duration;
         while let Some(at) = self.next_step().filter(|at| *at <= end) {
@@ -118,8 +117,8 @@ impl SwimCluster {
         self.now = end;
     }
 
-    /// Lets time pass until `done` returns true, and panics if that takes longer than `duration`.
-    /// Returns the time that it took.
+    /// Runs until `done` returns true, and returns the elapsed time. Panics if that exceeds
+    /// `duration`.
     pub(super) fn run_until(
         &mut self,
         duration: Duration,
@@ -191,7 +190,7 @@ impl SwimCluster {
         }
     }
 
-    /// Merges the views of two members, like a sync.
+    /// Merges two members' views, as a sync would.
     pub(super) fn sync(&mut self, a: usize, b: usize) {
         let now = self.now;
         let id_a = id(&name(a));
@@ -229,14 +228,14 @@ impl SwimCluster {
         (0..self.nodes.len()).filter(|node| self.nodes[*node].up && !self.nodes[*node].left)
     }
 
-    /// Returns whether every running node sees this node in this state.
+    /// Returns whether every other running node sees `node` in the expected state.
     pub(super) fn all_see(&self, node: usize, expected: MemberState) -> bool {
         self.up()
             .filter(|other| *other != node)
             .all(|other| state(self.swim(other), &name(node)) == Some(expected))
     }
 
-    /// Returns whether all running nodes see each other as alive, and no other node as live.
+    /// Returns whether the running nodes all see each other as alive, and nobody else as live.
     pub(super) fn is_converged(&self) -> bool {
         let up: Vec<_> = self.up().collect();
         up.iter().all(|node| {
@@ -321,7 +320,7 @@ impl SwimCluster {
         }
     }
 
-    /// Passes an input to a node, if it runs, and carries out its actions.
+    /// Feeds an input to a node, if it's running, and performs the resulting actions.
     pub(super) fn with(&mut self, node: usize, input: impl FnOnce(&mut Swim)) {
         if self.nodes[node].up {
             input(&mut self.nodes[node].swim);
@@ -429,8 +428,7 @@ impl SwimCluster {
         self.nodes[to].up && !self.dials_cut.contains(&(from, to))
     }
 
-    /// Updates the expected view of a node from its event, and checks that the order of the events
-    /// is valid.
+    /// Applies an event to the node's expected view, checking that it's a legal transition.
     fn record_event(&mut self, node: usize, event: Event) {
         use MemberState::{Alive, Dead, Left, Suspect};
         let about = about(&event);
@@ -460,7 +458,6 @@ impl SwimCluster {
         self.events.push((self.now, node, event));
     }
 
-    /// Checks the invariants of a node.
     fn check_invariants(&mut self, node: usize) {
         let TestNode { swim, seen, .. } = &self.nodes[node];
         let mut hash = swim.local().hash_term();

@@ -1,12 +1,12 @@
-//! The probes of one member, step by step.
+//! Tests that step through a single node's probes.
 
 use super::cluster::SwimCluster;
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Returns `me`, which knows the members `a` to `d` and starts its first probe. Also
-/// returns the time, the target and the nonce of this probe.
+/// Creates a node `me` that knows members `a` to `d`, and starts its first probe. Returns the node
+/// with the probe's start time, target and nonce.
 fn start_probe(config: SwimConfig) -> (Swim, Timestamp, String, u64) {
     let names = ["a", "b", "c", "d"];
     let others = names.map(|name| record(name, 1, 0));
@@ -25,8 +25,8 @@ fn start_probe(config: SwimConfig) -> (Swim, Timestamp, String, u64) {
     (swim, start, to.to_owned(), probe)
 }
 
-/// Returns the relays that get a ping-req after the timeout, each with its nonce. Also returns the
-/// nonce of the fallback probe.
+/// Times out the direct ping. Returns each relay with its ping-req's nonce, and the fallback
+/// probe's nonce.
 fn requested_relays(swim: &mut Swim, at: Timestamp) -> (Vec<(String, u64)>, u64) {
     swim.handle_timeout(at);
     let actions = drain(swim);
@@ -138,7 +138,7 @@ fn failed_probe_without_nack_worsens_local_health() {
         let (mut swim, start, target, _) = start_probe(SwimConfig::lan());
         let asked = start + Duration::from_millis(100);
         let (relays, fallback) = requested_relays(&mut swim, asked);
-        // Only the nack of the relay itself counts.
+        // A nack only counts if it comes from the relay.
         receive(&mut swim, asked, &target, &nack(relays[0].1), &[]);
         for (relay, nonce) in &relays[..nacks] {
             receive(
@@ -157,15 +157,15 @@ fn failed_probe_without_nack_worsens_local_health() {
         swim.handle_timeout(start + SECOND);
         let score = if nacks == 0 { 1 + 2 } else { 0 };
         assert_eq!(swim.prober().awareness(), score, "{nacks} nacks");
-        // The next probe starts in the same step, with longer times.
+        // The next probe starts in the same step, with its interval scaled up.
         assert_eq!(swim.prober.next_at(), start + SECOND + SECOND * (score + 1));
     }
 }
 
 #[test]
 fn unhealthy_node_does_not_gossip_suspicions() {
-    // Each row says whether a member has responded since the probe began, the local health score,
-    // whether a relay has sent a nack, and whether the others learn of the suspicion.
+    // Columns: whether any member has responded since the probe began, the local health score,
+    // whether a relay nacked, and whether the suspicion is gossiped.
     for (has_response, score, has_nack, is_public) in [
         (true, 0, false, true),
         (false, 0, false, false),
@@ -361,11 +361,11 @@ fn rtt_above_probe_timeout_causes_no_suspicion() {
         cluster.events.iter().filter(|(at, ..)| *at > START).count(),
         0
     );
-    // All members respond late, which raises the score to 2 and no further.
+    // Every member acks late, which should raise the score to 2 but no higher.
     assert_eq!(cluster.swim(0).prober().awareness(), 2);
 }
 
-/// One member alone could ack late on purpose.
+/// A single late member says nothing about this node's health.
 #[test]
 fn late_acks_from_several_members_worsen_local_health() {
     for (late, expected) in [(&["a"][..], 0), (&["a", "b", "c"], 2)] {
@@ -553,7 +553,7 @@ fn member_declared_dead_is_notified_when_it_sends() {
             panic!("one answer to {message:?}");
         };
         assert!(reply.ends_with(&death), "{message:?}");
-        // Now the member can refute, and is alive again.
+        // Once told, the member can refute and come back to life.
         let refutation = encode_record(&record("a", 1, 1), &[]);
         receive(&mut swim, START, "a", &GossipMessage::Gossip, &[refutation]);
         assert_eq!(state(&swim, "a"), Some(MemberState::Alive));

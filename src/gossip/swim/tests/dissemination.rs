@@ -1,4 +1,4 @@
-//! The messages that a member sends, their number and their order.
+//! Tests for which updates a node sends, how often and in what order.
 
 use super::*;
 use crate::wire::datagram;
@@ -72,8 +72,9 @@ fn gossip_stops_at_retransmit_limit() {
     assert_eq!(sent.into_values().collect::<Vec<_>>(), [6, 6, 6]);
 }
 
-/// In a long queue, an update that arrives from others counts as sent. That must not hold back
-/// confirmations that other members still need. With n = 6, a suspicion counts three of them.
+/// In a long queue, receiving an update counts as sending it, but that mustn't suppress
+/// confirmations that other members still need. With n = 6, it takes three to fully confirm a
+/// suspicion.
 #[test]
 fn suspicion_is_gossiped_until_fully_confirmed() {
     for (accusers, is_full) in [
@@ -131,7 +132,7 @@ fn known_updates_are_not_gossiped_again() {
     assert_eq!((stats.updates_received, stats.updates_new), (30, 0));
 }
 
-/// Returns a record with one more byte, as a later version would send it.
+/// Encodes a record with an extra trailing byte, as a later version might.
 fn longer_record(record: &MemberRecord, byte: u8) -> Vec<u8> {
     let body = [update::record_body(record), vec![byte]].concat();
     update::encode_signed_body(&body, &[])
@@ -153,7 +154,7 @@ fn relay_keeps_unknown_fields_and_drops_unknown_updates() {
     assert!(bodies.iter().all(|body| *body == expected), "{bodies:?}");
 }
 
-/// The first record of a version stays, and the owner refutes one that it has not issued.
+/// The first record seen for a version wins, and the owner refutes any that it didn't issue.
 #[test]
 fn unknown_fields_make_no_record_newer() {
     let mut swim = swim_with_members(SwimConfig::lan(), &records(3));
@@ -169,7 +170,7 @@ fn unknown_fields_make_no_record_newer() {
 #[test]
 fn tcp_only_member_gets_datagrams_only_for_pings_and_accusations() {
     let config = SwimConfig {
-        // This keeps suspicions from ending during the test.
+        // Keep suspicions from expiring during the test.
         suspicion_confirmations: 0,
         ..SwimConfig::lan()
     };
@@ -187,7 +188,7 @@ fn tcp_only_member_gets_datagrams_only_for_pings_and_accusations() {
         };
         let body = GossipBody::decode(bytes).unwrap();
         let is_ping = matches!(body.message, GossipMessage::Ping { .. });
-        // An accusation is sent as a datagram and as a frame, because one of them may be slow.
+        // Accusations go out as both a datagram and a frame, since either path may be slow.
         let accuses = body
             .updates()
             .any(|update| matches!(update.unwrap(), UpdateRef::Accusation(_)));

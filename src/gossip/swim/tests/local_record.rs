@@ -1,4 +1,4 @@
-//! Tests of refutations, changes of the local record, and leaving.
+//! Tests for refuting accusations, updating the local record and leaving.
 
 use super::*;
 
@@ -66,8 +66,8 @@ fn ack_to_accusing_ping_carries_refutation() {
     assert!(matches!(first, UpdateRef::Record(sent) if sent.incarnation.get() == 1));
 }
 
-/// After a pause, a node acks many pings at once, and only then those of a final check. Seed 1 of
-/// the verdict `pause-20-of-100` ended in a false death that way.
+/// After a pause, a node works through a backlog of pings before it gets to those from a final
+/// check. This once caused a false death with seed 1 of the `pause-20-of-100` verdict.
 #[test]
 fn repeated_accusations_each_get_the_refutation() {
     let mut swim = swim_with_members(SwimConfig::lan(), &[record("a", 1, 0)]);
@@ -90,8 +90,8 @@ fn repeated_accusations_each_get_the_refutation() {
 fn refutation_raises_version_only_for_current_accusations() {
     const MAX: u32 = u32::MAX;
     const FAR: u32 = 5 + INCARNATION_JUMP_MAX;
-    // Each row has this node's incarnation, the accused version, this node's version afterwards,
-    // and the generation that it asks for.
+    // Columns: this node's incarnation, the accused version, this node's resulting version, and the
+    // generation it requests.
     let table = [
         (5, (1, 4), (1, 5), None),
         (5, (1, 5), (1, 6), None),

@@ -1,4 +1,4 @@
-//! Tests of one or several state machines in virtual time.
+//! Tests that drive one or more SWIM state machines in virtual time.
 
 mod cluster;
 mod detection;
@@ -52,7 +52,7 @@ fn left(name: &str, generation: u64, incarnation: u32) -> MemberRecord {
     }
 }
 
-/// Returns a member `me` that knows these others and has no actions left.
+/// Creates a node `me` that knows the given members and has no pending actions.
 fn swim_with_members(config: SwimConfig, others: &[MemberRecord]) -> Swim {
     let mut swim = Swim::new(START, config, record("me", 1, 0), 7);
     for other in others {
@@ -62,7 +62,7 @@ fn swim_with_members(config: SwimConfig, others: &[MemberRecord]) -> Swim {
     swim
 }
 
-/// Lets `me` declare a live member dead.
+/// Makes `me` declare a live member dead.
 fn declare_dead(swim: &mut Swim, name: &str) {
     let index = swim.view.members.find(name).unwrap();
     swim.view.suspicions.cancel(index);
@@ -95,7 +95,7 @@ fn sends(actions: &[SwimAction]) -> Vec<(&str, &[u8])> {
         .collect()
 }
 
-/// Returns the number of the port check for this member, if the actions have one.
+/// Returns the id of the member's port check, if `actions` contains one.
 fn port_check(actions: &[SwimAction], member: &str) -> Option<u64> {
     actions.iter().find_map(|action| match action {
         SwimAction::CheckPort { to, check, .. } if to.as_str() == member => Some(*check),
@@ -123,7 +123,7 @@ fn ack(probe: u64) -> GossipMessage<'static> {
     }
 }
 
-/// Passes in a message from the first generation of `from`, followed by updates.
+/// Delivers a message and piggybacked updates from generation 1 of `from`.
 fn receive(
     swim: &mut Swim,
     now: Timestamp,
@@ -152,7 +152,7 @@ fn state(swim: &Swim, name: &str) -> Option<MemberState> {
     swim.member(name).map(Member::state)
 }
 
-/// Runs the timers of one member until `end`. Returns its actions.
+/// Runs a node's timers until `end` and returns the resulting actions.
 fn run_until(swim: &mut Swim, end: Timestamp) -> Vec<SwimAction> {
     let mut actions = drain(swim);
     while let Some((at, _)) = swim.next_timeout().filter(|(at, _)| *at <= end) {

@@ -1,4 +1,4 @@
-//! Tests of the port checks that detect the exit of a process.
+//! Tests for detecting process exits with port checks.
 
 use super::*;
 use crate::swim::probe::pings::PingPurpose;
@@ -8,7 +8,7 @@ use PortState::{NoResponse, Open, Refused};
 const PROBE_TIMEOUT: Duration = Duration::from_millis(100);
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Returns `me`, which knows the members `a` to `d` and has no updates to send.
+/// Creates a node `me` that knows members `a` to `d` and has no queued updates.
 fn swim_with_four_peers() -> Swim {
     let others = ["a", "b", "c", "d"].map(|name| record(name, 1, 0));
     let mut swim = swim_with_members(SwimConfig::lan(), &others);
@@ -16,18 +16,18 @@ fn swim_with_four_peers() -> Swim {
     swim
 }
 
-/// Ends a connection with `a`.
+/// Reports a lost connection to `a`.
 fn lose_link(swim: &mut Swim, now: Timestamp, end: DisconnectKind) {
     swim.handle_link_lost(now, "a", Generation::new(1), Some(end));
 }
 
-/// Lets another member say that `a` is dead in this incarnation.
+/// Delivers another member's claim that `a` is dead at the given incarnation.
 fn receive_death_accusation(swim: &mut Swim, now: Timestamp, incarnation: u32) {
     let death = accusation("a", (1, incarnation), AccusationKind::Dead, "b");
     receive(swim, now, "b", &GossipMessage::Gossip, &[death]);
 }
 
-/// Answers the port check of `a`. Returns whether that proves its death.
+/// Completes the port check on `a`, and returns whether that proved it dead.
 fn is_proven(swim: &mut Swim, now: Timestamp, state: PortState) -> bool {
     let check = port_check(&drain(swim), "a").expect("the port is checked");
     swim.handle_port(now, check, state);
@@ -152,7 +152,7 @@ fn port_check_waits_only_after_closed_connection() {
     }
 }
 
-/// Here, one member accuses another ten times a second.
+/// One member accuses another ten times a second.
 #[test]
 fn port_checks_after_death_reports_are_rate_limited() {
     let mut swim = swim_with_four_peers();
@@ -166,7 +166,7 @@ fn port_checks_after_death_reports_are_rate_limited() {
         }
         assert_eq!(state(&swim, "a"), Some(MemberState::Suspect));
     }
-    // Some of these checks belong to probes.
+    // Some of these checks were started by regular probes.
     assert!((3..=6).contains(&checks), "{checks}");
     lose_link(&mut swim, START + 3 * SECOND, Lost);
     drain(&mut swim);
@@ -202,7 +202,7 @@ fn closed_connection_stops_implying_crash_after_ack_or_timeout() {
     }
 }
 
-/// Here, another member delays a refutation until the member that issued it is dead.
+/// A refutation is delayed in transit until after its author has died.
 #[test]
 fn delayed_refutation_does_not_hide_process_exit() {
     let mut swim = swim_with_four_peers();
@@ -237,7 +237,7 @@ fn only_ping_sent_after_disconnect_disproves_crash() {
     }
 }
 
-/// A relay's ack repeats a nonce, and may have been sent before the relay was killed.
+/// A relay's ack only echoes a nonce, and may have been sent before the relay was killed.
 #[test]
 fn relayed_ack_does_not_disprove_process_exit() {
     let mut swim = swim_with_four_peers();

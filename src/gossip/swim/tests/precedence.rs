@@ -1,8 +1,8 @@
-//! The effect of each update on each state of a member.
+//! Tests how each kind of update affects a member in each state.
 
 use super::*;
 
-/// Returns `me`, which knows `b`, and `a` at version 1.1 in this state.
+/// Creates a node `me` that knows `b`, and sees `a` in the given state at version 1.1.
 fn swim_with_member_in(current: MemberState) -> Swim {
     let mut swim = swim_with_members(SwimConfig::lan(), &[record("a", 1, 1), record("b", 1, 0)]);
     match current {

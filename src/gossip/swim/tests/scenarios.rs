@@ -1,4 +1,4 @@
-//! Tests of whole clusters.
+//! End-to-end tests on small simulated clusters.
 
 use super::cluster::{SwimCluster, name};
 use super::*;
@@ -6,9 +6,10 @@ use phalanx_test_support::seeds;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Returns the longest time until all members see a crash. At most 2n − 1 intervals pass between
-/// two probes of a member. One more passes until the end of the probe, and one for an open dial.
-/// Then the suspicion begins.
+/// Returns the worst-case time for every member to detect a crash.
+///
+/// Probes of a member are at most 2n − 1 intervals apart. The probe itself takes one more interval
+/// and a pending dial another, after which the suspicion timeout starts.
 fn detected_by(config: &SwimConfig, n: u32) -> Duration {
     config.probe_interval * (2 * n + 1) + config.failure_timeout
 }
@@ -45,8 +46,8 @@ fn three_node_cluster_uses_minimum_suspicion_timeout() {
             });
         }
         let took = cluster.run_until(6 * SECOND, |cluster| cluster.all_see(2, MemberState::Dead));
-        // This is one interval until the probe, one until its end, the floor of the suspicion, and
-        // the time for dissemination.
+        // Allow one interval for the probe to start and one for it to fail, plus the minimum
+        // suspicion timeout and time for gossip.
         assert!(
             took >= 3 * SECOND && took < Duration::from_millis(5_500),
             "{took:?}"
@@ -110,7 +111,8 @@ fn assert_leave_propagates(n: usize, seed: u64, within_ms: u64) {
     );
 }
 
-/// The cluster is the smallest in which only some members get the ping. Gossip would take longer.
+/// Uses the smallest cluster in which not every member is pinged. The deadline is too short for
+/// gossip to help.
 #[test]
 fn left_record_reaches_all_without_gossip() {
     let n = BROADCAST_MEMBERS_MAX + 2;
@@ -120,7 +122,7 @@ fn left_record_reaches_all_without_gossip() {
     assert!(cluster.all_see(0, MemberState::Left));
 }
 
-/// Nearly all members that get the ping of a leave are leaving too, and will not gossip.
+/// Nearly every member that is pinged about a leave is leaving too, and won't gossip it.
 #[test]
 #[ignore = "large cluster"]
 fn survivors_of_mass_leave_see_all_as_left() {
@@ -134,7 +136,7 @@ fn survivors_of_mass_leave_see_all_as_left() {
     }
 }
 
-/// Here, each member sees that the other one has left, but still gets messages from it.
+/// Each member sees that the other has left, yet keeps receiving messages from it.
 #[test]
 fn simultaneous_leaves_cause_no_message_loop() {
     for n in [2, 3] {
@@ -184,8 +186,7 @@ fn assert_partition_heals(n: usize, seed: u64) {
     assert_eq!(events_within(&cluster, &a) + events_within(&cluster, &b), 0);
 }
 
-/// Returns the number of events in which a member of a group reports another one of the same group
-/// as suspect or dead.
+/// Counts the events in which one member of `group` reports another as suspect or dead.
 fn events_within(cluster: &SwimCluster, group: &[usize]) -> usize {
     cluster
         .events

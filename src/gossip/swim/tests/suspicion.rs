@@ -1,20 +1,20 @@
-//! Suspicion timeouts, final checks and batches, without a network.
+//! Unit tests for suspicion timeouts, final checks and batching.
 
 use super::*;
 use crate::swim::extensions::final_check::{CheckLength, SuspicionStep};
 use crate::swim::state::suspicion::{SuspicionTimeout, Suspicions, ln, log10};
 
-/// Returns the timeout of a cluster in which a suspicion counts `k` confirmations.
+/// Returns the timeout for a cluster sized so that `k` confirmations count.
 fn timeout_for(k: usize) -> SuspicionTimeout {
     SuspicionTimeout::new(&SwimConfig::lan(), if k < 2 { k + 2 } else { k + 3 })
 }
 
 #[test]
 fn suspicion_timeout_matches_lifeguard_formula() {
-    // With a ceiling of 10 s and a floor of 3 s, this is 10 − 7 · ln(c + 1) / ln(k + 1). The
-    // numbers are in ms and were calculated by hand.
+    // Expected values in ms, worked out by hand from 10 − 7 · ln(c + 1) / ln(k + 1) for a 10 s
+    // ceiling and a 3 s floor.
     let table: [(usize, &[u64]); 4] = [
-        // In a cluster of two, no other member can confirm.
+        // In a two-member cluster, there's nobody to confirm.
         (0, &[3_000]),
         (1, &[10_000, 3_000]),
         // ln 2 / ln 3 = 0.63093
@@ -39,7 +39,7 @@ fn suspicion_timeout_matches_lifeguard_formula() {
 
 #[test]
 fn minimum_suspicion_timeout_grows_with_cluster_size() {
-    // Each row has n and the floor in ms, which is 3 · max(1, log10 n) · 1 s, at most 10 s.
+    // Pairs of n and the expected floor in ms, which is 3 · max(1, log10 n) · 1 s, capped at 10 s.
     for (n, expected) in [
         (3, 3_000),
         (10, 3_000),
@@ -58,8 +58,8 @@ fn minimum_suspicion_timeout_grows_with_cluster_size() {
 
 #[test]
 fn config_reproduces_lifeguard_paper_timeouts() {
-    // These are the values of Lifeguard, section V, with alpha = 5, beta = 6 and n = 128. The
-    // shortest duration is 5 · log10 128 · 1 s, the longest is six times that, and k is 3.
+    // Parameters from Lifeguard §V, with alpha = 5, beta = 6 and n = 128. The minimum timeout is 5
+    // · log10 128 · 1 s, the maximum is six times that, and k is 3.
     let floor = Duration::from_millis(10_536);
     let config = SwimConfig {
         suspicion_floor: floor,
@@ -88,7 +88,7 @@ fn confirmations_count_distinct_accusers_up_to_limit() {
     );
 }
 
-/// Runs all further steps on time, and returns each with its time in ms.
+/// Runs the remaining steps on schedule, returning each with its time in ms.
 fn steps(suspicions: &mut Suspicions) -> Vec<(u64, SuspicionStep)> {
     let mut steps = Vec::new();
     while let Some(at) = suspicions.next_timeout() {
@@ -108,7 +108,8 @@ fn step(suspicions: &mut Suspicions, now: Timestamp) -> Option<SuspicionStep> {
     suspicions.step(now)
 }
 
-/// Returns fully confirmed suspicions in a cluster of `n`. Each has a row, and a start in ms.
+/// Creates fully confirmed suspicions in a cluster of `n`, from pairs of member index and start
+/// time in ms.
 fn confirmed(n: usize, starts: impl IntoIterator<Item = (u32, u64)>) -> Suspicions {
     let mut suspicions = Suspicions::default();
     let timeout = SuspicionTimeout::new(&SwimConfig::lan(), n);
@@ -122,7 +123,7 @@ fn confirmed(n: usize, starts: impl IntoIterator<Item = (u32, u64)>) -> Suspicio
     suspicions
 }
 
-/// Runs all further steps, and returns the times of the deaths in ms.
+/// Runs the remaining steps and returns the time of each death in ms.
 fn deaths(mut suspicions: Suspicions) -> Vec<u64> {
     let steps = steps(&mut suspicions).into_iter();
     let deaths = steps.filter(|(_, step)| matches!(step, SuspicionStep::DeclareDead(_)));
@@ -137,7 +138,7 @@ fn suspicions_within_window_end_together() {
 
 #[test]
 fn death_batching_respects_maximum_suspicion_timeout() {
-    // The floor is 7.4 s, and the ceiling 10 s.
+    // The floor is 7.4 s and the ceiling is 10 s.
     let suspicions = confirmed(300, [(0, 0), (1, 0), (2, 2_000), (3, 2_900)]);
     assert_eq!(deaths(suspicions), [9_431, 9_431, 9_431, 10_331]);
     // The floor is 9 s, so the limit is 11.25 s.
@@ -194,7 +195,8 @@ fn short_check_needs_many_confirmed_suspicions() {
     assert_eq!(short_checks(suspicions), 9, "one is not confirmed");
 }
 
-/// The steps of the final check of member 7, with pings at these times in ms.
+/// Returns the expected final check for member 7, given the times of its three pings and its death
+/// in ms.
 fn pings_and_death(at: [u64; 4]) -> Vec<(u64, SuspicionStep)> {
     let suspect = MemberIndex(7);
     let ping = |ping| SuspicionStep::Ping {
@@ -231,7 +233,7 @@ fn proven_process_exit_skips_suspicion_timeout() {
     let expected = pings_and_death([1_000, 1_100, 1_200, 1_300]);
     assert_eq!(steps(&mut suspicions), expected);
 
-    // A confirmation also counts while the final check runs.
+    // Proof that arrives during the final check doesn't change its schedule.
     suspicions.start(Timestamp::ZERO, member, id("1"), timeout_for(2));
     step(&mut suspicions, Timestamp::from_millis(9_700)).unwrap();
     suspicions.set_proven(member);

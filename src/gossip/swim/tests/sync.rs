@@ -1,4 +1,4 @@
-//! Syncs of two views.
+//! Tests for push-pull syncs between two views.
 
 use super::*;
 use crate::swim::extensions::tombstone_probe::TOMBSTONE_PROBES_MAX;
@@ -12,7 +12,7 @@ fn entry(record: &MemberRecord, kind: Option<WireAccusationKind>) -> SyncPageEnt
     }
 }
 
-/// Returns a member with this name that knows these others.
+/// Creates a node called `name` that knows the given members.
 fn named(name: &str, others: &[MemberRecord]) -> Swim {
     let mut swim = Swim::new(START, SwimConfig::lan(), record(name, 1, 0), 7);
     for other in others {
@@ -132,7 +132,7 @@ fn sync_sends_tombstone_only_if_peer_is_outdated() {
     }
     assert_eq!(a.merge(START, &id("x"), &death), Ok(None), "the same");
 
-    // The entry is newer, but dead as well. So the tombstone is updated, and the member stays dead.
+    // The entry is newer but also dead, so it updates the tombstone without reviving the member.
     death = entry(&record("dead", 1, 2), Some(WireAccusationKind::Dead));
     assert_eq!(a.merge(START, &id("x"), &death), Ok(None));
     assert_eq!(state(&a, "dead"), Some(MemberState::Dead));
@@ -182,7 +182,7 @@ fn accusation_learned_by_sync_is_forwarded_only_to_accused() {
     }
 }
 
-/// Returns `a`, which knows this many other members, and their records.
+/// Creates a node `a` that knows `count` other members, and returns it with their records.
 fn with_members(count: usize) -> (Swim, Vec<MemberRecord>) {
     let members: Vec<_> = (0..count).map(|n| record(&format!("m{n}"), 1, 1)).collect();
     (named("a", &members), members)
@@ -240,7 +240,7 @@ fn accusations_forwarded_per_gossip_round_are_bounded() {
         let death = entry(record, Some(WireAccusationKind::Dead));
         a.merge(START, &id("b"), &death).unwrap();
     }
-    // This drops the probes that the tombstones have started.
+    // Discard the probes triggered by the tombstones.
     drain(&mut a);
     for notified in [REMOTE_ACCUSATIONS_MAX, 1] {
         let targets = a.order.sample(&mut a.context.rng, 2);

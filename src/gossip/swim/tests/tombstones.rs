@@ -1,4 +1,4 @@
-//! Tests of forget requests and tombstone eviction.
+//! Tests for forget requests and tombstone eviction.
 
 use super::cluster::{SwimCluster, name};
 use super::*;
@@ -6,7 +6,7 @@ use phalanx_test_support::seeds;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Returns a cluster of five in which all see the last member as dead.
+/// Creates a five-member cluster whose last member has been declared dead everywhere.
 fn cluster_with_dead_member(seed: u64) -> SwimCluster {
     let mut cluster = SwimCluster::new(5, &SwimConfig::lan(), seed);
     cluster.run(5 * SECOND);
@@ -20,7 +20,7 @@ fn is_forgotten_everywhere(cluster: &SwimCluster, node: usize) -> bool {
     up.all(|other| state(cluster.swim(other), &name(node)).is_none())
 }
 
-/// Returns the number of tombstones that are marked to be forgotten.
+/// Counts the tombstones marked for removal.
 fn forgetting(swim: &Swim) -> usize {
     swim.view
         .members
@@ -85,7 +85,7 @@ fn forget_request_erases_only_tombstones() {
     assert_eq!(state(&swim, "b"), None);
 }
 
-/// Stale records of the dead may still be circulating after a mass failure.
+/// After a mass failure, stale records for the dead members may still be circulating.
 #[test]
 fn tombstone_flood_cannot_evict_recent_tombstones() {
     let count = TOMBSTONES_EXTRA_MAX + 100;

@@ -1,28 +1,28 @@
-//! The results of a member's connectivity checks of its peers.
+//! Results reported by a member after checking its connectivity to its peers.
 
 use bincode::{BorrowDecode, Encode};
 
 use crate::wire::codec::truncate_str;
 use crate::wire::refusal::RefusalCode;
 
-/// The longest detail in a frame, in bytes.
+/// Maximum length of a failure's `detail`, in bytes.
 pub const DETAIL_LEN_MAX: usize = 400;
 
-/// The reason why a peer is untrusted or unreachable.
+/// Describes why a peer is untrusted or unreachable.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 pub struct PeerCheckFailure {
-    /// The code of the reason.
+    /// The refusal code for the failure.
     #[bincode(with_serde)]
     pub code: RefusalCode,
-    /// True if the other end refused the sender of this frame, false if the sender itself has found
-    /// the problem.
+    /// Whether the peer refused the reporting member, as opposed to the member detecting the
+    /// problem itself.
     pub by_peer: bool,
-    /// The reason for humans, at most [`DETAIL_LEN_MAX`] bytes.
+    /// A human-readable explanation, up to [`DETAIL_LEN_MAX`] bytes long.
     pub detail: String,
 }
 
 impl PeerCheckFailure {
-    /// Creates a failure that this node has found itself.
+    /// Creates a failure that this node detected itself.
     #[must_use]
     pub fn new(code: RefusalCode, detail: impl Into<String>) -> Self {
         Self {
@@ -32,8 +32,8 @@ impl PeerCheckFailure {
         }
     }
 
-    /// Removes control characters from a received failure. Otherwise, a peer could control the
-    /// terminal of the person who reads it.
+    /// Strips control characters from a received failure, so that a peer can't take over the
+    /// terminal of whoever reads it.
     pub(super) fn sanitize(&mut self) {
         self.detail = truncate_detail(self.detail.replace(char::is_control, " "));
     }
@@ -42,9 +42,9 @@ impl PeerCheckFailure {
 /// The result of dialing one member.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 pub struct PeerCheck {
-    /// The id of the member.
+    /// The member that was dialed.
     pub id: String,
-    /// The reason for a failure, or `None` if both ends are authenticated.
+    /// Why the check failed, or `None` if both ends authenticated successfully.
     pub failure: Option<PeerCheckFailure>,
 }
 

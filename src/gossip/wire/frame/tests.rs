@@ -1,4 +1,4 @@
-//! Encodes and decodes an example of each frame.
+//! Round-trip tests using an example of every frame.
 
 use proptest::prelude::*;
 
