@@ -1,31 +1,32 @@
-//! The membership protocol of Phalanx. It decides which nodes may join a cluster, authenticates
-//! their records and datagrams, and provides the state machine that a node runs. It never touches a
-//! clock, a socket or a source of randomness.
+//! The Phalanx membership protocol, as a sans-I/O state machine.
 //!
-//! | layer | module | owns |
+//! This crate decides which nodes may join a cluster and authenticates their records and datagrams.
+//! It never touches a clock, a socket or a source of randomness, leaving those to a *driver*. The
+//! driver is normally `phalanx-node`, but you can write your own, as in
+//! `examples/bring_your_own_loop.rs`. The wire format and failure detector come from
+//! `phalanx-gossip`, and certificate verification from `phalanx-trust`.
+//!
+//! | layer | module | responsibility |
 //! |---|---|---|
 //! | 1 | [`crypto`] | key pairs, datagram tags, replay windows |
-//! | 2 | [`admission`] | the handshake that authenticates both ends of a connection, and joins |
-//! | 3 | [`membership`] | the state machine, with failure detection from `phalanx-gossip` |
+//! | 2 | [`admission`] | connection handshakes and joins |
+//! | 3 | [`membership`] | the state machine, which ties admission to failure detection |
 //!
-//! A module imports only from lower layers. A test checks this.
+//! Modules may only import from lower layers, which a test enforces.
 //!
-//! `phalanx-gossip` has the wire format and failure detection, and `phalanx-trust` verifies
-//! certificates. Sockets and clocks belong to the program that drives this package. This is
-//! `phalanx-node`, or your own loop as in `examples/bring_your_own_loop.rs`.
-//!
-//! Start with [`membership::Membership`]. The documentation of its module has the contract and a
-//! table of its parts. Each part owns its state and never calls its parent. The documentation of
-//! [`admission`] has a diagram of a join.
+//! Start with [`membership::Membership`], whose module docs explain how to drive it and list its
+//! components. For a diagram of a join, see [`admission`].
 //!
 //! # Invariants
 //!
-//! * Pages of the view and metadata are sent only over authenticated connections.
-//! * If an input returns an error, nothing has changed, except for what the error says.
-//! * Every table has a limit, and every wait has a deadline.
+//! * Views and metadata are only sent over authenticated connections.
+//! * An input that returns an error leaves the state unchanged, unless the error documents
+//!   otherwise.
+//! * Every table is bounded, and every wait has a deadline.
 //!
-//! Run the tests with `cargo test -p phalanx-protocol`. `phalanx-simulation` tests whole clusters.
-//! `tests/scripts/mutants.sh` shows which changes of this package no test notices.
+//! Run this crate's tests with `cargo test -p phalanx-protocol`. Whole clusters are tested in
+//! `phalanx-simulation`, and `tests/scripts/mutants.sh` finds mutations that the tests fail to
+//! catch.
 
 pub mod admission;
 pub mod crypto;

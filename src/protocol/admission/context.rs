@@ -1,4 +1,4 @@
-//! [`AdmissionContext`] is the state that the parts of admission borrow for the length of a call.
+//! State that admission lends to its components during a call.
 
 use std::collections::VecDeque;
 
@@ -9,8 +9,7 @@ use crate::crypto::SecretGenerator;
 use phalanx_gossip::wire::frame::Frame;
 use phalanx_time::Timestamp;
 
-/// The shared state of all parts. It has the identity of this node, its secrets, and the queue of
-/// actions for the parent.
+/// State shared by all of admission's components.
 #[derive(Debug)]
 pub(super) struct AdmissionState {
     pub(super) local: LocalIdentity,
@@ -18,8 +17,8 @@ pub(super) struct AdmissionState {
     pub(super) actions: VecDeque<AdmissionAction>,
 }
 
-/// [`AdmissionState`] during one call. The parts can queue actions, but only admission itself
-/// changes the identity of this node.
+/// [`AdmissionState`] as borrowed for a single call. Components can queue actions but can't modify
+/// our identity.
 #[derive(Debug)]
 pub(super) struct AdmissionContext<'a> {
     pub(super) now: Timestamp,
@@ -40,7 +39,7 @@ impl AdmissionState {
 }
 
 impl AdmissionContext<'_> {
-    /// Sends a frame without secrets, which is a part of the handshake or a refusal.
+    /// Sends a handshake frame or refusal, which is safe for an unauthenticated peer to see.
     pub(super) fn send(&mut self, link: LinkId, frame: Frame) {
         let is_handshake = frame.is_handshake();
         debug_assert!(is_handshake, "{} to an unauthenticated peer", frame.name());

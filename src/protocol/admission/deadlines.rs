@@ -1,11 +1,13 @@
-//! [`DeadlineQueue`] has at most one deadline for each connection, or for each join.
+//! A queue holding at most one deadline per connection or join.
 
 use std::collections::BTreeSet;
 
 use phalanx_time::Timestamp;
 
-/// Deadlines with their keys, ordered by time. Reading the next one is fast, because every input
-/// does so. Changing one takes linear time, but only handshakes and joins have a deadline.
+/// Keyed deadlines, ordered by time.
+///
+/// Peeking is fast, as it happens on every input. Updates take linear time, which is acceptable
+/// because only handshakes and joins have deadlines.
 #[derive(Debug)]
 pub(super) struct DeadlineQueue<K>(BTreeSet<(Timestamp, K)>);
 
@@ -16,7 +18,7 @@ impl<K> Default for DeadlineQueue<K> {
 }
 
 impl<K: Copy + Ord> DeadlineQueue<K> {
-    /// Sets or moves the deadline of `key`.
+    /// Sets the deadline for `key`, replacing any existing one.
     pub(super) fn set(&mut self, key: K, at: Timestamp) {
         self.clear(key);
         self.0.insert((at, key));
@@ -26,7 +28,7 @@ impl<K: Copy + Ord> DeadlineQueue<K> {
         self.0.retain(|(_, other)| *other != key);
     }
 
-    /// Removes the earliest deadline if it has passed, and returns its key.
+    /// Removes the earliest deadline if it has expired, returning its key.
     pub(super) fn pop(&mut self, now: Timestamp) -> Option<K> {
         self.next().filter(|at| *at <= now)?;
         self.0.pop_first().map(|(_, key)| key)

@@ -1,4 +1,4 @@
-//! Routes inputs and closed connections to the parts of [`Admission`].
+//! Routes inputs and closed connections to [`Admission`]'s components.
 
 use super::Admission;
 use super::action::AdmissionAction;
@@ -11,7 +11,7 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 impl Admission {
-    /// Routes an input to the part that it concerns. An error refuses the peer.
+    /// Passes an input to the component responsible for it, refusing the peer on error.
     pub(super) fn handle_received(
         &mut self,
         now: Timestamp,
@@ -49,9 +49,10 @@ impl Admission {
         result
     }
 
-    /// Decides whether to accept a peer that has just authenticated. Nodes that start concurrently
-    /// dial each other before they have an identity. In this case, the peer waits until
-    /// [`Admission::set_identity`] calls this again.
+    /// Decides whether to accept a peer that has just authenticated.
+    ///
+    /// Nodes that start together may be dialed before their own identity is ready. The peer is then
+    /// left waiting until [`Admission::set_identity`] calls this again.
     fn handle_peer_authenticated(
         &mut self,
         now: Timestamp,
@@ -94,8 +95,8 @@ impl Admission {
                 return Err(RefusalCode::WrongMember);
             }
             LinkOwner::Check { check, .. } => {
-                // The listener is authenticated, and it sends its hello only to an authenticated
-                // dialer.
+                // We've authenticated the listener, and it wouldn't have sent its hello without
+                // authenticating us.
                 let fault = None;
                 context
                     .actions
@@ -119,7 +120,7 @@ impl Admission {
                         purpose,
                     });
             }
-            // These tasks begin only after the handshake.
+            // Connections only get these owners after the handshake.
             LinkOwner::HandedOver
             | LinkOwner::JoinRequest(_)
             | LinkOwner::Authenticated
@@ -128,7 +129,7 @@ impl Admission {
         Ok(())
     }
 
-    /// Ends the tasks of all closed connections. This can close further connections.
+    /// Cleans up after all closed connections, which may in turn close others.
     pub(super) fn handle_closed(&mut self, now: Timestamp) {
         while let Some(closed) = self.links.next_closed() {
             let link = closed.link;
@@ -139,7 +140,7 @@ impl Admission {
             match closed.task {
                 LinkOwner::Accepted | LinkOwner::HandedOver | LinkOwner::Authenticated => {}
                 LinkOwner::Check { check, .. } => {
-                    // The parent ignores this if the check has succeeded before.
+                    // `Membership` ignores this if the check has already succeeded.
                     let fault = Some(closed.fault());
                     context
                         .actions
@@ -174,7 +175,8 @@ impl Admission {
         }
     }
 
-    /// Returns a connection if its peer is authenticated and awaits authorization.
+    /// Returns a connection's owner and handshake if its peer is authenticated but not yet
+    /// authorized.
     pub(super) fn awaiting_authorization(
         &self,
         link: LinkId,

@@ -1,11 +1,9 @@
-//! [`IdentityCache`] has the identities that this node has verified, and those that wait for
-//! verification.
+//! Schedules identity verification and caches the results.
 //!
-//! Verification is expensive, so its concurrency is limited. Peers in a handshake share
-//! [`VERIFICATIONS_MAX`] slots, with at most one for each source. Identities that the parent has
-//! fetched from members have as many slots of their own. All others wait in two queues. A verified
-//! identity is cached until its certificates expire, so that the node fetches and verifies it only
-//! once.
+//! Verification is expensive, so only so many can run at a time and the rest are queued. Handshakes
+//! share [`VERIFICATIONS_MAX`] slots, with at most one per source address, while identities fetched
+//! from members have a separate pool of the same size. Verified identities are cached until their
+//! certificates expire, so each normally only needs to be fetched and verified once.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
@@ -21,14 +19,17 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::{Timestamp, WallClock};
 use phalanx_trust::VerifiedIdentitySignature;
 
-/// The maximum number of concurrent verifications of identities from peers in a handshake. The same
-/// limit applies separately to identities that members pass on.
+/// Maximum number of concurrent identity verifications.
+///
+/// The limit applies separately to identities from handshakes and to those relayed by members.
 pub const VERIFICATIONS_MAX: usize = 16;
-/// The maximum number of verified identities in memory. If there are more, the oldest is dropped,
-/// and fetched again when it is needed. The parent stores those of its members itself.
+/// Maximum number of verified identities to cache.
+///
+/// Beyond this, the oldest is evicted and will be fetched again if needed. Members' identities
+/// aren't affected, since `Membership` stores them separately.
 pub const CACHED_IDENTITIES_MAX: usize = 16_384;
 
-/// A signed identity that this node has verified, and data that follows from it.
+/// A signed identity that this node has verified, along with details from its certificate chain.
 #[derive(Debug, PartialEq, Eq)]
 pub struct VerifiedIdentity {
     signed: SignedIdentity,
@@ -41,7 +42,7 @@ pub struct VerifiedIdentity {
 }
 
 impl VerifiedIdentity {
-    /// Creates a verified identity if the proof belongs to it.
+    /// Creates a verified identity, after checking that `proof` really covers `signed`.
     fn new(signed: SignedIdentity, proof: &VerifiedIdentitySignature) -> Result<Self, RefusalCode> {
         let claims =
             IdentityClaims::decode(&signed.claims).map_err(|_| RefusalCode::ProtocolViolation)?;
@@ -60,56 +61,58 @@ impl VerifiedIdentity {
         })
     }
 
-    /// Returns the signed identity as it was received. Forward it unchanged.
+    /// Returns the signed identity exactly as it was received, suitable for forwarding to other
+    /// members.
     #[must_use]
     pub const fn signed(&self) -> &SignedIdentity {
         &self.signed
     }
 
-    /// Returns its hash.
+    /// Returns the identity's hash.
     #[must_use]
     pub const fn hash(&self) -> IdentityHash {
         self.hash
     }
 
-    /// Returns its claims.
+    /// Returns the identity's decoded claims.
     #[must_use]
     pub const fn claims(&self) -> &IdentityClaims {
         &self.claims
     }
 
-    /// Returns SHA-256 of the public key in its certificate. A live member's id is bound to it.
+    /// Returns the SHA-256 hash of the certificate's public key, to which a member's id is bound
+    /// while it's live.
     #[must_use]
     pub const fn key(&self) -> &[u8; 32] {
         &self.key
     }
 
-    /// Returns whether an identity rule allows this certificate for this id, with any key.
+    /// Returns whether a `{memberId}` rule entitles the certificate to this member id, regardless
+    /// of its key.
     #[must_use]
     pub const fn is_id_bound(&self) -> bool {
         self.is_id_bound
     }
 
-    /// Returns when the first of its certificates expires.
+    /// Returns the earliest expiry time in the certificate chain.
     #[must_use]
     pub const fn not_after(&self) -> Timestamp {
         self.not_after
     }
 
-    /// Returns the time by which one of its certificates should be renewed.
+    /// Returns the earliest time by which a certificate in the chain should be renewed.
     #[must_use]
     pub const fn renew_by(&self) -> Timestamp {
         self.renew_by
     }
 }
 
-/// Stores the verified identities of all nodes of one process, each only once. Clones refer to the
-/// same store.
+/// Deduplicates verified identities across the nodes in a process. Clones refer to the same store.
 #[derive(Clone, Debug, Default)]
 pub struct IdentityInterner(Arc<Mutex<BTreeMap<IdentityDigest, Weak<VerifiedIdentity>>>>);
 
 impl IdentityInterner {
-    /// Returns the equal identity of another node if there is one. Otherwise, stores and returns
+    /// Returns another node's copy of an equal identity if there is one, or else stores and returns
     /// this one.
     fn intern(&self, verified: VerifiedIdentity) -> Arc<VerifiedIdentity> {
         let mut interned = self.0.lock();
@@ -136,16 +139,15 @@ pub(super) struct IdentityCache {
     wall_clock: WallClock,
 }
 
-/// The waiter for the result of a verification.
+/// Who is waiting for a verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum VerifyWaiter {
-    /// A handshake on this connection, from this source.
+    /// A handshake, identified by its connection and source address.
     Link(LinkId, IpAddr),
-    /// The parent, which has fetched it.
+    /// `Membership`, for a fetched or re-verified identity.
     Parent,
 }
 
-/// The result of a verification.
 #[derive(Debug)]
 pub(super) struct VerifyResult {
     pub(super) waiter: VerifyWaiter,
@@ -158,22 +160,19 @@ pub(super) struct VerifyResult {
 struct InFlightVerification {
     waiter: VerifyWaiter,
     signed: SignedIdentity,
-    /// True if the truststore has changed since it began. Then its result does not count.
+    /// Set if the truststore changed after verification began, which invalidates the result.
     is_outdated: bool,
 }
 
 impl IdentityCache {
-    /// Interns identities from now on, so that the nodes of this process share them.
     pub(super) fn set_interner(&mut self, interner: IdentityInterner) {
         self.interner = Some(interner);
     }
 
-    /// Compares certificate dates with this clock from now on.
     pub(super) const fn set_wall_clock(&mut self, wall_clock: WallClock) {
         self.wall_clock = wall_clock;
     }
 
-    /// Queues an identity that a peer has presented in a handshake.
     pub(super) fn enqueue_from_handshake(
         &mut self,
         link: LinkId,
@@ -183,7 +182,6 @@ impl IdentityCache {
         self.from_handshakes.push_back((link, source, signed));
     }
 
-    /// Queues a signed identity that the parent has fetched.
     pub(super) fn enqueue_fetched(&mut self, signed: SignedIdentity) {
         self.fetched.push_back(signed);
     }
@@ -211,8 +209,8 @@ impl IdentityCache {
         Some((id, signed))
     }
 
-    /// Ends a verification. Returns `None` if it is unknown, or if it must be repeated because the
-    /// truststore has changed.
+    /// Completes a verification. Returns `None` if the id is unknown, or if the truststore has
+    /// changed and the identity was requeued.
     pub(super) fn finish(
         &mut self,
         id: VerificationId,
@@ -236,7 +234,7 @@ impl IdentityCache {
         let claims = IdentityClaims::decode(&signed.claims).ok();
         let verified = outcome.and_then(|proof| VerifiedIdentity::new(signed, &proof));
         if verified.is_err() {
-            // The latest verdict counts, so an earlier success must not outlive it.
+            // Evict any earlier success, since only the latest verdict counts.
             self.forget(&digest);
         }
         let verified = verified.map(|verified| match &self.interner {
@@ -251,14 +249,14 @@ impl IdentityCache {
         })
     }
 
-    /// Drops the queued identity of a closed connection. A running verification keeps its slot,
-    /// because its worker continues.
+    /// Dequeues a closed connection's identity. If verification has already started, it keeps its
+    /// slot until the worker finishes.
     pub(super) fn cancel(&mut self, link: LinkId) {
         self.from_handshakes
             .retain(|(waiting, _, _)| *waiting != link);
     }
 
-    /// Clears the cache, because the truststore has changed.
+    /// Clears the cache and invalidates in-flight verifications after a truststore change.
     pub(super) fn clear(&mut self) {
         self.verified.clear();
         self.oldest_first.clear();
@@ -267,7 +265,6 @@ impl IdentityCache {
         }
     }
 
-    /// Evicts one verified identity.
     pub(super) fn forget(&mut self, digest: &IdentityDigest) {
         let Self {
             interner: _,
@@ -289,7 +286,7 @@ impl IdentityCache {
         self.in_flight.len()
     }
 
-    /// Returns the verified identity with this hash, or `None` if it is unknown or has expired.
+    /// Looks up an unexpired identity by its full hash.
     pub(super) fn get(
         &self,
         now: Timestamp,
@@ -299,7 +296,7 @@ impl IdentityCache {
         (verified.hash == *hash).then_some(verified)
     }
 
-    /// Returns the verified identity with this digest, or `None` if it is unknown or has expired.
+    /// Looks up an unexpired identity by its digest.
     pub(super) fn find(
         &self,
         now: Timestamp,
@@ -387,7 +384,7 @@ mod tests {
         let interner = IdentityInterner::default();
         let one = interner.clone().intern(verified_identity(9));
         assert!(Arc::ptr_eq(&one, &interner.intern(verified_identity(9))));
-        // With other trusted certificates, the path can be a different one.
+        // A node with a different truststore may build a different path for the same identity.
         let other = interner.intern(verified_identity(8));
         assert_eq!((one.not_after.as_secs(), other.not_after.as_secs()), (9, 8));
     }

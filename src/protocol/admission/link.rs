@@ -1,4 +1,4 @@
-//! The id of a link (a connection as admission tracks it), its task, and how it closes.
+//! Types describing a connection, or *link*: its id, its owner and how it was closed.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -10,11 +10,13 @@ use phalanx_gossip::wire::frame::PeerCheckFailure;
 use phalanx_gossip::wire::hello::{ConnectionSide, JoinId, LinkPurpose, LinkSecurity};
 use phalanx_gossip::wire::refusal::RefusalCode;
 
-/// The timeout of a dial-back.
+/// How long a dial-back may take.
 pub const DIAL_BACK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The id of one connection. It is never used twice. Connections that [`super::Admission`] dials
-/// have even ids. Connections that the driver accepts have odd ids.
+/// Identifies a connection.
+///
+/// Ids are never reused. [`super::Admission`] assigns even ids to the connections it dials, and the
+/// driver assigns odd ids to those it accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(pub u64);
 
@@ -31,7 +33,7 @@ impl LinkId {
         Self(2 * n)
     }
 
-    /// Returns whether this node dialed it.
+    /// Returns `true` if this node dialed the connection.
     #[must_use]
     pub const fn is_dialed(self) -> bool {
         self.0.is_multiple_of(2)
@@ -44,9 +46,11 @@ impl fmt::Display for LinkId {
     }
 }
 
-/// A connection whose other end is authenticated. Only admission creates this type, so a function
-/// that takes an `AuthenticatedLink` cannot send to an unauthenticated node. The connection may
-/// have closed since. Then frames for it are lost.
+/// Proof that a connection has completed its handshake.
+///
+/// Only admission can construct this type, so a function that takes one can't accidentally send to
+/// an unauthenticated peer. The connection may have closed since, in which case any frames sent to
+/// it are dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AuthenticatedLink(LinkId);
 
@@ -55,57 +59,59 @@ impl AuthenticatedLink {
         Self(link)
     }
 
-    /// Returns its id.
+    /// Returns the connection's id.
     #[must_use]
     pub const fn id(self) -> LinkId {
         self.0
     }
 }
 
-/// A change of a connection, which the driver reports.
+/// A change in a connection's state, as reported by the driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkChange {
-    /// The peer or the network closed it. The code is [`RefusalCode::Unreachable`] if the reason is
-    /// not known. The driver does not report connections that admission asked it to close.
+    /// The connection was closed by the peer or lost.
+    ///
+    /// Use [`RefusalCode::Unreachable`] if the reason is unknown. Drivers shouldn't report closes
+    /// that admission itself requested.
     Closed(RefusalCode),
-    /// The peer's host has closed it (FIN), but the peer has not sent `Bye`.
+    /// The peer's host closed the connection with a FIN, but the peer never sent `Bye`.
     Ended,
     /// The dial or the TLS handshake failed.
     Failed(RefusalCode),
-    /// It is open, and the TLS handshake is complete if there is one. Neither end is authenticated
-    /// yet.
+    /// The connection is open and any TLS handshake has completed, but the Phalanx handshake has
+    /// yet to authenticate the peer.
     Opened(OpenedLink),
 }
 
-/// Unauthenticated information about a connection, for the log.
+/// Details about a connection for logging. None of them are authenticated.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LinkInfo {
-    /// The correlation id of the connection.
+    /// The connection's correlation id.
     pub correlation: Option<CorrelationId>,
-    /// Its purpose.
+    /// What the connection is for.
     pub purpose: Option<LinkPurpose>,
-    /// The member id in the hello of the other end.
+    /// The member id that the peer claimed in its hello.
     pub member: Option<MemberId>,
-    /// The connection with the join request, if this is a dial-back.
+    /// For a dial-back, the connection that carried the join request.
     pub join_link: Option<LinkId>,
 }
 
-/// An open connection, as the driver knows it.
+/// What the driver knows about a newly opened connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpenedLink {
-    /// The side of this node.
+    /// Whether this node is the dialer or the listener.
     pub side: ConnectionSide,
-    /// The address of the peer.
+    /// The peer's address.
     pub peer: SocketAddr,
-    /// The security of the connection.
+    /// Whether the connection uses TLS, and if so, the session's details.
     pub channel: LinkSecurity,
-    /// The correlation id of the connection, if there is TLS. Without TLS, it is derived from the
-    /// nonce in the dialer's hello.
+    /// The correlation id from the TLS session. Plaintext connections derive theirs from the nonce
+    /// in the dialer's hello instead.
     pub correlation: Option<CorrelationId>,
 }
 
 impl OpenedLink {
-    /// Returns the same connection, but without this node's own certificate.
+    /// Clears our TLS certificate, so that the handshake presents our current identity.
     pub(super) const fn without_our_leaf(mut self) -> Self {
         if let LinkSecurity::Tls { our_leaf, .. } = &mut self.channel {
             *our_leaf = None;
@@ -114,31 +120,31 @@ impl OpenedLink {
     }
 }
 
-/// The task that needs a connection and ends with it.
+/// The task that a connection was opened for, which must be cleaned up when it closes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum LinkOwner {
-    /// The peer dialed this node. The purpose is in its hello.
+    /// An incoming connection, whose purpose is given in the peer's hello.
     Accepted,
-    /// The parent wants to know whether this member and this node can authenticate each other.
+    /// A connectivity check against a member.
     Check { check: u64, id: MemberId },
-    /// This node dials the advertised address of a joiner.
+    /// A dial-back to a joiner's advertised address.
     DialBack(JoinId),
-    /// No task, because the parent uses the connection for messages.
+    /// A message connection that has been handed over to `Membership`.
     HandedOver,
-    /// This node joins through the peer, or does a dry run of that.
+    /// Our own join or dry run.
     JoinAttempt(JoinId, LinkPurpose),
-    /// The peer joins through this node.
+    /// A peer's join through this node.
     JoinRequest(JoinId),
-    /// This node dials a member.
+    /// An outgoing member connection.
     Member(MemberId),
-    /// This node dials a member to exchange messages with it.
+    /// An outgoing message connection.
     Messages(MemberId),
-    /// This node dials the address of a joiner's previous generation, to find out whether that one
-    /// still answers. The duration is the timeout.
+    /// A check whether another generation of a joiner still answers at its old address, with the
+    /// given timeout.
     OldAddress(JoinId, Duration),
-    /// No task, because the parent uses the connection for frames.
+    /// A member connection that has been handed over to `Membership`.
     Authenticated,
-    /// The peer does a dry-run join. This node evicts its identity from the cache afterwards.
+    /// A peer's dry run. Its identity is evicted from the cache afterwards.
     DryRun {
         join: JoinId,
         identity: Option<IdentityDigest>,
@@ -146,7 +152,7 @@ pub(super) enum LinkOwner {
 }
 
 impl LinkOwner {
-    /// Returns the purpose if this node dialed the connection.
+    /// Returns the purpose to announce when dialing, or `None` if this owner doesn't dial.
     pub(super) const fn purpose(&self) -> Option<LinkPurpose> {
         match self {
             Self::Check { .. } | Self::OldAddress(..) => Some(LinkPurpose::Join),
@@ -162,7 +168,7 @@ impl LinkOwner {
         }
     }
 
-    /// Returns whether the peer dialed the connection and may not be a member.
+    /// Returns whether this is an incoming connection from a peer that isn't known to be a member.
     pub(super) const fn is_from_non_member(&self) -> bool {
         matches!(
             self,
@@ -170,7 +176,8 @@ impl LinkOwner {
         )
     }
 
-    /// Returns the timeout for dial and handshake together, if it is shorter than the usual one.
+    /// Returns the combined dial and handshake timeout for owners that need a shorter one than
+    /// usual.
     pub(super) fn timeout(&self, handshake_timeout: Duration) -> Option<Duration> {
         match self {
             Self::Check { .. } | Self::DialBack(_) => {
@@ -182,17 +189,16 @@ impl LinkOwner {
     }
 }
 
-/// The way in which a connection closes.
+/// How a connection was closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LinkClosure {
-    /// This node closes it with a `Bye`, or stops dialing. The code is the reason for the task that
-    /// needed it.
+    /// We send `Bye` or cancel the dial. The code is only reported to the connection's owner.
     Bye(RefusalCode),
-    /// The connection is closed already.
+    /// The connection is already gone.
     Lost(RefusalCode),
-    /// This node refuses the peer. The peer may retry after the delay.
+    /// We refuse the peer, which may retry after the delay.
     Refuse { code: RefusalCode, after: Duration },
-    /// The peer refuses this node.
+    /// The peer refused us.
     Refused { code: RefusalCode, after: Duration },
 }
 
@@ -219,20 +225,20 @@ impl LinkClosure {
     }
 }
 
-/// A closed connection, and the task that ended with it.
+/// A closed connection whose task still needs to be cleaned up.
 #[derive(Debug)]
 pub(super) struct ClosedLink {
     pub(super) link: LinkId,
     pub(super) addr: SocketAddr,
     pub(super) task: LinkOwner,
     pub(super) end: LinkClosure,
-    /// The problem with the certificate of the peer.
+    /// Why the driver rejected the peer's certificate.
     pub(super) rejection: Option<String>,
     pub(super) correlation: Option<CorrelationId>,
 }
 
 impl ClosedLink {
-    /// Returns why the connection closed, and which end detected the failure.
+    /// Returns why the connection closed, and whether it was the peer's decision.
     pub(super) fn fault(self) -> PeerCheckFailure {
         let code = self.end.code();
         let is_network = matches!(

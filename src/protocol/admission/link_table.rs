@@ -1,8 +1,9 @@
-//! [`LinkTable`] has all connections of this node.
+//! Tracks all of this node's connections.
 //!
-//! Each entry has the handshake and the [`LinkOwner`] that needs the connection. Only
-//! [`LinkTable::close`] removes an entry. It queues a [`ClosedLink`], and admission ends the task
-//! in it. This uses a `match`, so the compiler reports a kind of task that is not handled.
+//! Each entry holds the connection's handshake and its [`LinkOwner`]. Entries are only ever removed
+//! by [`LinkTable::close`], which queues a [`ClosedLink`] so that admission can clean up after the
+//! owner. That cleanup is an exhaustive `match`, so the compiler will catch any owner that's left
+//! out.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
@@ -21,11 +22,11 @@ use phalanx_gossip::wire::hello::{JoinId, LinkPurpose, SignedIdentity};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
-/// The maximum number of accepted connections that are not authenticated yet or whose joins are
-/// pending. Further peers are told to retry later.
+/// Maximum number of incoming connections that are still unauthenticated or have a join pending.
+/// Further peers are told to retry later.
 pub const UNAUTHENTICATED_MAX: usize = 1_024;
 
-/// The retry delay for peers above the limit.
+/// Retry delay for peers over the limit.
 const BUSY_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Which end of a connection issued a refusal.
@@ -41,43 +42,42 @@ pub(super) struct LinkTable {
     closed: VecDeque<ClosedLink>,
     deadlines: DeadlineQueue<LinkId>,
     dialed: u64,
-    /// The nonces of this node's hellos on open connections that it dialed. If a received hello has
-    /// one of them, this node has dialed itself.
+    /// Nonces from the hellos we've sent on open connections. If one comes back in a peer's hello,
+    /// we've dialed ourselves.
     own_nonces: BTreeSet<[u8; 32]>,
 }
 
 #[derive(Debug)]
 struct LinkEntry {
     addr: SocketAddr,
-    /// The handshake, or `None` while this node still dials.
+    /// `None` while still dialing.
     handshake: Option<Box<LinkHandshake>>,
     task: LinkOwner,
-    /// The problem with the certificate of the peer.
+    /// Why the driver rejected the peer's certificate.
     rejection: Option<String>,
-    /// The correlation id, if the dial fails before there is a connection.
+    /// The correlation id for a dial that failed before our handshake could start.
     failed_correlation: Option<CorrelationId>,
 }
 
-/// The next step after an input on a connection.
+/// What to do after processing an input on a connection.
 #[derive(Debug)]
 pub(super) enum LinkInputOutcome {
-    /// The contact point of this node's join has sent this frame.
+    /// Pass a contact point's frame to the joiner.
     FromContact(JoinId, Frame),
-    /// An authenticated node that joins through this one has sent this frame.
+    /// Pass an authenticated joiner's frame to the acceptor.
     FromJoiner(Frame),
-    /// The peer is authenticated. Admission must decide whether to accept it.
+    /// Decide whether to accept the newly authenticated peer.
     PeerAuthenticated,
-    /// There is nothing more to do.
     Nothing,
-    /// The parent must handle this frame.
+    /// Pass the frame to `Membership`.
     ForParent(Frame),
-    /// The identity of the peer must be verified. The address is the peer's.
+    /// Verify the identity presented by the peer at this address.
     Verify(IpAddr, SignedIdentity),
 }
 
 // Opening and closing.
 impl LinkTable {
-    /// Dials an address, because `task` needs a connection.
+    /// Dials `addr` on behalf of `task`.
     pub(super) fn dial(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -87,8 +87,8 @@ impl LinkTable {
         let purpose = task.purpose().expect("every dial has a purpose");
         let link = LinkId::dialed(self.dialed);
         self.dialed += 1;
-        // A driver limits the TCP connection and the TLS handshake to one handshake timeout each.
-        // This limit is for drivers that do not.
+        // Drivers should allow one handshake timeout each for TCP and TLS. This is a backstop for
+        // those that don't enforce it.
         let handshake_timeout = context.local.options().handshake_timeout;
         let timeout = task
             .timeout(handshake_timeout)
@@ -103,7 +103,7 @@ impl LinkTable {
         link
     }
 
-    /// Sends the first hello after a successful dial.
+    /// Sends our hello once a dial has connected.
     pub(super) fn handle_dialed(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -114,9 +114,8 @@ impl LinkTable {
         let Some(entry) = self.open.get_mut(&link) else {
             return context.actions.push_back(AdmissionAction::Close(link));
         };
-        // On connections between members, this node presents the identity for the certificate of
-        // the TLS handshake. On all others it presents the current identity, because its record
-        // refers to that one.
+        // Member and message connections present the identity that matches our TLS certificate. All
+        // others present our current identity, since that's the one our record refers to.
         let opened = match entry.task {
             LinkOwner::Member(_) | LinkOwner::Messages(_) => opened,
             _ => opened.without_our_leaf(),
@@ -138,7 +137,7 @@ impl LinkTable {
         context.send(link, frame);
     }
 
-    /// Waits for the hello of a peer that has dialed this node.
+    /// Registers an incoming connection and waits for the peer's hello.
     pub(super) fn handle_accepted(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -155,7 +154,7 @@ impl LinkTable {
         self.restart_deadline(context, link);
     }
 
-    /// Stores the reason why a dial will fail.
+    /// Records details about a dial whose failure is about to be reported.
     pub(super) fn set_failure(
         &mut self,
         link: LinkId,
@@ -177,8 +176,8 @@ impl LinkTable {
         self.close(context, link, LinkClosure::Refuse { code, after });
     }
 
-    /// Removes a connection, and tells the peer, the driver and the log. [`LinkTable::next_closed`]
-    /// returns its task. Does nothing if the connection has ended before.
+    /// Closes a connection if it's still open, notifying the peer and the driver and reporting any
+    /// refusal. Its owner is then available from [`LinkTable::next_closed`].
     pub(super) fn close(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -209,10 +208,10 @@ impl LinkTable {
         let by_us = matches!(end, LinkClosure::Refuse { .. });
         let is_refusal = by_us || matches!(end, LinkClosure::Refused { .. });
         let is_expected = match (end.code(), handshake.and_then(LinkHandshake::purpose)) {
-            // The address of a node can be among its contact points.
+            // It's normal for a node's own address to be among its contact points.
             (RefusalCode::OwnAddress, _) => true,
-            // A dry run with the settings of a running node dials that node, and so does its
-            // dial-back. If a real join fails in this way, the contact point reports that.
+            // A dry run that uses a running node's settings ends up dialing that node, as does its
+            // dial-back. When a real join fails this way, the contact point reports it instead.
             (RefusalCode::MemberIdInUse, Some(LinkPurpose::DryRun(addr))) => {
                 by_us && addr == context.local.options().advertised
             }
@@ -233,17 +232,17 @@ impl LinkTable {
         });
     }
 
-    /// Removes and returns the connection that was closed first. The caller must end its task.
+    /// Pops the oldest closed connection. The caller must clean up its task.
     pub(super) fn next_closed(&mut self) -> Option<ClosedLink> {
         self.closed.pop_front()
     }
 
-    /// Returns whether the task of a closed connection must still be ended.
+    /// Returns whether any closed connections still need to be cleaned up.
     pub(super) fn has_closed(&self) -> bool {
         !self.closed.is_empty()
     }
 
-    /// Closes the connection with the earliest deadline, if that has passed.
+    /// Closes the connection with the earliest deadline, if it has expired.
     pub(super) fn handle_timeout(&mut self, context: &mut AdmissionContext<'_>) {
         let Some(link) = self.deadlines.pop(context.now) else {
             return;
@@ -256,8 +255,8 @@ impl LinkTable {
                 && matches!(handshake.purpose(), Some(LinkPurpose::DialBack(_)))
         });
         let end = match (&entry.handshake, &entry.task) {
-            // The dial-back succeeded, and only the contact point's `Bye` is lost. So this is not a
-            // refusal.
+            // The dial-back succeeded and only the contact point's `Bye` went missing, so don't
+            // treat this as a refusal.
             (Some(_), _) if is_authenticated_dial_back => {
                 LinkClosure::Bye(RefusalCode::HandshakeTimeout)
             }
@@ -265,14 +264,14 @@ impl LinkTable {
                 code: RefusalCode::HandshakeTimeout,
                 after: Duration::ZERO,
             },
-            // A check does not distinguish a slow dial from a slow handshake.
+            // Connectivity checks don't distinguish between a slow dial and a slow handshake.
             (None, LinkOwner::Check { .. }) => LinkClosure::Bye(RefusalCode::HandshakeTimeout),
             (None, _) => LinkClosure::Bye(RefusalCode::Unreachable),
         };
         self.close(context, link, end);
     }
 
-    /// Sets the deadline of a connection to one handshake timeout from now.
+    /// Resets a connection's deadline to one handshake timeout from now.
     pub(super) fn restart_deadline(&mut self, context: &AdmissionContext<'_>, link: LinkId) {
         self.set_deadline(
             link,
@@ -284,17 +283,17 @@ impl LinkTable {
         self.deadlines.set(link, at);
     }
 
-    /// Replaces the task of a connection, and removes its deadline. The new task has its own
-    /// deadline or none.
+    /// Assigns a connection to a new task and clears its deadline, leaving any timeout up to that
+    /// task.
     pub(super) fn set_task(&mut self, link: LinkId, task: LinkOwner) {
         self.deadlines.clear(link);
         self.link_mut(link).task = task;
     }
 }
 
-// The handshake.
+// Handshakes.
 impl LinkTable {
-    /// Handles a frame. An error refuses the peer.
+    /// Handles an incoming frame. On error, the caller refuses the peer.
     pub(super) fn handle_frame(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -309,7 +308,7 @@ impl LinkTable {
             ..
         }) = entry
         else {
-            // This node has closed the connection, but the peer does not know that yet.
+            // We've closed the connection, but the peer hasn't noticed yet.
             return Ok(LinkInputOutcome::Nothing);
         };
         let end = match (frame, &*task) {
@@ -349,8 +348,8 @@ impl LinkTable {
         Ok(LinkInputOutcome::Nothing)
     }
 
-    /// Continues a handshake after the verification of the peer's identity. An error refuses the
-    /// peer.
+    /// Resumes a handshake once the peer's identity has been verified. On error, the caller refuses
+    /// the peer.
     pub(super) fn handle_verified(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -393,8 +392,7 @@ impl LinkTable {
         LinkInputOutcome::Nothing
     }
 
-    /// Answers the hello of a dialer with this node's own. This tells the dialer that this node has
-    /// verified it.
+    /// Replies to the dialer's hello with our own, which tells it that we've authenticated it.
     pub(super) fn send_hello(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -413,13 +411,13 @@ impl LinkTable {
         context.send(link, frame);
     }
 
-    /// Tells the listener that this node has verified it.
+    /// Tells the listener that we've authenticated it.
     pub(super) fn send_ready(&mut self, context: &mut AdmissionContext<'_>, link: LinkId) {
         let frame = self.handshake_mut(link).create_ready();
         context.send(link, frame);
     }
 
-    /// Completes a dial to a member, because the parent has accepted it.
+    /// Completes a dial once `Membership` has authorized the peer.
     pub(super) fn complete_dial(&mut self, context: &mut AdmissionContext<'_>, link: LinkId) {
         if matches!(self.link_mut(link).task, LinkOwner::Messages(_)) {
             let ready = self.handshake_mut(link).create_ready();
@@ -430,7 +428,7 @@ impl LinkTable {
         }
     }
 
-    /// Gives an authenticated connection to the parent, which exchanges frames on it.
+    /// Hands an authenticated member connection to `Membership`.
     pub(super) fn hand_to_parent(&mut self, context: &mut AdmissionContext<'_>, link: LinkId) {
         self.set_task(link, LinkOwner::Authenticated);
         let handshake = self.handshake_mut(link);
@@ -444,8 +442,7 @@ impl LinkTable {
         });
     }
 
-    /// Gives an authenticated connection to the parent, which exchanges messages instead of frames
-    /// on it.
+    /// Hands an authenticated message connection to `Membership`.
     fn hand_over(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -475,12 +472,11 @@ impl LinkTable {
 
 // Views.
 impl LinkTable {
-    /// Returns the ids of all connections.
     pub(super) fn ids(&self) -> Vec<LinkId> {
         self.open.keys().copied().collect()
     }
 
-    /// Returns the handshake of a connection, or `None` while this node still dials.
+    /// Returns a connection's handshake, or `None` if it's still dialing or has closed.
     pub(super) fn handshake(&self, link: LinkId) -> Option<&LinkHandshake> {
         self.open.get(&link)?.handshake.as_deref()
     }
@@ -493,7 +489,8 @@ impl LinkTable {
         self.open.get(&link)?.correlation()
     }
 
-    /// Returns information about a connection for the log. The field `join_link` is always `None`.
+    /// Returns details about a connection for logging, leaving `join_link` for the caller to fill
+    /// in.
     pub(super) fn info(&self, link: LinkId) -> LinkInfo {
         let Some(entry) = self.open.get(&link) else {
             return LinkInfo::default();
@@ -508,7 +505,7 @@ impl LinkTable {
         }
     }
 
-    /// Returns the description of a refusal for the log.
+    /// Describes a refusal on this connection for logging.
     pub(super) fn refusal(
         &self,
         link: LinkId,
@@ -524,7 +521,7 @@ impl LinkTable {
         self.deadlines.next()
     }
 
-    /// Returns the number of accepted connections that count for [`UNAUTHENTICATED_MAX`].
+    /// Counts the incoming connections that are subject to [`UNAUTHENTICATED_MAX`].
     fn unauthenticated_count(&self) -> usize {
         self.open
             .values()
@@ -538,7 +535,6 @@ impl LinkTable {
         self.dialed
     }
 
-    /// Returns whether all connections belong to the parent.
     #[cfg(test)]
     pub(super) fn are_all_handed_over(&self) -> bool {
         self.open
@@ -565,7 +561,7 @@ impl LinkEntry {
             .or(self.failed_correlation)
     }
 
-    /// Returns the member id in the peer's hello. It is not authenticated.
+    /// Returns the unauthenticated member id from the peer's hello.
     fn claimed_id(&self) -> Option<MemberId> {
         Some(self.handshake.as_ref()?.theirs()?.id.clone())
     }
@@ -592,8 +588,8 @@ impl LinkEntry {
     }
 }
 
-/// Passes a frame on an authenticated connection to the parent, unless it belongs to a handshake or
-/// a join.
+/// Passes a frame from an authenticated connection on to `Membership`, rejecting handshake and join
+/// frames.
 fn check_parent_frame(frame: Frame) -> Result<LinkInputOutcome, RefusalCode> {
     match frame {
         Frame::Hello { .. }

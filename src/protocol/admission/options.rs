@@ -1,4 +1,4 @@
-//! The settings of a node for admission, and its identity.
+//! Admission settings and the local node's identity.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -7,24 +7,25 @@ use crate::crypto::{GossipKeyPair, JoinToken};
 use phalanx_gossip::member::{Generation, MemberId};
 use phalanx_gossip::wire::hello::SignedIdentity;
 
-/// The settings of admission.
+/// Configuration for handshakes and joins.
 #[derive(Clone, Debug)]
 pub struct AdmissionOptions {
-    /// The name of the cluster. Nodes with another cluster name are refused.
+    /// The cluster name. Peers that use a different name are refused.
     pub cluster: String,
-    /// The id of the cluster. If both ends have one, the two must be equal.
+    /// An optional cluster id. Two nodes refuse each other if both set one and the ids differ.
     pub cluster_id: Option<String>,
-    /// The member id of this node.
+    /// This node's member id.
     pub id: MemberId,
-    /// The advertised address of this node. A joiner with the same address is refused.
+    /// This node's advertised address. Joiners that advertise the same address are refused.
     pub advertised: SocketAddr,
-    /// True if all connections use TLS, false if none does.
+    /// Whether TLS is enabled. It applies either to all connections or to none.
     pub tls: bool,
-    /// The timeout for the handshake on an open connection, and for each step of a join after that.
+    /// How long the handshake may take once a connection is open. Also applies to each subsequent
+    /// step of a join.
     pub handshake_timeout: Duration,
-    /// Whether this node dials joiners back.
+    /// Whether to verify a joiner's advertised address by dialing it back.
     pub dial_back: DialBackPolicy,
-    /// The join token, if there is one. Both ends of a join must prove that they know it.
+    /// An optional shared secret that both sides of a join must prove they know.
     pub token: Option<JoinToken>,
 }
 
@@ -32,8 +33,8 @@ pub struct AdmissionOptions {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DialBackPolicy {
-    /// Dial the advertised address, whichever host it names, and refuse a node that doesn't answer
-    /// there.
+    /// Dial the advertised address, whichever host it points to, and refuse the node unless it
+    /// answers there.
     #[default]
     Any,
     /// Admit the node without checking its address. This is meant for service meshes, where a node
@@ -41,22 +42,22 @@ pub enum DialBackPolicy {
     Off,
 }
 
-/// The identity of a node in one generation.
+/// A node's identity for one generation.
 #[derive(Clone, Debug)]
 pub struct NodeIdentity {
-    /// Distinguishes this run of the node from others with the same id.
+    /// Distinguishes this run of the node from earlier and later runs with the same id.
     pub generation: Generation,
-    /// The encoded record for join requests.
+    /// The node's encoded record, which is sent in join requests.
     pub record: Vec<u8>,
-    /// The credentials of the node, or `None` without TLS.
+    /// The node's credentials, or `None` if TLS is disabled.
     pub credentials: Option<GossipCredentials>,
 }
 
-/// The credentials with which a node authenticates if it has TLS.
+/// The credentials a node uses to authenticate itself when TLS is enabled.
 #[derive(Clone, Debug)]
 pub struct GossipCredentials {
-    /// The gossip key pair of this generation.
+    /// The current generation's gossip key pair.
     pub key_pair: GossipKeyPair,
-    /// The identity that contains its public keys.
+    /// The signed identity that binds the key pair to the node's certificate.
     pub signed_identity: SignedIdentity,
 }

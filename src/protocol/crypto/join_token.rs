@@ -1,8 +1,8 @@
-//! [`JoinToken`] is a secret that the nodes of a cluster share. It is the second factor of a join.
+//! A cluster-wide shared secret that acts as a second factor for joining.
 //!
-//! No node sends it. Instead, each end proves with HMAC-SHA-256 that it has the token. The proof
-//! covers a statement about one end of one connection (`docs/reference/protocol.md`, "The token"),
-//! so it is not valid for any other connection.
+//! The token itself is never sent. Instead, each side proves that it knows the token by computing
+//! an HMAC-SHA-256 over a statement that identifies the connection and its own side of it, so the
+//! proof can't be replayed elsewhere. See "Joining" in `docs/reference/protocol.md`.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,35 +10,37 @@ use std::sync::Arc;
 use aws_lc_rs::hmac;
 use zeroize::Zeroizing;
 
-/// The shortest token, in bytes, because shorter ones are easy to guess.
+/// Minimum token length in bytes. Anything shorter would be too easy to guess.
 pub const TOKEN_LEN_MIN: usize = 8;
-/// The longest token, in bytes.
+/// Maximum token length in bytes.
 pub const TOKEN_LEN_MAX: usize = 1_024;
 
-/// A secret that every node of a cluster knows. It is never printed. Clones share the memory, which
-/// is overwritten with zeros when the last clone is dropped.
+/// A shared secret that nodes must know in order to join a cluster.
 ///
-/// While an operator replaces the secret, there are two. This node proves that it has the first
-/// one, and accepts proofs of both from others.
+/// To allow rotation, a token can hold two secrets. The node then uses the first for its own
+/// proofs, but accepts either from peers.
+///
+/// Secrets are omitted from `Debug` output. They are shared between clones and zeroized when the
+/// last clone is dropped.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken(Arc<[Zeroizing<Vec<u8>>]>);
 
-/// The reason why bytes are not a token.
+/// Error returned when a join token is invalid.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TokenError {
-    /// A secret is too long.
+    /// A secret is longer than [`TOKEN_LEN_MAX`].
     #[error("token must be at most {TOKEN_LEN_MAX} bytes")]
     TooLong {
-        /// The number of bytes.
+        /// The secret's length in bytes.
         len: usize,
     },
-    /// A secret is too short.
+    /// A secret is shorter than [`TOKEN_LEN_MIN`].
     #[error(
         "token must be at least {TOKEN_LEN_MIN} bytes, got {len} (lines starting with # are ignored)"
     )]
     TooShort {
-        /// The number of bytes.
+        /// The secret's length in bytes.
         len: usize,
     },
 }
@@ -46,12 +48,13 @@ pub enum TokenError {
 phalanx_time::debug_as_text! { TokenError; }
 
 impl JoinToken {
-    /// Parses one or two secrets, one per line. Blank lines, lines starting with `#` and surrounding
-    /// whitespace are ignored.
+    /// Parses one or two secrets, one per line. Blank lines, lines starting with `#` and
+    /// surrounding whitespace are ignored.
     ///
     /// # Errors
     ///
-    /// [`TokenError`] if a secret is too short or too long. The error does not repeat the secret.
+    /// Returns a [`TokenError`] if a secret is too short or too long. The error never includes the
+    /// secret.
     pub fn new(secret: &str) -> Result<Self, TokenError> {
         let lines = secret.lines().map(str::trim);
         let mut lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
@@ -69,19 +72,20 @@ impl JoinToken {
         Ok(Self(secrets.collect::<Result<_, _>>()?))
     }
 
-    /// Returns the secrets themselves, beginning with the one that this node proves.
+    /// Returns the raw secrets, primary first.
     pub fn expose(&self) -> impl Iterator<Item = &[u8]> {
         self.0.iter().map(|secret| secret.as_slice())
     }
 
-    /// Returns the proof for one statement that this node has the token.
+    /// Computes a proof over `statement` using the primary secret.
     #[must_use]
     pub fn prove(&self, statement: &[u8]) -> [u8; 32] {
         let tag = hmac::sign(&key(&self.0[0]), statement);
         tag.as_ref().try_into().expect("HMAC-SHA-256 has 32 bytes")
     }
 
-    /// Checks in constant time whether a proof for this statement was made with one of the secrets.
+    /// Returns whether `proof` is valid for `statement` under either secret. Each comparison takes
+    /// constant time.
     #[must_use]
     pub fn verify(&self, statement: &[u8], proof: &[u8; 32]) -> bool {
         self.0

@@ -1,10 +1,10 @@
-//! [`GossipKeyPair`] proves the identity of a node. Each generation of a member has a new one. Its
-//! private keys exist only in memory.
+//! The keys a node uses to prove its identity.
 //!
-//! It consists of two key pairs. One signs (Ed25519), and all nodes can verify its signatures. The
-//! other one agrees on secrets (X25519, RFC 7748), so that each pair of members has a secret that
-//! no other node knows. A node calculates this secret once for each member, and then authenticates
-//! its datagrams with it. This takes a hundredth of the time of a signature.
+//! Each generation gets a fresh [`GossipKeyPair`], whose private keys never leave memory. It's
+//! really two key pairs: an Ed25519 pair for signatures that any node can verify, and an X25519
+//! pair (RFC 7748) for agreeing on a separate secret with each member. That secret is computed once
+//! and then used to authenticate datagrams, which is about a hundred times faster than signing
+//! them.
 
 use std::fmt;
 use std::sync::Arc;
@@ -17,8 +17,10 @@ use zeroize::Zeroizing;
 use super::mac::PairwiseSecret;
 use phalanx_gossip::wire::update::SIGNATURE_LEN;
 
-/// A key pair for signatures, and one for key agreement. Clones share the private keys, so cloning
-/// is cheap. When the last clone is dropped, aws-lc overwrites the private keys with zeros.
+/// An Ed25519 signing key and an X25519 agreement key.
+///
+/// Cloning is cheap, as clones share the private keys. aws-lc zeroizes them when the last clone is
+/// dropped.
 #[derive(Clone)]
 pub struct GossipKeyPair {
     signing_key: Arc<Ed25519KeyPair>,
@@ -28,8 +30,7 @@ pub struct GossipKeyPair {
 }
 
 impl GossipKeyPair {
-    /// Creates the pair whose private Ed25519 key is this seed. The agreement key is derived from
-    /// the seed too.
+    /// Creates a key pair from an Ed25519 seed, which is also used to derive the agreement key.
     #[must_use]
     pub fn from_seed(seed: &[u8; 32]) -> Self {
         let pair =
@@ -54,21 +55,22 @@ impl GossipKeyPair {
         }
     }
 
-    /// Returns the public key for signatures. Identities contain it.
+    /// Returns the public Ed25519 key, as published in the node's identity.
     #[must_use]
     pub const fn public(&self) -> [u8; 32] {
         self.public
     }
 
-    /// Returns the public key for key agreement. Identities contain it.
+    /// Returns the public X25519 key, as published in the node's identity.
     #[must_use]
     pub const fn agreement(&self) -> [u8; 32] {
         self.agreement
     }
 
-    /// Returns the secret that only this node and the owner of the other agreement key know.
-    /// Returns `None` if the other key is one of the few with which everybody could calculate the
-    /// secret (RFC 7748, section 6.1).
+    /// Derives the secret shared with the owner of the X25519 key `theirs`.
+    ///
+    /// Returns `None` if `theirs` is a low-order point, which would let anyone compute the secret
+    /// (RFC 7748 §6.1).
     #[must_use]
     pub fn agree(&self, theirs: &[u8; 32]) -> Option<PairwiseSecret> {
         let peer = agreement::UnparsedPublicKey::new(&X25519, theirs);
@@ -76,7 +78,7 @@ impl GossipKeyPair {
         agreement::agree(&self.agreement_key, peer, (), derive).ok()
     }
 
-    /// Signs a statement.
+    /// Signs `statement` with the Ed25519 key.
     #[must_use]
     pub fn sign(&self, statement: &[u8]) -> [u8; SIGNATURE_LEN] {
         let signature = self.signing_key.sign(statement);
@@ -102,7 +104,7 @@ fn agreement_seed(seed: &[u8; 32]) -> Zeroizing<[u8; 32]> {
     Zeroizing::new(hash.as_ref().try_into().expect("SHA-256 has 32 bytes"))
 }
 
-/// Returns whether `signature` over `statement` was made with the private half of `public`.
+/// Returns whether `signature` is a valid Ed25519 signature of `statement` for the key `public`.
 #[must_use]
 pub fn verify(public: &[u8; 32], statement: &[u8], signature: &[u8]) -> bool {
     UnparsedPublicKey::new(&ED25519, public)
@@ -116,7 +118,7 @@ mod tests {
 
     #[test]
     fn signature_matches_rfc_8032_vector() {
-        // This is TEST 1 of RFC 8032, section 7.1, with an empty message.
+        // TEST 1 from RFC 8032 §7.1, which signs an empty message.
         let seed = hex("9d61b19deffd5a60ba844af492ec2cc44449c5697b326919703bac031cae7f60");
         let public = hex("d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a");
         let signature: [u8; 64] = hex(

@@ -1,16 +1,16 @@
-//! The keys that authenticate members and their datagrams, and a node's other secrets.
+//! Keys for authenticating members and their datagrams, along with a node's other secrets.
 //!
-//! | module | owns |
+//! | module | contents |
 //! |---|---|
 //! | `secrets` | [`RngSeed`] and [`SecretGenerator`], which derive all secrets and random seeds from 32 bytes |
-//! | `key_pair` | [`GossipKeyPair`], which proves the identity of a member for one generation |
+//! | `key_pair` | [`GossipKeyPair`], which proves a member's identity for one generation |
 //! | `mac` | [`PairwiseSecret`], which authenticates datagrams between two members, and [`SequenceCounter`] |
-//! | `replay` | [`ReplayWindows`], which drops datagrams that arrive again |
-//! | `join_token` | [`JoinToken`], the second factor of a join |
+//! | `replay` | [`ReplayWindows`], which detects replayed datagrams |
+//! | `join_token` | [`JoinToken`], a second factor for joining |
 //!
-//! The datagram layout itself belongs to `wire`.
+//! The datagram format itself is defined in `phalanx_gossip::wire`.
 //!
-//! Sources: RFC 2104 (HMAC), RFC 5869 (HKDF), RFC 7748 (X25519), RFC 8032 (Ed25519),
+//! See RFC 2104 (HMAC), RFC 5869 (HKDF), RFC 7748 (X25519), RFC 8032 (Ed25519) and
 //! `docs/reference/protocol.md`.
 
 mod join_token;

@@ -1,21 +1,23 @@
-//! [`ReplayWindows`] tracks the sequence numbers of received datagrams, so that none is accepted
-//! twice.
+//! Replay protection for datagrams.
 //!
-//! Each sender has a sliding window as in IPsec (RFC 4303 §3.4.3), 64 numbers wide. A sender
-//! numbers all its datagrams in one sequence, so that each recipient sees only some of the numbers.
-//! If a datagram arrives more than 64 numbers late, it is dropped.
+//! As in IPsec (RFC 4303 §3.4.3), a sliding window tracks the last 64 sequence numbers from each
+//! sender. A datagram is dropped if its number has been seen before or has fallen out of the
+//! window. Gaps are normal, since a sender uses a single sequence for all recipients.
 
 use std::collections::HashMap;
 
 use phalanx_gossip::member::{Generation, MemberId};
 
-/// The largest difference between a number and the highest one so far.
+/// The window size. Datagrams that trail the highest sequence number by this much or more are
+/// rejected.
 pub const REPLAY_WINDOW_LEN: u64 = 64;
 
-/// The windows of all senders. Only members have one, so that other nodes cannot use up memory.
+/// The replay windows for all senders.
+///
+/// Windows are only created for members, so outsiders can't use them to consume memory.
 #[derive(Debug, Default)]
 pub struct ReplayWindows {
-    // This map is never iterated, because its order must not affect outputs.
+    // Never iterate over this map, or its order could leak into the outputs.
     windows: HashMap<MemberId, ReplayWindow>,
 }
 
@@ -23,13 +25,15 @@ pub struct ReplayWindows {
 struct ReplayWindow {
     generation: Generation,
     highest: u64,
-    /// Bit n is set if the number `highest - n` was received.
+    /// Bit n is set if sequence number `highest - n` has been received.
     seen: u64,
 }
 
 impl ReplayWindows {
-    /// Records a datagram of a sender's current generation. Returns whether its sequence number is
-    /// new and inside the window.
+    /// Records a sequence number, returning `true` if it is new and not too old for the window.
+    ///
+    /// `generation` must be the sender's current generation, since passing a different one resets
+    /// the window.
     pub fn accept(&mut self, sender: &MemberId, generation: Generation, sequence: u64) -> bool {
         let fresh = ReplayWindow {
             generation,
@@ -46,7 +50,7 @@ impl ReplayWindows {
         window.accept(sequence)
     }
 
-    /// Drops the window of a forgotten member.
+    /// Drops a forgotten member's window.
     pub fn forget(&mut self, sender: &MemberId) {
         let Self { windows } = self;
         windows.remove(sender);

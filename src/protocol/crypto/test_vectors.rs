@@ -1,4 +1,4 @@
-//! Test vectors for other implementations of the protocol. `docs/reference/protocol.md` has them.
+//! Generates the test vectors published in `docs/reference/protocol.md` for other implementations.
 
 use aws_lc_rs::agreement::{PrivateKey, X25519};
 
@@ -17,10 +17,9 @@ use phalanx_test_support::assert_doc_table;
 
 const CLUSTER: &str = "zeebe-cluster";
 const GENERATION: Generation = Generation::new(1_700_000_000_000);
-/// The length of a frame's header.
 const FRAME_HEADER_LEN: usize = 8;
 
-/// Returns the keys of a member, and its private agreement key.
+/// Returns a member's key pair along with its private agreement key.
 fn keys(seed: u8) -> (GossipKeyPair, [u8; 32]) {
     let pair = GossipKeyPair::from_seed(&[seed; 32]);
     let private = sha256(&[&b"Phalanx agreement key v1"[..], &[seed; 32]].concat());
@@ -32,7 +31,7 @@ fn keys(seed: u8) -> (GossipKeyPair, [u8; 32]) {
     (pair, private)
 }
 
-/// Formats bytes in hexadecimal digits, in lines that fit on a page.
+/// Formats a labelled hex dump, wrapped to fit the page.
 fn row(name: &str, bytes: &[u8]) -> String {
     let lines = bytes.chunks(44).map(|line| {
         line.iter()

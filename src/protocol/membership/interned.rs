@@ -1,24 +1,24 @@
-//! [`SharedInterners`] is the data that the nodes of one process share.
+//! Data shared between nodes in the same process.
 
 use crate::admission::IdentityInterner;
 use phalanx_gossip::swim::RecordInternPool;
 use phalanx_trust::SignatureCache;
 
-/// Data that all nodes of a process share, because a simulation of a thousand nodes would otherwise
-/// store and verify it a thousand times. Clones share it too. It does not change the behaviour of a
-/// node.
+/// Caches that let nodes in the same process share records, identities and signature checks.
+///
+/// Without these, a thousand-node simulation would store and verify everything a thousand times.
+/// Sharing has no effect on a node's behaviour, and clones refer to the same caches.
 #[derive(Clone, Debug, Default)]
 pub struct SharedInterners {
-    /// Their records and suspicions.
+    /// Member records and suspicions.
     pub(super) records: RecordInternPool,
-    /// The identities of the members.
     pub(super) identities: IdentityInterner,
     pub(super) signatures: SignatureCache,
 }
 
 impl SharedInterners {
-    /// Returns the signatures that the nodes have verified. Their
-    /// [`TlsContext`](phalanx_trust::TlsContext) can use them too.
+    /// Returns the cache of verified signatures, which can also be shared with each node's
+    /// [`TlsContext`](phalanx_trust::TlsContext).
     #[must_use]
     pub const fn signatures(&self) -> &SignatureCache {
         &self.signatures

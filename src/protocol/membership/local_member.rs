@@ -1,13 +1,13 @@
-//! [`LocalNode`] has the generation, the stage and the identity of this node.
+//! The local node's generation, lifecycle phase and identity.
 //!
 //! ```text
 //! Signing ──> Running ──> Leaving ──> Stopped
 //!    └──<────────┘ a contact point requires a higher generation
 //! ```
 //!
-//! With TLS, each generation has its own gossip key pair. The key of the node's certificate signs
-//! an identity, which binds the key pair to the certificate. If the node gets a new certificate, it
-//! signs another identity in the same generation.
+//! With TLS, each generation creates its own gossip key pair and binds it to the node's certificate
+//! by signing an identity with the certificate's key. Renewing the certificate produces a new
+//! identity but keeps the generation.
 
 use std::net::SocketAddr;
 
@@ -27,35 +27,32 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_gossip::wire::update::record_statement;
 use phalanx_time::Timestamp;
 
-/// This node. See the [module documentation](self).
 #[derive(Debug)]
 pub(super) struct LocalNode {
     stage: NodePhase,
     generation: Generation,
-    /// True if the node is draining. This also applies to later generations.
+    /// Carries over into later generations.
     is_draining: bool,
-    /// When the node stops waiting for acks of its leave.
+    /// When to stop waiting for members to acknowledge our leave.
     leave_deadline: Option<Timestamp>,
-    /// The gossip key pair of this generation, with TLS.
+    /// `None` without TLS.
     key_pair: Option<GossipKeyPair>,
-    /// The claims that are being signed. `serial` is the serial number of the latest identity.
+    /// Claims awaiting a signature. `serial` tracks the most recently requested identity.
     pending_claims: Option<IdentityClaims>,
     serial: u32,
     credentials: Option<GossipCredentials>,
-    /// The version of this node's record that admission presents to contact points.
+    /// The version of our record that was last handed to admission for use in joins.
     published: Option<(Generation, Incarnation)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum NodePhase {
-    /// Its identity is being signed. Without TLS, there is no identity, and the node runs
-    /// immediately.
+    /// Waiting for the identity to be signed. Without TLS, this phase ends immediately.
     Signing,
-    /// It runs the protocol.
     Running,
-    /// It has announced its leave and waits for acks.
+    /// The leave has been announced and we're waiting for acks.
     Leaving,
-    /// It has ended, and sends nothing any more.
+    /// The node has shut down and won't send anything more.
     Stopped,
 }
 
@@ -74,7 +71,7 @@ impl LocalNode {
         }
     }
 
-    /// Starts a generation. With TLS, its identity must be signed before the node can run.
+    /// Starts a new generation. With TLS, the node can't run until its new identity is signed.
     pub(super) fn begin(&mut self, context: &mut MembershipContext<'_>, generation: Generation) {
         self.generation = generation;
         self.stage = NodePhase::Signing;
@@ -85,8 +82,8 @@ impl LocalNode {
         }
     }
 
-    /// Enters [`NodePhase::Running`] if the generation is new and its identity is signed. Returns
-    /// whether it did.
+    /// Moves a new generation to [`NodePhase::Running`] once its identity is signed, returning
+    /// `true` if it did so.
     pub(super) fn try_start(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -121,7 +118,7 @@ impl LocalNode {
         true
     }
 
-    /// Gives this node's newest record to admission, if it has changed.
+    /// Hands our record to admission if it has changed.
     pub(super) fn publish_record(&mut self, context: &mut MembershipContext<'_>) {
         let local = context.swim.local();
         let version = Some((local.record().generation, local.record().incarnation));
@@ -137,8 +134,7 @@ impl LocalNode {
         context.admission.set_identity(context.now, identity);
     }
 
-    /// Asks for a signed identity with the next serial number, because the node has another
-    /// certificate.
+    /// Requests a new signed identity, with the next serial number, after a certificate change.
     pub(super) fn renew(&mut self, context: &mut MembershipContext<'_>) {
         let key_pair = self.key_pair.clone();
         if let Some(key_pair) = key_pair.filter(|_| !self.is_leaving_or_stopped()) {
@@ -146,7 +142,7 @@ impl LocalNode {
         }
     }
 
-    /// Asks for a signature of the identity with the key of the certificate.
+    /// Asks the driver to sign our identity with the certificate's key.
     fn request_signature(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -161,8 +157,8 @@ impl LocalNode {
         }
     }
 
-    /// Accepts a signed identity if it is the latest requested one. If the node is running already,
-    /// it issues a new record that refers to the identity.
+    /// Installs a signed identity, ignoring any but the one most recently requested. If the node is
+    /// already running, its record is updated to refer to the new identity.
     pub(super) fn handle_signed(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -193,13 +189,13 @@ impl LocalNode {
         }
     }
 
-    /// Changes this node's record, and gives it to admission.
+    /// Updates our record in both the failure detector and admission.
     pub(super) fn set_record(&mut self, context: &mut MembershipContext<'_>, record: MemberRecord) {
         context.swim.set_local(context.now, record);
         self.publish_record(context);
     }
 
-    /// Tells the other members to give this node no more work.
+    /// Tells other members to stop sending this node new work.
     pub(super) fn drain(&mut self, context: &mut MembershipContext<'_>) {
         if !std::mem::replace(&mut self.is_draining, true) && self.stage == NodePhase::Running {
             let record = MemberRecord {
@@ -210,7 +206,7 @@ impl LocalNode {
         }
     }
 
-    /// Starts a graceful leave. [`Event::LeaveFinished`] follows.
+    /// Starts a graceful leave, which ends with [`Event::LeaveFinished`].
     pub(super) fn leave(&mut self, context: &mut MembershipContext<'_>, deadline: Timestamp) {
         match self.stage {
             NodePhase::Running => {
@@ -224,7 +220,7 @@ impl LocalNode {
         }
     }
 
-    /// Ends the leave if its deadline has passed.
+    /// Finishes the leave if its deadline has passed.
     pub(super) fn handle_timeout(&mut self, context: &mut MembershipContext<'_>) {
         if self.leave_deadline.is_some_and(|at| at <= context.now) {
             let acknowledged = context.swim.leave_acks();
@@ -232,7 +228,6 @@ impl LocalNode {
         }
     }
 
-    /// Ends a graceful leave.
     pub(super) fn finish_leave(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -245,7 +240,7 @@ impl LocalNode {
         }
     }
 
-    /// Ends the node, because it cannot go on.
+    /// Stops the node after a fatal refusal.
     pub(super) fn stop(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -264,17 +259,16 @@ impl LocalNode {
         self.generation
     }
 
-    /// Returns whether the node has started and is not leaving.
+    /// Returns whether the node has started and isn't leaving.
     pub(super) fn is_running(&self) -> bool {
         self.stage == NodePhase::Running
     }
 
-    /// Returns whether the node exchanges datagrams, because it is running or leaving.
+    /// Returns whether the node exchanges datagrams, which it continues to do while leaving.
     pub(super) const fn is_active(&self) -> bool {
         matches!(self.stage, NodePhase::Running | NodePhase::Leaving)
     }
 
-    /// Returns whether the node is leaving or has ended.
     pub(super) const fn is_leaving_or_stopped(&self) -> bool {
         matches!(self.stage, NodePhase::Leaving | NodePhase::Stopped)
     }
@@ -287,19 +281,17 @@ impl LocalNode {
         self.leave_deadline
     }
 
-    /// Returns the gossip key pair of this generation, with TLS.
+    /// Returns the current generation's key pair, or `None` without TLS.
     pub(super) const fn key_pair(&self) -> Option<&GossipKeyPair> {
         self.key_pair.as_ref()
     }
 
-    /// Returns the identity of this node, if it is signed.
     pub(super) fn signed_identity(&self) -> Option<&SignedIdentity> {
         let credentials = self.credentials.as_ref();
         credentials.map(|credentials| &credentials.signed_identity)
     }
 }
 
-/// Returns the settings of this node for admission.
 pub(super) fn admission_options(options: &MembershipOptions) -> admission::AdmissionOptions {
     admission::AdmissionOptions {
         cluster: options.cluster.clone(),
@@ -313,7 +305,7 @@ pub(super) fn admission_options(options: &MembershipOptions) -> admission::Admis
     }
 }
 
-/// Returns the first record of a generation.
+/// Builds a generation's initial record.
 pub(super) fn local_record(
     options: &MembershipOptions,
     generation: Generation,
@@ -333,7 +325,7 @@ pub(super) fn local_record(
     }
 }
 
-/// Returns the identity claims of this node, or `None` without TLS.
+/// Builds this node's identity claims, or returns `None` without TLS.
 pub(super) fn identity_claims(
     options: &MembershipOptions,
     generation: Generation,

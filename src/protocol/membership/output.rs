@@ -1,4 +1,4 @@
-//! [`MembershipOutput`] is a request from the state machine to its driver.
+//! Requests from the state machine to its driver.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -14,168 +14,177 @@ use phalanx_time::Timestamp;
 
 pub use phalanx_gossip::event::Event;
 
-/// A request to the driver. Do all of them until [`MembershipOutput::Wait`].
+/// An action for the driver to perform.
+///
+/// The driver must handle every output, and keep polling until it receives
+/// [`MembershipOutput::Wait`].
 #[derive(Clone, Debug)]
 #[must_use]
 pub enum MembershipOutput {
     /// Pass the outcome to the caller of [`super::Membership::poll_barrier`].
     BarrierPolled {
-        /// The number that the caller chose for the poll.
+        /// The tag that the caller assigned to this poll.
         poll: u64,
-        /// What the member replied.
+        /// The member's answer, or why there wasn't one.
         outcome: BarrierOutcome,
     },
-    /// Try a TCP connection to this address, close it after `wait`, and pass the outcome to
-    /// [`super::Membership::handle_port`]. Give up if there is no connection after
+    /// Check whether a TCP port is open.
+    ///
+    /// Connect to `addr`, close the connection after `wait`, and pass the outcome to
+    /// [`super::Membership::handle_port`]. Give up if it can't be established within
     /// [`PORT_CHECK_TIMEOUT`](phalanx_gossip::swim::PORT_CHECK_TIMEOUT).
     CheckPort {
-        /// The number of the check.
+        /// Identifies the check when reporting its outcome.
         check: u64,
-        /// The address of a member.
+        /// The member's address.
         addr: SocketAddr,
-        /// The time for which the connection must stay open. If the host ends it sooner, try once
-        /// more, because the listener may have belonged to a process that was ending.
+        /// How long the connection must stay open. If the remote host closes it sooner, try once
+        /// more, since the listener may have belonged to a process that was exiting.
         wait: Duration,
     },
-    /// Close a connection after its queued frames are sent. Do not report the end.
+    /// Flush a connection's queued frames and close it. There's no need to report the closure.
     Close(LinkId),
-    /// A connection of [`super::Membership::connect`] has failed. Tell the callers that wait for
+    /// A dial started by [`super::Membership::connect`] has failed. Notify any callers waiting for
     /// it.
     ConnectFailed {
-        /// The id that the failed dial had.
+        /// The id returned by `connect`.
         link: LinkId,
-        /// Why the connection has failed.
+        /// Why the dial failed.
         code: RefusalCode,
     },
-    /// Pass the event to the application.
+    /// Deliver an event to the application.
     Event(Event),
     /// Pass the result to the caller of [`super::Membership::check_connectivity`].
     ConnectivityChecked(Vec<PeerCheckReport>),
-    /// Use a message connection from now on. Both ends are authenticated, and the other end is a
-    /// live member. It carries no more frames. When it has ended, call
-    /// [`super::Membership::disconnect`], or report [`super::LinkChange::Closed`] if it was lost.
-    /// End it if [`MembershipOutput::Close`] names it.
+    /// Take over a message connection.
+    ///
+    /// The handshake is complete and the peer is a live member, so no more frames will be
+    /// exchanged. When the connection shuts down, call [`super::Membership::disconnect`], or report
+    /// [`super::LinkChange::Closed`] if it was lost. The state machine may also ask you to close it
+    /// with [`MembershipOutput::Close`].
     HandOver {
-        /// The connection that the driver takes over.
+        /// The connection to take over.
         link: LinkId,
-        /// The member at the other end.
+        /// The remote member.
         peer: PeerInfo,
-        /// The side of this node.
+        /// Whether this node is the dialer or the listener.
         side: ConnectionSide,
-        /// The last frame of the dialer's handshake. Send it before anything else.
+        /// The dialer's final handshake frame, which must be sent before anything else.
         first: Option<Frame>,
     },
-    /// Verify certificates as in a handshake, both as a client and as a server, and pass the result
-    /// to [`super::Membership::handle_chain_verified`].
+    /// Verify a certificate chain as a handshake would, for both client and server use, and pass
+    /// the result to [`super::Membership::handle_chain_verified`].
     VerifyChain {
-        /// The id for the reply.
+        /// Identifies the request when reporting its result.
         id: ChainVerificationId,
         /// The certificate chain to verify.
         chain: ChainToVerify,
     },
-    /// Dial a peer, and pass the result to [`super::Membership::handle_link`].
+    /// Dial a peer and pass the result to [`super::Membership::handle_link`].
     Open {
-        /// The id of the connection.
+        /// The id assigned to the new connection.
         link: LinkId,
         /// The address to dial.
         addr: SocketAddr,
-        /// The possible transports.
+        /// Which transports may be used.
         transport: TransportChoice,
     },
-    /// Pass the result of one join to the caller of [`super::Membership::dry_run`].
+    /// Pass one address's result to the caller of [`super::Membership::dry_run`].
     DryRunFinished(DryRunOutcome),
-    /// Resolve a contact point, and pass all its addresses to
+    /// Resolve a contact point and pass all of its addresses to
     /// [`super::Membership::handle_resolved`].
     Resolve(ContactPoint),
-    /// Send one frame on a connection.
+    /// Send a frame on a connection.
     Send(LinkId, Frame),
-    /// Sign these identity claims with the key of the certificate, and pass the signed identity to
+    /// Sign the encoded identity claims with the certificate's private key, and pass the result to
     /// [`super::Membership::handle_signed`].
     SignIdentity(Vec<u8>),
-    /// Send one datagram. It is not longer than the configured limit.
+    /// Send a datagram, which is guaranteed to fit within the configured size limit.
     Transmit {
-        /// The address in the record of a member.
+        /// The recipient's address, taken from its record.
         to: SocketAddr,
-        /// The whole datagram, ready for the socket.
+        /// The complete datagram, ready to be written to the socket.
         payload: Vec<u8>,
     },
-    /// An event that the application need not know. [`Event::JoinRefused`] or
-    /// [`Event::MetadataChanged`] reports the same thing, so it is only useful for debug logs.
+    /// An event that is only useful for debug logs, because the application will get the same
+    /// information from [`Event::JoinRefused`] or [`Event::MetadataChanged`].
     SuppressedEvent(Event),
-    /// Verify a signed identity, and pass the result to [`super::Membership::handle_verified`].
+    /// Verify a signed identity and pass the result to [`super::Membership::handle_verified`].
     VerifyIdentity {
-        /// The id for the reply.
+        /// Identifies the request when reporting its result.
         id: VerificationId,
-        /// The claims and the signature to verify.
+        /// The claims and signature to verify.
         signed_identity: SignedIdentity,
     },
-    /// There is nothing more to do. Call [`super::Membership::handle_timeout`] at this time, if
-    /// there is one.
+    /// There are no more outputs. If a wakeup is given, call [`super::Membership::handle_timeout`]
+    /// at that time.
     Wait(Option<NextWakeup>),
 }
 
-/// The possible transports of a connection.
+/// The transports that a driver may use for a dial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransportChoice {
-    /// QUIC or TCP, for a dial by [`super::Membership::connect`]. This is the UDP port for QUIC on
-    /// the host of the address. If there is none, or the driver does not support QUIC, use TCP.
+    /// Either QUIC or TCP, for dials started by [`super::Membership::connect`].
+    ///
+    /// Contains the peer's QUIC port, which is on the same host as the dialed address. Use TCP if
+    /// it is `None` or the driver doesn't support QUIC.
     QuicOrTcp(Option<u16>),
-    /// Only TCP.
+    /// TCP only.
     Tcp,
 }
 
-/// The time of the next call, and the reason for it.
+/// When and why the state machine next needs to be woken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NextWakeup {
-    /// When the state machine must be called again.
+    /// The time at which to call `handle_timeout`.
     pub at: Timestamp,
-    /// The reason, for logs and tests.
+    /// Which timer is due, for logging and tests.
     pub timer: MembershipTimer,
 }
 
-/// The reason for a deadline.
+/// Identifies the timer behind a wakeup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MembershipTimer {
-    /// A handshake, a pending join or a dial.
+    /// A dial, handshake or pending join will time out.
     Admission,
-    /// The next round over the contact points.
+    /// It's time to try the contact points again.
     Bootstrap,
-    /// The next attempt to find members on the other side of a partition.
+    /// It's time to look for members on the other side of a partition.
     Healing,
-    /// The deadline for acks of a leave.
+    /// The node will stop waiting for members to acknowledge its leave.
     Leave,
-    /// A stalled sync or request, or a quorum probe.
+    /// A sync or request will stall or time out, or a quorum probe is due.
     Links,
-    /// Failure detection, gossip or a tombstone.
+    /// A failure detection, gossip or tombstone timer will fire.
     Swim(phalanx_gossip::swim::SwimTimer),
-    /// A certificate that expires or must be verified again.
+    /// A certificate will expire or need to be re-verified.
     Trust,
 }
 
-/// The test of a connection between two members.
+/// The result of a connectivity check for one pair of members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerCheckReport {
-    /// The member that connects.
+    /// The member that performed the check.
     pub from: MemberId,
-    /// The member to which it connects.
+    /// The member being checked.
     pub to: MemberId,
-    /// The problem, or `None` if it reaches and trusts the other member.
+    /// What went wrong, or `None` if `from` can reach and trust `to`.
     pub fault: Option<PeerCheckFailure>,
 }
 
-/// The id of one [`MembershipOutput::VerifyChain`].
+/// Identifies a [`MembershipOutput::VerifyChain`] request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ChainVerificationId(pub(super) u64);
 
-/// Certificates of a member that must be verified as in a handshake.
+/// A member's certificate chain, to be verified as it would be in a handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChainToVerify {
-    /// The member that would present them.
+    /// The member that would present the chain.
     pub id: MemberId,
-    /// Its advertised address, as `host:port`.
+    /// The member's advertised address, as `host:port`.
     pub advertised: String,
-    /// The certificates, beginning with its own.
+    /// The certificates, leaf first.
     pub chain: Vec<Vec<u8>>,
 }
 
@@ -192,12 +201,12 @@ impl ChainToVerify {
 /// The result of a dry-run join.
 #[derive(Clone, Debug)]
 pub struct DryRunOutcome {
-    /// The dialed address.
+    /// The address that was dialed.
     pub addr: SocketAddr,
-    /// The node that has responded there, if it has authenticated.
+    /// The node that answered, if it authenticated successfully.
     pub peer: Option<PeerInfo>,
-    /// The result that the join would have.
+    /// How a real join would have turned out.
     pub outcome: JoinOutcome,
-    /// The correlation id of the connection, if known.
+    /// The connection's correlation id, if known.
     pub correlation: Option<CorrelationId>,
 }

@@ -1,4 +1,4 @@
-//! The dial-back checks that a joiner is at the address that it advertises.
+//! Dials joiners back to confirm that they are reachable at their advertised address.
 
 use std::net::SocketAddr;
 
@@ -18,7 +18,7 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
 impl JoinAcceptor {
-    /// Queues a joiner for a dial-back at its advertised address.
+    /// Queues a dial-back to a joiner's advertised address, or skips it if dial-backs are disabled.
     pub(super) fn check_address(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -30,7 +30,7 @@ impl JoinAcceptor {
         let cause = match options.dial_back {
             _ if addr == options.advertised => RefusalCode::OwnAddress,
             DialBackPolicy::Off => return self.admit(context, links, join),
-            // The address may belong to a third party, which a joiner must not be able to flood.
+            // The address could belong to a third party, so don't let a joiner use us to flood it.
             DialBackPolicy::Any if !self.try_reserve_dial(context.now, join, addr) => {
                 RefusalCode::Unreachable
             }
@@ -44,8 +44,8 @@ impl JoinAcceptor {
         self.refuse(context, links, join, refusal);
     }
 
-    /// Charges one dial to the amplification limit of a joiner and address. Returns false if the
-    /// limit is exhausted.
+    /// Charges one dial to the rate limit for this joiner and address, returning `false` if it's
+    /// exhausted.
     pub(super) fn try_reserve_dial(
         &mut self,
         now: Timestamp,
@@ -85,8 +85,8 @@ impl JoinAcceptor {
         }
     }
 
-    /// Returns the nonce that a dial-back without TLS repeats. The joiner sent it on the first
-    /// connection.
+    /// Returns the nonce from the joiner's first hello, which a plaintext dial-back must echo.
+    /// Returns `None` with TLS.
     pub(in crate::admission) fn joiner_nonce(
         &self,
         local: &LocalIdentity,
@@ -97,7 +97,7 @@ impl JoinAcceptor {
         Some(links.handshake(link)?.theirs()?.nonce)
     }
 
-    /// Handles an authenticated node at the dialed address. It must be the joiner itself.
+    /// Checks that the node that answered a dial-back is the joiner itself, and admits it if so.
     pub(in crate::admission) fn handle_dial_back(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -108,8 +108,8 @@ impl JoinAcceptor {
         echo: Option<[u8; 32]>,
     ) -> Result<(), RefusalCode> {
         let pending = self.pending.get(&join).ok_or(RefusalCode::NotPending)?;
-        // A dial-back can outlive its join, and the joiner chooses the join id. So a later join
-        // with that id may advertise another address, of which this connection proves nothing.
+        // A dial-back can outlive its join, and joiners choose their own join ids. A later join
+        // could reuse the id with a different address, which this connection says nothing about.
         if pending.stage != PendingJoinStage::DialingBack(link) {
             return Err(RefusalCode::NotPending);
         }
@@ -129,12 +129,13 @@ impl JoinAcceptor {
             .reset(&dial_back_target(joiner, pending.record.addr));
         links.send_ready(context, link);
         self.admit(context, links, join);
-        // Both nodes can reach each other, so this connection has no further use.
+        // The connection has served its purpose now that we know each side can reach the other.
         links.close(context, link, LinkClosure::Bye(RefusalCode::Unreachable));
         Ok(())
     }
 
-    /// Handles the end of a dial-back's connection.
+    /// Refuses the joiner if its dial-back closed before succeeding, then starts the next queued
+    /// dial-back.
     pub(in crate::admission) fn handle_dial_back_closed(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -146,12 +147,13 @@ impl JoinAcceptor {
         if self.stage(join) == Some(PendingJoinStage::DialingBack(link)) {
             let pending = &self.pending[&join];
             if pending.has_reached_running_node(Some(cause)) {
-                // Otherwise, a few dry runs would keep the node from joining after a restart.
+                // Reset the rate limit, or a few dry runs could stop the real node from rejoining
+                // after a restart.
                 self.dial_limit
                     .reset(&dial_back_target(&pending.peer, pending.record.addr));
             }
             let refusal = match cause {
-                // The joiner is leaving already.
+                // The joiner is already leaving.
                 RefusalCode::Leaving => JoinRefusal::new(cause),
                 _ => JoinRefusal::dial_back_failed(cause, pending.record.addr),
             };
@@ -160,7 +162,7 @@ impl JoinAcceptor {
         self.dial_back(context, links);
     }
 
-    /// Asks the parent for the view. In a dry run, reports success to the joiner instead.
+    /// Asks `Membership` for the view to send or, in a dry run, reports success to the joiner.
     pub(super) fn admit(
         &mut self,
         context: &mut AdmissionContext<'_>,
@@ -185,8 +187,8 @@ impl JoinAcceptor {
 }
 
 impl PendingJoin {
-    /// Returns whether this is a dry run, and a node that knows nothing of it has answered the
-    /// dial-back. That is normal if `phalanx doctor` runs beside the node.
+    /// Returns whether a dry run's dial-back was answered by a node that knew nothing about it.
+    /// This is expected when `phalanx doctor` is run alongside a live node.
     pub(super) fn has_reached_running_node(&self, cause: Option<RefusalCode>) -> bool {
         self.is_dry_run && cause == Some(RefusalCode::NotPending)
     }

@@ -1,4 +1,4 @@
-//! Tests of dry-run joins and peer checks.
+//! Tests for dry runs and connectivity checks.
 
 use super::harness::{AdmissionNetwork, options};
 use crate::admission::*;
@@ -101,11 +101,11 @@ fn dry_run_join_with_duplicate_id_is_refused() {
 #[test]
 fn dry_run_beside_running_node_reports_no_refusal() {
     for tls in [false, true] {
-        // Dials to the address of the twin reach node 1.
+        // Node 2 uses the same settings as node 1, so dials to its address reach node 1.
         let mut world = AdmissionNetwork::new([0, 1, 1].map(|n| options(n, tls)).into());
         let at = Some(world.nodes[1].addr);
         let refused = Some((RefusalCode::DialBackFailed, Some(RefusalCode::NotPending)));
-        // These are more than the limit for dials to an address without the joiner.
+        // Enough attempts to exceed the dial-back rate limit.
         for _ in 0..7 {
             world.dry_run(2, 0);
         }
@@ -122,7 +122,8 @@ fn dry_run_beside_running_node_reports_no_refusal() {
     }
 }
 
-/// If a contact point treated a dry run as a join, a node could become a member without wanting to.
+/// Otherwise, a contact point that mistook a dry run for a join could make the node a member by
+/// accident.
 #[test]
 fn dry_run_client_rejects_being_really_admitted() {
     for mut world in AdmissionNetwork::both(2) {
@@ -142,7 +143,7 @@ fn dry_run_client_rejects_being_really_admitted() {
     }
 }
 
-/// A check authenticates both ends. Afterwards, neither has an additional connection or member.
+/// A check authenticates both sides, but leaves neither with a new connection or member.
 #[test]
 fn connectivity_check_leaves_no_connection_or_member() {
     for mut world in AdmissionNetwork::both(2) {
@@ -195,7 +196,7 @@ fn check(world: &mut AdmissionNetwork, from: usize, to: usize) {
     world.run();
 }
 
-/// Returns the first result of the node's check. Later ones do not count.
+/// Returns the first result of the node's check, ignoring any later ones as `Membership` does.
 fn check_results(
     world: &AdmissionNetwork,
     n: usize,

@@ -1,4 +1,4 @@
-//! Tests of handshakes. They check which peers are refused, and what both ends learn about it.
+//! Tests for which peers the handshake refuses, and what each side reports.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -15,7 +15,7 @@ use phalanx_gossip::wire::hello::{
     ConnectionSide, Hello, IdentityClaims, IdentityHash, SignedIdentity,
 };
 
-/// Checks that `by` has refused `of` with this code, and that both ends report it.
+/// Asserts that `by` refused `of` with this code, and that both sides reported it.
 pub(super) fn assert_refused(world: &AdmissionNetwork, by: usize, of: usize, code: RefusalCode) {
     assert_eq!(
         world.refusals_by(by),
@@ -76,7 +76,7 @@ fn non_member_connection_must_join_first() {
         world.dial_member(1, 0);
         assert_eq!(world.dial_failures(1), [RefusalCode::JoinFirst]);
         assert_refused(&world, 0, 1, RefusalCode::JoinFirst);
-        // Another generation is not a member either.
+        // A different generation doesn't count as a member either.
         world.add_member(0, 1);
         world.set_generation(1, 2);
         world.dial_member(1, 0);
@@ -143,7 +143,7 @@ fn untrusted_identity_is_reported_at_both_ends() {
         let mut world = AdmissionNetwork::tls(2);
         world.nodes[other].trust = Some(another_trust());
         world.set_generation(other, 2);
-        // The other node would accept any certificate.
+        // Make sure that only one of the two nodes objects.
         world.nodes[other].trusts_default_cert = true;
         world.join(1, 0);
         assert_refused(&world, distrustful, other, RefusalCode::UnknownIssuer);
@@ -247,7 +247,7 @@ fn cached_identity_expires_with_certificate() {
     let mut world = AdmissionNetwork::tls(2);
     world.add_member(0, 1);
     world.dial_member(1, 0);
-    // The certificates from rcgen are valid until the year 4096.
+    // rcgen's certificates are valid until the year 4096.
     world.now = Timestamp::from_secs(70_000_000_000);
     world.dial_member(1, 0);
     assert_eq!(
@@ -257,7 +257,7 @@ fn cached_identity_expires_with_certificate() {
     );
 }
 
-/// If two nodes differ in one setting, the refusal has the code for it, no matter which node dials.
+/// A mismatched setting produces the same refusal code whichever node dials.
 #[test]
 fn config_mismatch_is_reported_at_both_ends() {
     type ChangeOptions = fn(&mut AdmissionOptions);
@@ -303,7 +303,7 @@ fn joiner_without_cluster_id_is_accepted() {
     }
 }
 
-/// The cases are in the order in which a node checks a hello.
+/// The cases are listed in the order the checks are made.
 #[test]
 fn invalid_hello_gets_specific_refusal_code() {
     type TamperFn = fn(&mut Hello);
@@ -336,7 +336,7 @@ fn invalid_hello_gets_specific_refusal_code() {
     ];
     for (what, mutate, code) in cases {
         for mut world in AdmissionNetwork::both(2) {
-            // The hello of the dialer arrives unchanged, and the hello of the listener is changed.
+            // Tamper with the listener's hello only.
             world.interceptor = Some(Box::new(move |from, frame| {
                 if let (0, Frame::Hello { hello, .. }) = (from, frame) {
                     let mut decoded = Hello::decode(hello).unwrap();
@@ -409,7 +409,8 @@ fn unknown_frame_ends_incomplete_handshake() {
     }
 }
 
-/// The joiner has not shown the join token yet, so its connection has limits in bytes and in time.
+/// The joiner hasn't proved that it knows the join token yet, so its connection is limited in both
+/// bytes and time.
 #[test]
 fn unknown_frames_prolong_no_join() {
     for (len, code) in [
@@ -417,7 +418,7 @@ fn unknown_frames_prolong_no_join() {
         (UNAUTHENTICATED_LEN_MAX / 4, RefusalCode::ProtocolViolation),
     ] {
         for tls in [false, true] {
-            // The contact point must give up before the joiner does.
+            // Make the contact point time out before the joiner.
             let mut contact = options(0, tls);
             contact.handshake_timeout = Duration::from_secs(5);
             let mut world = AdmissionNetwork::new(vec![contact, options(1, tls)]);
@@ -475,7 +476,7 @@ fn silent_dialer_hits_handshake_timeout() {
     }
 }
 
-/// If any frame of a join is lost, both ends still end the join exactly once, and nothing is left.
+/// Whichever frame is lost, both sides finish the join exactly once and clean up after it.
 #[test]
 fn lost_join_frame_leaks_no_state() {
     for tls in [false, true] {
@@ -565,7 +566,7 @@ fn second_identity_request_is_refused() {
     assert_eq!(world.sent(1), ["Hello", "Identity", "Refused"]);
 }
 
-/// Nodes that start concurrently dial each other while their identities are being signed.
+/// Nodes that start together may dial each other while their identities are still being signed.
 #[test]
 fn incoming_handshake_waits_until_own_identity_is_signed() {
     for mut world in AdmissionNetwork::both(2) {

@@ -1,5 +1,7 @@
-//! [`AdmissionNetwork`] runs several [`Admission`]s in memory and virtual time. Frames arrive
-//! immediately. Only [`AdmissionNetwork::advance`] moves the clock.
+//! An in-memory network for testing several [`Admission`]s together.
+//!
+//! Frames are delivered instantly, and time only passes when a test calls
+//! [`AdmissionNetwork::advance`].
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -23,23 +25,24 @@ use phalanx_trust::{IdentitySignature, PeerClaims, TlsContext, TlsPem};
 
 const START: Timestamp = Timestamp::from_secs(1_700_000_000);
 
-/// Changes a frame on its way. If it returns false, this frame and all later ones are lost.
+/// Can modify a frame in transit, or return `false` to drop it and all later frames on the
+/// connection.
 pub(super) type FrameInterceptor = Box<dyn FnMut(usize, &mut Frame) -> bool>;
 
 pub(super) struct AdmissionNetwork {
     pub(super) now: Timestamp,
     pub(super) nodes: Vec<AdmissionNode>,
-    /// Every frame that was sent, with its sender.
+    /// Every frame sent so far, with its sender.
     pub(super) frames: Vec<(usize, Frame)>,
-    /// Dials to these addresses get no reply.
+    /// Addresses where dials go unanswered.
     pub(super) black_holes: BTreeSet<SocketAddr>,
-    /// Connections to these addresses go to another node.
+    /// Addresses whose connections are redirected to another node.
     pub(super) diverted: BTreeMap<SocketAddr, usize>,
-    /// True if something between the two ends terminates TLS.
+    /// Simulates a proxy that terminates TLS.
     pub(super) has_tls_proxy: bool,
-    /// The certificate that dialers see instead of the listener's.
+    /// A certificate for dialers to see in place of the listener's.
     pub(super) leaf_override: Option<[u8; 32]>,
-    /// Every connection that a node has closed.
+    /// Every connection closed so far, with the node that closed it.
     pub(super) closed: Vec<(usize, LinkId)>,
     pub(super) interceptor: Option<FrameInterceptor>,
     queue: VecDeque<(usize, LinkId, QueuedLinkEvent)>,
@@ -51,23 +54,23 @@ pub(super) struct AdmissionNode {
     pub(super) admission: Admission,
     pub(super) addr: SocketAddr,
     pub(super) trust: Option<TlsContext>,
-    /// The actions that the test must handle.
+    /// Actions left for the test to inspect.
     pub(super) events: Vec<AdmissionAction>,
-    /// The frames for the parent.
+    /// Frames that admission passed on to its caller.
     pub(super) inbox: Vec<(LinkId, Frame)>,
     pub(super) members: BTreeSet<(MemberId, Generation)>,
     pub(super) verdict: JoinVerdict,
     pub(super) verdict_on_listeners: Result<(), RefusalCode>,
     pub(super) errors: Vec<FrameError>,
     pub(super) is_down: bool,
-    /// True if it verifies identities with the trusted certificates of the other nodes.
+    /// Whether to verify identities against the default truststore rather than the node's own.
     pub(super) trusts_default_cert: bool,
-    /// True if it stores verifications instead of answering them.
+    /// Whether to collect verification requests instead of answering them.
     pub(super) defers_verification: bool,
     pub(super) verifications: Vec<(VerificationId, SignedIdentity)>,
-    /// True if it sends its view when a node joins through it.
+    /// Whether to send the view to joiners.
     pub(super) accepts: bool,
-    /// True if it sends `JoinDone` after the last page.
+    /// Whether to send `JoinDone` after the last page.
     pub(super) finishes: bool,
     accepted: u64,
     joins: BTreeMap<LinkId, JoinId>,
@@ -84,7 +87,7 @@ enum QueuedLinkEvent {
 struct LinkEndpoint {
     remote: (usize, LinkId),
     is_ready: bool,
-    /// True if no further frames arrive.
+    /// Whether further frames are being dropped.
     is_stalled: bool,
 }
 
@@ -97,7 +100,7 @@ impl AdmissionNetwork {
         Self::new((0..nodes).map(tls_options).collect())
     }
 
-    /// Creates one network without TLS and one with it.
+    /// Creates a plaintext network and a TLS network.
     pub(super) fn both(nodes: usize) -> [Self; 2] {
         [Self::plain(nodes), Self::tls(nodes)]
     }
@@ -149,15 +152,14 @@ impl AdmissionNetwork {
         n
     }
 
-    /// Starts a new generation of a node.
     pub(super) fn set_generation(&mut self, n: usize, generation: u64) {
         let identity = self.identity(n, Generation::new(generation));
         self.nodes[n].admission.set_identity(self.now, identity);
         self.run();
     }
 
-    /// Gives a node a new identity for another certificate, in the same generation. TLS still uses
-    /// the previous certificate.
+    /// Gives a node an identity for a new certificate in the same generation, while TLS keeps using
+    /// the old certificate.
     pub(super) fn renew_before_tls(&mut self, n: usize) {
         let previous = self.nodes[n].trust.replace(another_trust());
         self.set_generation(n, 1);
@@ -223,7 +225,7 @@ impl AdmissionNetwork {
         self.run();
     }
 
-    /// Starts a join like [`AdmissionNetwork::join`], but processes nothing yet.
+    /// Like [`AdmissionNetwork::join`], but doesn't deliver anything yet.
     pub(super) fn start_join(&mut self, joiner: usize, contact: usize) {
         let addr = self.nodes[contact].addr;
         self.nodes[joiner].admission.join(self.now, addr);
@@ -247,7 +249,7 @@ impl AdmissionNetwork {
         link
     }
 
-    /// Processes all inputs that are due now.
+    /// Processes all queued inputs.
     pub(super) fn run(&mut self) {
         for n in 0..self.nodes.len() {
             self.process_actions(n);
@@ -255,7 +257,7 @@ impl AdmissionNetwork {
         while self.step() {}
     }
 
-    /// Processes one input. Returns false if there was none.
+    /// Processes one input, returning `false` if the queue was empty.
     pub(super) fn step(&mut self) -> bool {
         let Some((n, link, input)) = self.queue.pop_front() else {
             return false;
@@ -288,7 +290,7 @@ impl AdmissionNetwork {
         true
     }
 
-    /// Lets time pass, and calls timers when they are due.
+    /// Advances the clock, firing timers along the way.
     pub(super) fn advance(&mut self, time: Duration) {
         let end = self.now + time;
         loop {
@@ -324,8 +326,8 @@ impl AdmissionNetwork {
         }
     }
 
-    /// Opens a connection that belongs to no node. [`AdmissionNetwork::frames`] has the frames that
-    /// are sent on it.
+    /// Opens a connection from outside the network. Anything sent on it is recorded in
+    /// [`AdmissionNetwork::frames`].
     pub(super) fn open_unauthenticated(&mut self, to: usize, source: IpAddr) -> LinkId {
         let link = self.next_accepted_link(to);
         let peer = SocketAddr::new(source, 40_000);
@@ -349,7 +351,7 @@ impl AdmissionNetwork {
         link
     }
 
-    /// Lets a node receive a frame that no node has sent.
+    /// Delivers a fabricated frame to a node.
     pub(super) fn inject(&mut self, to: usize, link: LinkId, frame: Frame) {
         self.queue
             .push_back((to, link, QueuedLinkEvent::Frame(frame)));
@@ -400,7 +402,7 @@ impl AdmissionNetwork {
                 node.admission.handle_member_verdict(now, link, verdict);
                 node.events.push(action);
             }
-            // The new owner of the connection sends this frame first.
+            // A real driver would send this frame first.
             AdmissionAction::HandOver {
                 link, ref first, ..
             } => {
@@ -559,7 +561,7 @@ impl AdmissionNetwork {
             "{} before both ends are authenticated",
             frame.name()
         );
-        // With TCP, nothing can arrive after a lost frame.
+        // As with TCP, nothing can arrive after a lost frame.
         endpoint.is_stalled |= self
             .interceptor
             .as_mut()
@@ -613,7 +615,7 @@ impl AdmissionNetwork {
         self.process_actions(n);
     }
 
-    /// Tells the other end that a connection is closed. Everything sent before arrives first.
+    /// Tells the peer that a connection has closed, after any frames already in transit.
     fn disconnect(&mut self, n: usize, link: LinkId) {
         if let Some(endpoint) = self.endpoints.remove(&(n, link)) {
             self.endpoints.remove(&endpoint.remote);
@@ -654,7 +656,7 @@ impl AdmissionNetwork {
             .map(SignedIdentity::hash)
     }
 
-    /// Adds `other` to the members that `n` knows.
+    /// Makes node `n` treat `other` as a member.
     pub(super) fn add_member(&mut self, n: usize, other: usize) {
         let generation = self.nodes[other]
             .admission
@@ -760,7 +762,7 @@ impl AdmissionNetwork {
             .collect()
     }
 
-    /// Checks that a node has no state left from connections and joins.
+    /// Asserts that a node has no leftover handshake or join state.
     pub(super) fn assert_idle(&self, n: usize) {
         let admission = &self.nodes[n].admission;
         assert_eq!(admission.next_timeout(), None, "no deadline is left");
@@ -810,13 +812,13 @@ pub(super) fn ip(last: u8) -> IpAddr {
     IpAddr::from([192, 0, 2, last])
 }
 
-/// Returns a self-signed certificate that all nodes use.
+/// Returns the self-signed certificate that nodes share by default.
 pub(super) fn trust() -> &'static TlsContext {
     static TRUST: OnceLock<TlsContext> = OnceLock::new();
     TRUST.get_or_init(another_trust)
 }
 
-/// Returns another self-signed certificate.
+/// Generates a fresh self-signed certificate.
 pub(super) fn another_trust() -> TlsContext {
     static COUNT: AtomicU64 = AtomicU64::new(0);
     let key_seed = COUNT.fetch_add(1, Ordering::Relaxed).to_be_bytes();
@@ -846,7 +848,7 @@ fn sign_record(record: &MemberRecord, by: Option<&GossipCredentials>, cluster: &
     encode_record(record, signature.as_ref().map_or(&[], |it| it))
 }
 
-/// Encodes and decodes a frame, as if it had been sent.
+/// Encodes and decodes a frame, as if it had gone over the wire.
 fn round_trip(frame: &Frame) -> Frame {
     let bytes = frame.encode().unwrap();
     let (header, payload) = bytes.split_first_chunk::<FRAME_HEADER_LEN>().unwrap();

@@ -1,4 +1,4 @@
-//! Tests of joins that are accepted, refused or interrupted.
+//! Tests for successful, refused and interrupted joins.
 
 use std::time::Duration;
 
@@ -137,7 +137,7 @@ fn other_node_at_advertised_address_fails_join() {
     for mut world in AdmissionNetwork::both(3) {
         world.diverted.insert(world.nodes[1].addr, 2);
         world.join(1, 0);
-        // Another node does not know this join.
+        // The node that answers knows nothing about this join.
         assert!(refused(
             RefusalCode::DialBackFailed,
             Some(RefusalCode::NotPending)
@@ -150,8 +150,8 @@ fn other_node_at_advertised_address_fails_join() {
 #[test]
 fn impostor_accepting_dial_back_is_refused() {
     for mut world in AdmissionNetwork::both(3) {
-        // Node 2 has the same seed, so it uses the same join id and nonce. Its request is lost, so
-        // it waits for a dial-back and gets the one for another node.
+        // Node 2 shares node 1's seed, and therefore its join id and nonce. Its own request is
+        // dropped, so it's still waiting when the dial-back meant for node 1 arrives.
         world.diverted.insert(world.nodes[1].addr, 2);
         world.nodes[2].admission.state.secrets = SecretGenerator::new(seed(1));
         world.interceptor = Some(Box::new(|from, frame| {
@@ -223,7 +223,7 @@ fn join_is_refused_after_three_retries() {
         assert!(refused(RefusalCode::TooManyRetries, None)(
             world.outcomes(1).last().unwrap()
         ));
-        // The count has started again.
+        // The retry count has been reset.
         world.join(1, 0);
         assert!(matches!(
             world.outcomes(1).last(),
@@ -269,8 +269,7 @@ fn joiner_receives_code_of_join_refusal() {
     }
 }
 
-/// The parent decides before the dialer sends `Ready`, so the contact point has received only its
-/// hello.
+/// The joiner decides before sending `Ready`, so the contact point never receives a join request.
 #[test]
 fn joiner_can_refuse_contact_point_during_handshake() {
     for mut world in AdmissionNetwork::both(2) {
@@ -339,7 +338,7 @@ fn check_old_address(addr: SocketAddr) -> JoinVerdict {
 #[test]
 fn member_id_stays_taken_while_old_process_answers() {
     for tls in [false, true] {
-        // Node 2 is a newer generation with the id of node 1, at another address.
+        // Node 2 is a newer generation of node 1 at a different address.
         let mut newcomer = options(2, tls);
         newcomer.id = options(1, tls).id;
         let setup =
@@ -537,8 +536,8 @@ fn stalled_dial_back_does_not_block_other_joins() {
     world.assert_idle(0);
 }
 
-/// The joiner delays its reply to a dial-back until the join has timed out. Then it joins with the
-/// same join id, and nobody answers at its address.
+/// The joiner holds back its answer to a dial-back until the join has timed out, then reuses the
+/// join id while advertising an address where nobody answers.
 #[test]
 fn late_dial_back_reply_cannot_complete_later_join() {
     let mut world = AdmissionNetwork::tls(2);

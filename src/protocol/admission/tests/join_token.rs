@@ -1,4 +1,4 @@
-//! Tests of the join token. Both ends of a join prove that they have it, but never send it.
+//! Tests for the join token, which both sides must prove they know without ever sending it.
 
 use super::harness::{AdmissionNetwork, options};
 use crate::admission::*;
@@ -17,7 +17,7 @@ fn world(tls: bool, tokens: [Option<&str>; 2]) -> AdmissionNetwork {
     AdmissionNetwork::new(options.collect())
 }
 
-/// Returns the proofs of the joiner and of the contact point.
+/// Returns the joiner's and the contact point's proofs.
 fn proofs(world: &AdmissionNetwork) -> Vec<[u8; 32]> {
     let proof = |(_, frame): &(usize, Frame)| match frame {
         Frame::JoinRequest { token, .. } | Frame::JoinAccept { token, .. } => *token,
@@ -106,8 +106,8 @@ fn replayed_token_proof_is_refused() {
         let [joiners, contacts] = proofs(&recorded)[..] else {
             panic!("one join");
         };
-        // A node without the token sends a recorded proof. This is the joiner's proof on a later
-        // connection, or the contact point's own proof.
+        // A node without the token replays a recorded proof, first as the joiner and then as the
+        // contact point.
         for (replayed, is_request) in [(joiners, true), (contacts, false)] {
             let tokens = [Some(TOKEN), None];
             let mut world = world(
@@ -118,8 +118,8 @@ fn replayed_token_proof_is_refused() {
                     [None, Some(TOKEN)]
                 },
             );
-            // This connection makes sure that the next one has another nonce and another exporter
-            // value than the recorded one.
+            // Use up a connection, so that the next one has a different nonce and exporter value
+            // from the recording.
             world.dial_member(1, 0);
             world.interceptor = Some(Box::new(move |_, frame| {
                 match frame {
@@ -136,7 +136,7 @@ fn replayed_token_proof_is_refused() {
                 Some(&(RefusalCode::TokenMismatch, None))
             );
         }
-        // Here, the joiner gets its own proof back.
+        // Reflect the joiner's own proof back at it.
         let mut world = world(tls, [None, Some(TOKEN)]);
         let mut seen = None;
         world.interceptor = Some(Box::new(move |_, frame| {

@@ -1,4 +1,5 @@
-//! Tests of every table at its limit, and of peers that wait instead of being refused.
+//! Tests that fill each table to its limit, checking that excess peers are made to wait rather than
+//! refused.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use crate::admission::*;
 use phalanx_gossip::wire::frame::HANDSHAKE_TAIL_LEN_MAX;
 use phalanx_gossip::wire::hello::SignedIdentity;
 
-/// Lets the nodes 1..=n join through node 0, which leaves their joins pending.
+/// Starts joins from nodes `1..=n` through node 0, which leaves them pending.
 fn pending_joins(n: usize) -> AdmissionNetwork {
     let mut world = AdmissionNetwork::plain(n + 1);
     world.nodes[0].accepts = false;
@@ -16,7 +17,7 @@ fn pending_joins(n: usize) -> AdmissionNetwork {
     world
 }
 
-/// Puts these nodes on one host. Dials to their advertised addresses get no reply.
+/// Moves the nodes onto a single host, and makes dials to their advertised addresses go unanswered.
 fn share_host(world: &mut AdmissionNetwork, nodes: std::ops::Range<usize>) {
     let host = world.nodes[nodes.start].addr.ip();
     for node in &mut world.nodes[nodes] {
@@ -96,7 +97,7 @@ fn dial_backs_to_one_host_are_serialized() {
     world.assert_idle(0);
 }
 
-/// The joiner repeatedly advertises an address at which no node responds.
+/// The joiner keeps advertising an address where nobody answers.
 #[test]
 fn dial_backs_to_silent_address_are_rate_limited() {
     let mut world = AdmissionNetwork::plain(2);
@@ -113,7 +114,7 @@ fn concurrent_identity_verifications_are_limited_overall_and_per_ip() {
     let n = VERIFICATIONS_MAX + 3;
     let mut world = AdmissionNetwork::tls(n + 1);
     world.nodes[0].defers_verification = true;
-    // The last two are on the same host as the first.
+    // The last two joiners share a host with the first.
     let host = world.nodes[1].addr.ip();
     (n - 1..=n).for_each(|joiner| world.nodes[joiner].addr.set_ip(host));
     let early: Vec<_> = [1, n - 1, n].into_iter().chain(2..n - 1).collect();
@@ -172,7 +173,7 @@ fn unauthenticated_peer_is_limited_to_32_kib() {
             .unwrap();
         let signed_identity = &mut identity.credentials.as_mut().unwrap().signed_identity;
         signed_identity.chain.push(vec![0; pad]);
-        // Real signatures differ in length.
+        // Use a fixed length, since real signatures vary.
         signed_identity.signature = vec![0; 64];
         world.join(1, 0);
         let len: usize = world
@@ -236,7 +237,7 @@ fn thousand_nodes_join_within_three_seconds() {
     let start = world.now;
     (1..=n).for_each(|joiner| world.start_join(joiner, 0));
     world.run();
-    // Each node that is told to retry later does so at that time.
+    // Each postponed joiner retries exactly when it was told to.
     let mut seen = vec![0; n + 1];
     let mut due: BTreeMap<Timestamp, Vec<usize>> = BTreeMap::new();
     loop {

@@ -1,4 +1,4 @@
-//! Tests of message connections. After the handshake, admission leaves them to the parent.
+//! Tests for message connections, which admission hands over after the handshake.
 
 use super::handshake::assert_refused;
 use super::harness::AdmissionNetwork;
@@ -20,7 +20,7 @@ fn messaging_layer_takes_over_connection_after_handshake() {
         assert_eq!(dialer.identity, world.identity_hash(1));
         assert_eq!(world.sent(1).last(), Some(&"Ready"), "its first bytes");
         let accepted = *accepted;
-        // Admission ignores frames on this connection now, and sends no frame when it ends.
+        // Admission now ignores frames on this connection, and doesn't send any when closing it.
         let sent_count = world.frames.len();
         world.inject(0, accepted, Frame::Body(Vec::new()));
         world.inject(1, link, Frame::Bye);
@@ -68,7 +68,7 @@ fn message_connection_requires_authenticated_member() {
         world.dial_for_messages(0, 1);
         assert_eq!(world.dial_failures(0), [RefusalCode::WrongMember]);
         assert!((0..3).all(|n| world.handed_over(n).is_empty()));
-        // The parent can refuse the peer that has responded.
+        // The dialer can also refuse the peer that answers.
         world.diverted.clear();
         world.add_member(0, 1);
         world.nodes[1].verdict_on_listeners = Err(RefusalCode::MemberIdInUse);

@@ -1,6 +1,7 @@
-//! Tests with two or more nodes, with and without TLS. In each of them,
-//! [`harness::AdmissionNetwork`] checks that no secret is sent before both ends of a connection are
-//! authenticated.
+//! Multi-node admission tests, with and without TLS.
+//!
+//! In every test, [`harness::AdmissionNetwork`] also checks that nothing confidential is sent until
+//! both sides of a connection are authenticated.
 
 mod dry_run;
 mod handshake;

@@ -1,4 +1,4 @@
-//! Forged gossip.
+//! Helpers for forging gossip.
 
 use super::ByzantineNode;
 use phalanx_gossip::member::MemberId;
@@ -7,7 +7,7 @@ use phalanx_gossip::wire::message::{GossipMessage, encode_message};
 use phalanx_gossip::wire::update::{AccusationKind, AccusationRef, encode_accusation};
 
 impl ByzantineNode<'_> {
-    /// Sends a member a message, followed by updates.
+    /// Sends a gossip message to a member, with arbitrary updates attached.
     pub fn send_message(
         &mut self,
         to: &MemberId,
@@ -25,7 +25,8 @@ impl ByzantineNode<'_> {
             .send(&mut context, local, identities, to, body);
     }
 
-    /// Accuses all members except one in the names of all others, and sends the accusations to all.
+    /// Floods every member except `spared` with accusations against each other, forged in the names
+    /// of up to three of them.
     pub fn accuse_all_but(&mut self, spared: &MemberId, kind: AccusationKind) {
         let mut live = self.live();
         live.retain(|member| member.id() != spared);
@@ -49,7 +50,7 @@ impl ByzantineNode<'_> {
         }
     }
 
-    /// Returns the other live members.
+    /// Returns all live members except this node.
     pub fn live(&self) -> Vec<Member> {
         let others = self.0.swim.members();
         let live = others.filter(|member| member.state().is_live());

@@ -1,6 +1,7 @@
-//! [`ByzantineNode`] is a member that breaks the rules, with its own valid keys. Tests of several
-//! nodes use it. Only the feature `fault-injection` compiles it, and only dev-dependencies enable
-//! that.
+//! Lets multi-node tests make a member misbehave while using its own valid keys.
+//!
+//! Outside this crate's own tests, this module requires the `fault-injection` feature, which is
+//! only enabled by dev-dependencies.
 
 mod detection;
 mod next_release;
@@ -14,7 +15,7 @@ use phalanx_gossip::wire::frame::SyncPageEntry;
 use phalanx_gossip::wire::hello::{IdentityClaims, SignedIdentity};
 use phalanx_trust::TlsContext;
 
-/// Borrows a node to make it do things that a correct node never does, or not at this time.
+/// Borrows a node to make it do things that a correct node wouldn't, or wouldn't do at that point.
 #[derive(Debug)]
 pub struct ByzantineNode<'a>(&'a mut Membership);
 
@@ -22,7 +23,7 @@ pub struct ByzantineNode<'a>(&'a mut Membership);
 ///
 /// # Panics
 ///
-/// If the key of `trust` cannot sign.
+/// Panics if signing with the key in `trust` fails.
 #[must_use]
 pub fn sign_identity(trust: &TlsContext, claims: &IdentityClaims) -> SignedIdentity {
     let claims = claims.encode();
@@ -35,20 +36,20 @@ pub fn sign_identity(trust: &TlsContext, claims: &IdentityClaims) -> SignedIdent
     }
 }
 
-/// Returns the identity of a node, if it is signed.
+/// Returns a node's signed identity, if it has one yet.
 #[must_use]
 pub fn signed_identity_of(node: &Membership) -> Option<&SignedIdentity> {
     node.parts.local.signed_identity()
 }
 
 impl<'a> MemberCertificates<'a> {
-    /// Returns the verified identity of a member.
+    /// Returns a member's verified identity.
     #[must_use]
     pub fn of(&self, id: &MemberId) -> Option<&'a VerifiedIdentity> {
         self.identities.of(id).map(std::sync::Arc::as_ref)
     }
 
-    /// Returns when this node last verified the certificates of all members.
+    /// Returns when this node last re-verified all members' certificates.
     #[must_use]
     pub const fn verified_at(&self) -> Timestamp {
         self.identities.verified_at()
@@ -56,17 +57,17 @@ impl<'a> MemberCertificates<'a> {
 }
 
 impl<'a> ByzantineNode<'a> {
-    /// Borrows a node.
+    /// Wraps a node, setting its clock to `now`.
     pub const fn new(node: &'a mut Membership, now: Timestamp) -> Self {
         node.now = now;
         Self(node)
     }
 
-    /// Returns a datagram with any body.
+    /// Builds a valid datagram around an arbitrary body.
     ///
     /// # Panics
     ///
-    /// If the recipient is not a member.
+    /// Panics if TLS is enabled and the recipient isn't a trusted member.
     pub fn seal_datagram(&mut self, to: &MemberId, body: &[u8]) -> Vec<u8> {
         let (context, parts) = self.0.split();
         let sealed = parts.datagrams.seal(
@@ -79,11 +80,11 @@ impl<'a> ByzantineNode<'a> {
         sealed.expect("the identity of the recipient is known")
     }
 
-    /// Signs any statement about any member with this node's gossip key pair.
+    /// Signs an arbitrary statement with this node's gossip key pair.
     ///
     /// # Panics
     ///
-    /// If the node has no TLS.
+    /// Panics if TLS is disabled.
     #[must_use]
     pub fn sign(&self, statement: &[u8]) -> [u8; 64] {
         let gossip = self.0.parts.local.key_pair();
@@ -123,14 +124,14 @@ impl<'a> ByzantineNode<'a> {
         self.0.run_to_quiescence();
     }
 
-    /// Joins through an address, as if it belonged to a contact point.
+    /// Joins through `addr` as if it were a contact point.
     pub fn join(&mut self, addr: std::net::SocketAddr) {
         let (mut context, parts) = self.0.split();
         parts.joining.join_contact(&mut context, addr);
         self.0.run_to_quiescence();
     }
 
-    /// Makes a joiner a member without any check.
+    /// Commits a join directly, bypassing the handshake and dial-back.
     pub fn commit_joiner(&mut self, peer: &PeerInfo, record: &[u8]) {
         let link = LinkId::accepted(u64::from(u32::MAX));
         let (mut context, parts) = self.0.split();

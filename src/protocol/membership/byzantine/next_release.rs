@@ -1,13 +1,15 @@
-//! Turns a node into one of the simulated next release. It breaks no rule, but sends what this
-//! release does not know.
+//! Makes a node behave like a simulated future release, which follows the protocol but sends data
+//! that this release doesn't understand.
 
 use crate::membership::Membership;
 use phalanx_gossip::member::MemberRecord;
 use phalanx_gossip::wire::next_release::PROTOCOLS;
 
 impl Membership {
-    /// Extends this node's records, hellos and gossip from now on. Call it before the node joins. The
-    /// driver must extend frames and identity claims.
+    /// Starts appending unknown fields to this node's records, hellos and gossip.
+    ///
+    /// Call this before the node joins. The driver is responsible for extending frames and identity
+    /// claims.
     #[doc(hidden)]
     pub fn play_next_release(&mut self) {
         self.admission.set_protocols(PROTOCOLS);

@@ -1,4 +1,4 @@
-//! Handles members whose certificates expire, are refused, or are verified again.
+//! Handles the expiry, rejection and re-verification of members' certificates.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::{Timestamp, WallClock};
 
 impl IdentityVerifier {
-    /// Handles the result for a signed identity that was fetched or verified again.
+    /// Handles the verdict on a fetched or re-verified identity.
     pub(in crate::membership) fn handle_verified(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -42,8 +42,7 @@ impl IdentityVerifier {
         }
     }
 
-    /// Handles a signed identity that this node does not trust. If it belongs to a member, the
-    /// member is removed.
+    /// Rejects an untrusted identity, removing the member that uses it, if any.
     fn reject(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -53,14 +52,13 @@ impl IdentityVerifier {
         claims: IdentityClaims,
     ) {
         let id = claims.id.clone();
-        // Verification reports a validity period only if nothing else is wrong with the chain, so
-        // neither of these two exceptions can shield a revoked member.
+        // Verification only reports a validity error if nothing else is wrong with the chain, so
+        // neither of the next two exceptions can shield a revoked member.
         if code == RefusalCode::CertificateExpired && keeps_expired(context, peers, &id, digest) {
             return;
         }
-        // This code is no reason to remove a member. The certificate of a member was valid before,
-        // so the clock of this node must have been set back. Any other certificate becomes valid by
-        // itself.
+        // Don't remove a member over this. If its certificate was valid before, our clock must have
+        // gone backwards, and otherwise the certificate will become valid in time.
         if code == RefusalCode::CertificateNotYetValid {
             return;
         }
@@ -87,7 +85,7 @@ impl IdentityVerifier {
             .record(context, refused, Some(id), Some(MembershipOutput::Event));
     }
 
-    /// Returns the next step of the change to another certificate of this node.
+    /// Advances the switch to our next certificate.
     pub(in crate::membership) fn renew(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -97,9 +95,10 @@ impl IdentityVerifier {
         self.renewal.advance(context, verdicts, wall_clock)
     }
 
-    /// Verifies all members again, because the truststore has changed. Members that are still
-    /// trusted notice nothing. The others are removed, and members that were rejected earlier
-    /// stay rejected until their new verdict arrives.
+    /// Re-verifies all members after a truststore change.
+    ///
+    /// Members that are still trusted are unaffected, while the rest are removed. Previously
+    /// rejected members stay rejected until their new verdict arrives.
     pub(in crate::membership) fn reload_tls(&mut self, context: &mut MembershipContext<'_>) {
         self.rejected = RejectedIdentities::default();
         context.swim.update_untrusted(None);
@@ -107,7 +106,7 @@ impl IdentityVerifier {
         self.verified.reverify_all(context);
     }
 
-    /// Verifies all members again, because the wall clock was set.
+    /// Re-verifies all members after the wall clock has been stepped.
     pub(in crate::membership) fn set_wall_clock(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -118,7 +117,7 @@ impl IdentityVerifier {
         self.reload_tls(context);
     }
 
-    /// Handles expired certificates, and verifies all members again if that is due.
+    /// Handles expired certificates and runs the periodic re-verification if it's due.
     pub(in crate::membership) fn handle_timeout(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -141,8 +140,7 @@ impl IdentityVerifier {
         }
     }
 
-    /// Returns when the next certificate expires, all members must be verified again, or the next
-    /// step of a change of this node's certificate is due.
+    /// Returns the time of the next certificate expiry, periodic re-verification or renewal step.
     pub(in crate::membership) fn next_timeout(
         &self,
         options: &MembershipOptions,
@@ -153,8 +151,8 @@ impl IdentityVerifier {
     }
 }
 
-/// Returns whether a live member stays although its certificate has expired. If it stays, this
-/// closes its connections and tells the application.
+/// Returns whether a live member may stay despite its expired certificate. If so, closes its
+/// connections and notifies the application.
 fn keeps_expired(
     context: &mut MembershipContext<'_>,
     peers: &mut Peers,

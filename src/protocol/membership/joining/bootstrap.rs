@@ -1,17 +1,16 @@
-//! [`ClusterBootstrap`] does the rounds in which a node that is alone dials its contact points. It
-//! also decides whether the refusals in a round are permanent (`docs/reference/protocol.md`,
-//! "Refusals").
+//! Dials the contact points while this node is alone.
 //!
-//! A round resolves every contact point again, and tries each address once. It ends when each
-//! address has a result. Between rounds, the node backs off exponentially.
+//! Dialing happens in rounds, with exponential backoff in between. Each round resolves every
+//! contact point afresh and tries each address. Once all of them have a result, it decides whether
+//! any refusals are permanent (see "Refusals" in `docs/reference/protocol.md`).
 //!
-//! A dial to a host that is gone lasts until the handshake timeout. It must not delay the other
-//! addresses. So each dial that is silent for a second makes room for two more, and while the round
-//! waits for silent dials, it repeats those that failed at once or were busy. It does the same
-//! while waiting for a slow lookup.
+//! Dialing a host that no longer exists hangs until the handshake times out, which mustn't hold up
+//! the other addresses. Any dial that stays silent for a second therefore makes room for two more.
+//! While a round is waiting on silent dials or a slow lookup, it also retries addresses that were
+//! busy or failed immediately.
 //!
-//! DNS caches can hide the right addresses for a while. Therefore host names are also resolved at
-//! a fixed interval, and a new address starts a round at once.
+//! Since DNS caches can serve stale addresses for a while, host names are also re-resolved at a
+//! fixed interval, and any new address immediately starts a new round.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -26,75 +25,71 @@ use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
-/// The delay after the first round.
+/// Delay after the first round.
 const BACKOFF_MIN: Duration = Duration::from_millis(500);
-/// The maximum delay between rounds.
+/// Maximum delay between rounds.
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
-/// The interval at which host names are resolved while the rounds run.
+/// How often to re-resolve host names while bootstrapping.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
-/// The maximum number of remembered addresses. Further ones wait for the next round.
+/// Maximum number of addresses to remember. Beyond this, new addresses wait for the next regular
+/// round.
 const SEEN_MAX: usize = 1_024;
-/// The maximum number of addresses that are tried concurrently while none is silent.
+/// Maximum number of concurrent dials as long as none has gone silent.
 const DIALS_MAX: usize = 3;
-/// The maximum number of concurrent dials with the silent ones.
+/// Maximum number of concurrent dials, including silent ones.
 const ALL_DIALS_MAX: usize = 64;
-/// The time after which a dial without a response is silent. It is longer than a handshake between
-/// continents, because needless joins slow down a cluster that starts.
+/// How long a dial may go unanswered before it's considered silent. This is longer than an
+/// intercontinental handshake, since unnecessary joins slow down cluster startup.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(1);
 
 const _: () = assert!(ALL_DIALS_MAX < ATTEMPTS_MAX);
 
-/// The result of an attempt at one address.
+/// The result of trying one address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ContactOutcome {
-    /// The node joined through it, or found a member that it knows already.
+    /// We joined through the address, or it belongs to a member we already know.
     Done,
-    /// The node itself responded, at another address than the advertised one.
+    /// The address leads back to this node.
     OwnAddress,
-    /// The contact point refused this node.
     Refused {
-        /// Why the contact point refuses the join.
         code: RefusalCode,
-        /// True if another attempt is useless without a change of the configuration.
+        /// Whether retrying is pointless until the configuration changes.
         is_permanent: bool,
-        /// The correlation id of the connection.
         correlation: Option<CorrelationId>,
     },
-    /// It is busy until this time.
+    /// The contact point is busy until the given time.
     Busy(Timestamp),
-    /// No node responded.
     Unreachable,
 }
 
-/// The result of a round.
+/// The overall result of a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BootstrapResult {
-    /// An address accepted the node, or there was only its own address.
+    /// A contact point accepted us, or the only addresses were our own.
     Joined,
-    /// No address responded.
+    /// Nobody responded.
     Unreachable,
-    /// All nodes that responded have the other TLS mode. This node may continue without them.
+    /// Every node that responded disagrees with us about TLS, and we're allowed to carry on without
+    /// them.
     TlsModeMismatch,
-    /// A node is busy, or all nodes that responded are leaving.
+    /// A contact point is busy, or all those that responded are leaving.
     Postponed,
-    /// All nodes that responded refused this one, one of them with this code. Another round may
-    /// succeed.
+    /// Every node that responded refused us, but a later round may succeed. Holds one of the
+    /// refusal codes.
     Refused(RefusalCode),
-    /// Every address of every contact point refused this node permanently, or one of them said that
-    /// its id is in use.
+    /// Every address refused us permanently, or at least one reported that our id is in use.
     RefusedPermanently {
         /// The refusal to report.
         code: RefusalCode,
-        /// The address of the node that refused.
+        /// The address that sent `code`.
         addr: SocketAddr,
-        /// The number of addresses that refused.
+        /// How many addresses refused us.
         by: usize,
-        /// The correlation id of the connection.
         correlation: Option<CorrelationId>,
     },
 }
 
-/// The contact points and the running round.
+/// The contact points and the state of the current round.
 #[derive(Debug)]
 pub(super) struct ClusterBootstrap {
     own: SocketAddr,
@@ -106,26 +101,25 @@ pub(super) struct ClusterBootstrap {
     resolving: BTreeSet<ContactPoint>,
     unresolved: bool,
     addrs: BTreeMap<SocketAddr, ContactAttemptState>,
-    /// See [`ClusterBootstrap::failures`].
     failures: Vec<(SocketAddr, Option<RefusalCode>)>,
     next_round: Option<Timestamp>,
     backoff: Duration,
-    /// The host names whose periodic lookup has not returned yet.
+    /// Host names with a periodic lookup in flight.
     refreshing: BTreeSet<ContactPoint>,
     refresh_at: Option<Timestamp>,
-    /// All addresses that the contact points have had since the rounds began.
+    /// Every address the contact points have resolved to since bootstrapping began.
     seen: BTreeSet<SocketAddr>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ContactAttemptState {
     Waiting,
-    /// The dial is silent from this time on.
+    /// Holds the time at which the dial will be considered silent.
     Dialing(Timestamp),
     Silent,
-    /// A node has authenticated, and the join runs.
+    /// The peer has authenticated and the join is under way.
     Joining,
-    /// The attempt is repeated at this time if the round is still held up by then.
+    /// Holds the outcome, and when to retry if the round is still being held up by then.
     Ended(ContactOutcome, Option<Timestamp>),
 }
 
@@ -148,14 +142,14 @@ impl ClusterBootstrap {
         }
     }
 
-    /// Sets the advertised address of this node, and starts the rounds again at `now`.
+    /// Updates our advertised address and restarts bootstrapping.
     pub(super) fn set_own(&mut self, now: Timestamp, own: SocketAddr) {
         self.own = own;
         self.stop();
         self.resume(now);
     }
 
-    /// Sets the contact points and starts the first round at `now`.
+    /// Sets the contact points and schedules an immediate round.
     pub(super) fn set(&mut self, now: Timestamp, points: &[ContactPoint]) {
         self.points = points.to_vec();
         self.points.dedup();
@@ -163,7 +157,7 @@ impl ClusterBootstrap {
         self.next_round = Some(now);
     }
 
-    /// Starts a round if one is due. Returns the contact points to resolve.
+    /// Starts a round if one is due, returning the contact points to resolve.
     pub(super) fn start_round(&mut self, now: Timestamp) -> Vec<ContactPoint> {
         if self.next_round.is_none_or(|at| at > now) {
             return Vec::new();
@@ -178,7 +172,7 @@ impl ClusterBootstrap {
         self.resolving.iter().cloned().collect()
     }
 
-    /// Handles the addresses of a contact point. There are none if its name could not be resolved.
+    /// Adds a contact point's addresses to the round. `addrs` is empty if the lookup failed.
     pub(super) fn handle_resolved(&mut self, point: &ContactPoint, addrs: &[SocketAddr]) {
         if !self.resolving.remove(point) {
             return;
@@ -197,7 +191,7 @@ impl ClusterBootstrap {
         }
     }
 
-    /// Returns the host names whose periodic lookup is due.
+    /// Returns the host names that are due to be re-resolved.
     pub(super) fn start_refresh(&mut self, now: Timestamp) -> Vec<ContactPoint> {
         if self.refresh_at.is_none_or(|at| at > now) {
             return Vec::new();
@@ -211,8 +205,8 @@ impl ClusterBootstrap {
         due
     }
 
-    /// Handles the result of a periodic lookup. A new address starts a new round, which does not
-    /// wait for dials to the old addresses.
+    /// Handles the result of a periodic lookup. A new address starts a new round without waiting
+    /// for dials to the old addresses.
     pub(super) fn handle_refreshed(
         &mut self,
         now: Timestamp,
@@ -230,12 +224,12 @@ impl ClusterBootstrap {
         }
     }
 
-    /// Returns whether the address is new.
+    /// Remembers an address, returning `true` if it's new.
     fn remember(&mut self, addr: SocketAddr) -> bool {
         self.seen.len() < SEEN_MAX && self.seen.insert(addr)
     }
 
-    /// Returns the contact points that are not IP addresses.
+    /// Returns the contact points that are host names rather than IP addresses.
     fn names(&self) -> impl Iterator<Item = &ContactPoint> {
         let is_name = |point: &&ContactPoint| point.host.parse::<IpAddr>().is_err();
         self.points.iter().filter(is_name)
@@ -270,7 +264,7 @@ impl ClusterBootstrap {
         dial
     }
 
-    /// Records that a node has authenticated at an address.
+    /// Records that a peer has authenticated at `addr`.
     pub(super) fn record_response(&mut self, addr: SocketAddr) {
         use ContactAttemptState::{Dialing, Joining, Silent};
         if let Some(state @ (Dialing(_) | Silent)) = self.addrs.get_mut(&addr) {
@@ -278,7 +272,7 @@ impl ClusterBootstrap {
         }
     }
 
-    /// Stores the result of an address. It is ignored if it is not part of the round.
+    /// Records an address's outcome, ignoring addresses that aren't part of the current round.
     pub(super) fn record_outcome(
         &mut self,
         now: Timestamp,
@@ -286,7 +280,7 @@ impl ClusterBootstrap {
         outcome: ContactOutcome,
     ) {
         if let Some(state) = self.addrs.get_mut(&addr) {
-            // Silent dials are only repeated during a lookup, or the round would never end.
+            // Only retry silent dials while a lookup is pending, or the round would never end.
             let retry_at = match (*state, outcome) {
                 (_, ContactOutcome::Busy(until)) => Some(until.max(now + BACKOFF_MIN)),
                 (ContactAttemptState::Dialing(_), ContactOutcome::Unreachable) => {
@@ -306,8 +300,8 @@ impl ClusterBootstrap {
         }
     }
 
-    /// Ends the round if all addresses have a result. If one address has accepted the node,
-    /// addresses that were not dialed yet do not matter.
+    /// Ends the round once every address has a result. After a successful join, addresses that
+    /// haven't been dialed yet are skipped.
     pub(super) fn finish_round(
         &mut self,
         now: Timestamp,
@@ -338,7 +332,7 @@ impl ClusterBootstrap {
         Some(end)
     }
 
-    /// Stops the rounds, because the node knows other members or leaves.
+    /// Stops bootstrapping, once the node has found other members or is leaving.
     pub(super) fn stop(&mut self) {
         self.next_round = None;
         self.is_in_round = false;
@@ -350,7 +344,7 @@ impl ClusterBootstrap {
         self.addrs.clear();
     }
 
-    /// Starts the rounds again at `now`, because the node is alone again.
+    /// Resumes bootstrapping when the node finds itself alone again.
     pub(super) fn resume(&mut self, now: Timestamp) {
         if !self.is_running() && !self.points.is_empty() {
             self.backoff = BACKOFF_MIN;
@@ -376,7 +370,7 @@ impl ClusterBootstrap {
         self.refresh_at
     }
 
-    /// Returns the addresses that failed in the latest round, with the code if they refused.
+    /// Returns the addresses that failed in the latest round, with their refusal codes if any.
     pub(super) fn failures(&self) -> &[(SocketAddr, Option<RefusalCode>)] {
         &self.failures
     }
@@ -428,7 +422,7 @@ impl ClusterBootstrap {
         }
     }
 
-    /// Returns the result of the round. The node itself does not count.
+    /// Determines the round's overall result, disregarding our own addresses.
     fn round_result(&self, joined: bool) -> BootstrapResult {
         let itself = self
             .outcomes()
@@ -460,8 +454,8 @@ impl ClusterBootstrap {
         if self.ready_on_tls_mismatch && !refusals.is_empty() && is_tls_mismatch && !is_busy {
             return BootstrapResult::TlsModeMismatch;
         }
-        // Other contact points cannot change this result. They may even be unreachable for ever,
-        // because they had the same id and have ended.
+        // `MemberIdInUse` is decisive, whatever the other contact points say. Some may never
+        // answer, having stopped because they had the same id.
         let id_in_use: Vec<_> = refusals
             .iter()
             .filter(|(_, code, ..)| *code == RefusalCode::MemberIdInUse)
@@ -524,7 +518,7 @@ mod tests {
     }
 
     impl BootstrapFixture {
-        /// Starts a round over one contact point for each list of ports. Port 1 is the node itself.
+        /// Starts a round with one contact point per list of ports. Port 1 is the node itself.
         fn start(points: &[&[u16]]) -> Self {
             let mut round = Self {
                 contacts: new_bootstrap(),

@@ -1,5 +1,6 @@
-//! Dry-run joins. With them, `phalanx doctor` finds out whether joins would succeed, without
-//! joining. A node that does dry runs belongs to no cluster, and no other node can join through it.
+//! Dry runs, which let `phalanx doctor` test whether a join would succeed without actually joining.
+//!
+//! A node doing dry runs doesn't belong to any cluster, and other nodes can't join through it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,19 +14,17 @@ use crate::membership::output::{DryRunOutcome, MembershipOutput};
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 
-/// The dry runs of a node that does not join.
 #[derive(Debug)]
 pub(super) struct DryRuns {
     waiting: Vec<SocketAddr>,
-    /// The number of attempts that are left, so that no contact point can keep this node busy
-    /// forever.
+    /// Caps the total number of retries, so that a contact point can't keep us busy forever.
     retries_left: usize,
-    /// The nodes that have authenticated, by the dialed address.
+    /// The node that authenticated at each dialed address.
     peers: BTreeMap<SocketAddr, PeerInfo>,
 }
 
 impl JoinCoordinator {
-    /// Starts dry runs through these addresses as soon as this node can authenticate.
+    /// Queues dry runs for these addresses, to start as soon as our identity is ready.
     pub(in crate::membership) fn dry_run(&mut self, addrs: Vec<SocketAddr>) {
         self.dry_runs = Some(DryRuns {
             retries_left: addrs.len() * usize::from(RETRIES_MAX),
@@ -38,7 +37,7 @@ impl JoinCoordinator {
         self.dry_runs.is_some()
     }
 
-    /// Dials further addresses, up to the limit for simultaneous attempts.
+    /// Dials more addresses, up to the concurrency limit.
     pub(super) fn advance_dry_runs(&mut self, context: &mut MembershipContext<'_>) {
         while self.in_flight.len() < ATTEMPTS_MAX
             && let Some(dry_runs) = &mut self.dry_runs
@@ -49,15 +48,15 @@ impl JoinCoordinator {
         }
     }
 
-    /// Records the node that has responded at a contact point.
+    /// Records which node answered at a contact point.
     pub(super) fn record_dry_run_peer(&mut self, peer: &PeerInfo) {
         if let Some(dry_runs) = &mut self.dry_runs {
             dry_runs.peers.insert(peer.addr, peer.clone());
         }
     }
 
-    /// Reports the result of a dry run. If the contact point requires a higher generation, starts
-    /// the dry run again instead.
+    /// Reports a dry run's result, or retries it if the contact point asked for a higher
+    /// generation.
     pub(super) fn handle_dry_run_ended(
         &mut self,
         context: &mut MembershipContext<'_>,

@@ -1,12 +1,12 @@
-//! [`ClusterOriginTracker`] knows the cluster of this node, and tests whether a peer belongs to it
-//! too.
+//! Tracks which cluster this node belongs to, and whether a peer belongs to the same one.
 //!
-//! An address is not an identity, because another cluster may get the address of a dead member. For
-//! this reason, a node joins through an address that is not a contact point only if the peer
-//! belongs to the same cluster. The dialer checks this before it asks to join.
+//! An address alone doesn't identify a member, since a dead member's address may be reassigned to a
+//! node in another cluster. Before joining through any address other than a contact point, a node
+//! therefore checks that the peer is from its own cluster.
 //!
-//! A cluster gets its [`ClusterOrigin`] from the contact point that accepts the first other node.
-//! All members name it in every hello and every sync. If two origins meet, the older one stays.
+//! Clusters are identified by a [`ClusterOrigin`], which the first contact point creates when it
+//! accepts its first joiner. Members include the origin in every hello and sync, and when two
+//! different origins meet, the older one wins.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -18,49 +18,47 @@ use crate::membership::output::Event;
 use phalanx_gossip::member::{ClusterInfo, ClusterOrigin, MemberId};
 use phalanx_time::Timestamp;
 
-/// While a cluster forms, its first nodes may accept each other concurrently, so that there are
-/// several origins for a moment. If the dates of two origins differ by less than this time, and
-/// they meet within [`FORMATION_WINDOW`], they belong to one cluster. This is about the time that a
-/// join takes.
+/// Origins created less than this far apart are treated as the same cluster if they meet within
+/// [`FORMATION_WINDOW`].
+///
+/// The first nodes of a new cluster may accept each other concurrently, briefly creating several
+/// origins. This is roughly how long a join takes.
 const SAME_ORIGIN_TOLERANCE: Duration = Duration::from_millis(150);
-/// The longest time until the first nodes of a cluster have met.
+/// How long the first nodes of a new cluster may take to meet.
 const FORMATION_WINDOW: Duration = Duration::from_secs(5);
-/// Nodes that restart concurrently may accept each other before they are back in their cluster.
-/// This makes an origin that does not count. Such an origin is younger than this time.
+/// Origins younger than this don't count as a separate cluster. They can appear when nodes restart
+/// together and accept each other just before rejoining their real cluster.
 const ORIGIN_AGE_MIN: Duration = Duration::from_millis(100);
 /// The minimum interval between reports, so that repeated merges can't flood the log.
 const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(60);
 
-/// See the [module documentation](self).
 #[derive(Debug)]
 pub(in crate::membership) struct ClusterOriginTracker {
     name: String,
-    /// The origin, or `None` before this node has met another member. It stays if the node is alone
-    /// later.
+    /// `None` until we first meet another member, and kept even if we're later left alone.
     origin: Option<ClusterOrigin>,
-    /// The origin of the cluster that this node forms when the first other node joins it.
+    /// The origin to use if we end up founding a cluster, created when the first joiner is
+    /// accepted.
     founded: Option<ClusterOrigin>,
     random: [u8; 8],
     reported_at: Option<Timestamp>,
 }
 
-/// A member that this node redials at its last address.
+/// A missing member that we redial at its last known address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct LostMember {
     pub(super) id: MemberId,
-    /// The hash of the public key in its certificate, or `None` without TLS.
+    /// Hash of the public key in the member's certificate, or `None` without TLS.
     pub(super) key: Option<[u8; 32]>,
 }
 
-/// The relation between this cluster and a node that answers at the address of a member.
+/// Whether the node answering at a member's address is part of our cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ClusterMatch {
-    /// The peer belongs to this cluster.
     Same,
-    /// It belongs to another one.
     Other(ClusterOrigin),
-    /// It has never met another member, and nothing proves that it is the missing one. A member
-    /// that has restarted is in this state until it has joined through its contact points.
+    /// The peer has never met another member, and we can't prove that it's the one we lost. A
+    /// restarted member looks like this until it has joined through its own contact points.
     Unknown,
 }
 
@@ -75,7 +73,6 @@ impl ClusterOriginTracker {
         }
     }
 
-    /// Returns the name of this node's cluster, and its origin.
     pub(in crate::membership) fn info(&self) -> ClusterInfo {
         ClusterInfo {
             name: self.name.clone(),
@@ -83,8 +80,8 @@ impl ClusterOriginTracker {
         }
     }
 
-    /// Returns the origin that this node and a node with the origin `other` will have after they
-    /// meet.
+    /// Returns the origin to send to a joiner: ours if we have one, otherwise the joiner's, or
+    /// failing that a new one.
     pub(in crate::membership) fn origin_for_join(
         &mut self,
         now: Timestamp,
@@ -99,7 +96,7 @@ impl ClusterOriginTracker {
         self.origin.or(other).unwrap_or_else(found)
     }
 
-    /// Takes over the origin of a contact point, unless this node has one already.
+    /// Adopts a contact point's origin unless we already have one.
     pub(super) const fn adopt(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -115,8 +112,8 @@ impl ClusterOriginTracker {
         context.admission.set_origin(origin);
     }
 
-    /// Records that a member of this node's cluster has named this origin, or that a join has
-    /// merged two clusters. After a join, `contact` is the address of the contact point.
+    /// Handles an origin seen in a sync or join, keeping the older one and reporting any merge of
+    /// two clusters. For joins, `contact` is the contact point's address.
     pub(in crate::membership) fn observe_cluster(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -128,7 +125,7 @@ impl ClusterOriginTracker {
         if self.origin != Some(older) {
             self.set(context, older);
         } else if contact.is_none() {
-            // The other member takes over this node's origin with the next sync.
+            // The other member will adopt our origin in the next sync.
             return;
         }
         let now = context.now;
@@ -139,14 +136,14 @@ impl ClusterOriginTracker {
         }
     }
 
-    /// Returns whether a join through a node with this origin merges two clusters.
+    /// Returns whether joining through a node with this origin would merge two clusters.
     pub(super) fn is_merger(&self, now: Timestamp, theirs: ClusterOrigin) -> bool {
         self.origin
             .is_some_and(|ours| are_distinct_clusters(now, ours, theirs))
     }
 
-    /// Decides whether a peer belongs to this cluster. It answers at the last address of a member,
-    /// or at a previous address of a contact point.
+    /// Decides whether a peer belongs to our cluster after it answered at the former address of a
+    /// member or contact point.
     pub(super) fn classify_peer(
         &self,
         certificates: &MemberCertificates<'_>,
@@ -155,7 +152,7 @@ impl ClusterOriginTracker {
     ) -> ClusterMatch {
         let key = || Some(*certificates.find(&peer.identity?.digest())?.key());
         match peer.origin {
-            // While a cluster forms, its members may name different origins.
+            // Members can disagree about the origin while a cluster is still forming.
             _ if certificates.is_member(peer) => ClusterMatch::Same,
             Some(theirs) if self.origin == Some(theirs) => ClusterMatch::Same,
             Some(theirs) => ClusterMatch::Other(theirs),
@@ -169,7 +166,8 @@ impl ClusterOriginTracker {
     }
 }
 
-/// Returns whether these origins belong to two clusters, and not to the first members of a new one.
+/// Returns whether two origins identify separate clusters, rather than being a side effect of nodes
+/// starting together.
 fn are_distinct_clusters(now: Timestamp, one: ClusterOrigin, other: ClusterOrigin) -> bool {
     let older = one.min(other).formed_at();
     let newer = one.max(other).formed_at();

@@ -1,22 +1,20 @@
-//! [`PartitionHealer`] dials the contact points and the last addresses of dead members forever,
-//! because they may be on the other side of a partition.
+//! Heals partitions by redialing contact points and dead members indefinitely.
 //!
-//! If a partition lasts longer than the tombstones, no view contains the other side any more. But
-//! [`DeadMemberAddresses`] still has addresses from there, because its entries do not expire.
+//! If a partition outlasts the tombstones, each side disappears from the other's view.
+//! [`DeadMemberAddresses`] still remembers where to look, since its entries never expire.
 //!
-//! Every 5 s ± 50 %, the node tries to join through two addresses:
+//! Every 5 s (±50%), the node tries to join through two addresses:
 //!
-//! * The first is the address of a contact point that was not tried for the longest time. The
-//!   contact point is resolved first, because its name may have another address now.
-//! * The second is the last address of a dead member. The node chooses the member with the longest
-//!   time since the last attempt, relative to the time since its death. So recent deaths are tried
-//!   often, and older ones less and less often.
+//! * The least recently tried contact point, which is resolved first in case its address has
+//!   changed.
+//! * The dead member that has gone longest without an attempt, relative to how long it has been
+//!   dead. This way, recent deaths are retried often and older ones less and less.
 //!
-//! If an address refuses this node permanently, the node backs off. The backoff is as long as the
-//! time since the first refusal, but at most ten minutes. So neither end fills its log.
+//! If an address refuses us permanently, we back off for as long as it has been refusing, up to ten
+//! minutes, to avoid filling the logs on either side.
 //!
-//! A killed process often restarts immediately, at the same address or at that of a contact point.
-//! For this reason, about three members try both addresses within the first seconds.
+//! Killed processes often restart right away, at either their old address or a contact point's, so
+//! about three members also try both within the first few seconds.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -30,58 +28,55 @@ use crate::membership::context::MembershipContext;
 use phalanx_gossip::member::{ContactPoint, MemberId};
 use phalanx_time::Timestamp;
 
-/// The mean time between two attempts.
+/// Average interval between attempts.
 const HEAL_INTERVAL: Duration = Duration::from_secs(5);
-/// The maximum number of last addresses of dead members that a node stores.
+/// Maximum number of dead members' addresses that a node remembers for partition healing.
 pub const ADDRESS_BOOK_LEN_MAX: usize = 64;
-/// The maximum number of addresses of the latest deaths. The others are a random sample of all
-/// earlier ones.
+/// Number of slots reserved for the most recent deaths. The rest hold a random sample of earlier
+/// deaths.
 const LATEST_MAX: usize = ADDRESS_BOOK_LEN_MAX / 2;
-/// The maximum backoff for an address that refuses this node permanently.
+/// Maximum backoff for an address that refuses us permanently.
 pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(600);
-/// The maximum backoff for a contact point with the other TLS mode.
+/// Maximum backoff for a contact point that disagrees with us about TLS.
 pub(super) const TLS_MISMATCH_BACKOFF_MAX: Duration = Duration::from_secs(5);
-/// The maximum number of addresses with a backoff.
+/// Maximum number of addresses to track backoffs for.
 const BACKOFF_ENTRIES_MAX: usize = 2 * ADDRESS_BOOK_LEN_MAX;
-/// The average number of members that redial a dead member in the first seconds.
+/// Average number of members that redial a dead member in the first few seconds.
 const EARLY_DIALERS: usize = 3;
-/// The times of the first and the last of these attempts after the death. There are five attempts,
-/// each after twice the time of the one before.
+/// Early redials run from `EARLY_FIRST` to `EARLY_LAST` after the death, doubling each time for a
+/// total of five attempts.
 const EARLY_FIRST: Duration = Duration::from_millis(250);
 const EARLY_LAST: Duration = Duration::from_secs(4);
 
-/// See the [module documentation](self).
 #[derive(Debug)]
 pub(super) struct PartitionHealer {
     address_book: DeadMemberAddresses,
     next_at: Timestamp,
-    /// The latest addresses of each contact point that was ever resolved.
+    /// The last successful resolution of each contact point.
     contacts: BTreeMap<ContactPoint, ResolvedContact>,
-    /// The addresses that have refused this node permanently.
+    /// Addresses that have refused us permanently.
     backoffs: BTreeMap<SocketAddr, AddressBackoff>,
 }
 
-/// The backoff of an address.
 #[derive(Debug)]
 struct AddressBackoff {
-    /// When it first refused this node.
+    /// When the address first refused us.
     since: Timestamp,
     until: Timestamp,
     refusals: u32,
 }
 
-/// The addresses of a contact point.
 #[derive(Debug, Default)]
 struct ResolvedContact {
-    /// The addresses, each with the time of the last attempt.
+    /// Each address, and when it was last tried.
     addrs: Vec<(SocketAddr, Timestamp)>,
-    /// True if one of them must be tried as soon as the contact point is resolved.
+    /// Whether to try one of the addresses as soon as the next lookup returns.
     is_due: bool,
 }
 
 impl ResolvedContact {
-    /// Returns the least recently tried address. Skips this node's own address, those of live
-    /// members and those with a backoff.
+    /// Returns the least recently tried address, skipping our own, those of live members and any
+    /// we're backing off from.
     fn next(
         &self,
         context: &MembershipContext<'_>,
@@ -102,12 +97,12 @@ impl ResolvedContact {
     }
 }
 
-/// An address at which to join, after a contact point was resolved for that.
+/// The address to join through after resolving a contact point.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum RejoinTarget {
-    /// The contact point has this address now.
+    /// The contact point's current address.
     Contact(SocketAddr),
-    /// The name cannot be resolved now, and the contact point had this address before.
+    /// The contact point's last known address, used because the lookup failed.
     PreviousContact(SocketAddr),
 }
 
@@ -133,8 +128,8 @@ impl PartitionHealer {
             .fold(self.next_at, Timestamp::min)
     }
 
-    /// Handles the addresses of a contact point. There are none if it could not be resolved. If it
-    /// was resolved for an attempt, returns the address to try.
+    /// Updates a contact point's addresses, returning one to try if an attempt was waiting on this
+    /// lookup. `addrs` is empty if the lookup failed.
     pub(super) fn handle_resolved(
         &mut self,
         context: &MembershipContext<'_>,
@@ -159,12 +154,13 @@ impl PartitionHealer {
         Some(target(addr))
     }
 
-    /// Forgets all other contact points, because another cluster may get their addresses.
+    /// Forgets contact points that aren't in `points`, since their addresses may be reassigned to
+    /// another cluster.
     pub(super) fn retain_contacts(&mut self, points: &[ContactPoint]) {
         self.contacts.retain(|point, _| points.contains(point));
     }
 
-    /// Returns the contact point that had this address when it was last resolved.
+    /// Returns the contact point that last resolved to `addr`.
     pub(super) fn contact_at(&self, addr: SocketAddr) -> Option<&ContactPoint> {
         let has_addr =
             |resolved: &ResolvedContact| resolved.addrs.iter().any(|(other, _)| *other == addr);
@@ -172,7 +168,7 @@ impl PartitionHealer {
         Some(contacts.find(|(_, resolved)| has_addr(resolved))?.0)
     }
 
-    /// Returns whether another attempt is due. If so, sets the time of the next one.
+    /// Returns whether an attempt is due, scheduling the next one if so.
     pub(super) fn is_due(&mut self, now: Timestamp, rng: &mut Pcg64) -> bool {
         let is_due = self.next_at <= now;
         if is_due {
@@ -181,7 +177,7 @@ impl PartitionHealer {
         is_due
     }
 
-    /// Returns the contact point to resolve now, to try one of its addresses.
+    /// Picks the contact point to try next. The caller must resolve it first.
     pub(super) fn choose_contact(
         &mut self,
         context: &MembershipContext<'_>,
@@ -195,9 +191,9 @@ impl PartitionHealer {
         Some(point.clone())
     }
 
-    /// Returns the dead member to try now, and its address.
+    /// Picks the dead member to try next.
     pub(super) fn choose_dead(&mut self, now: Timestamp) -> Option<(SocketAddr, LostMember)> {
-        // If several have waited equally long relative to their age, this returns the latest death.
+        // `max_by_key` returns the last maximum, so ties go to the most recent death.
         let deaths = self.address_book.deaths.iter();
         let is_backing_off = |addr| {
             self.backoffs
@@ -212,8 +208,7 @@ impl PartitionHealer {
         Some(chosen)
     }
 
-    /// Returns the members that died in the last seconds and must be tried now, with their
-    /// addresses.
+    /// Returns the recently dead members that are due for an early redial.
     pub(super) fn choose_early(&mut self, now: Timestamp) -> Vec<(SocketAddr, LostMember)> {
         let is_due = |death: &&mut DeadMember| death.next_early().is_some_and(|at| at <= now);
         self.address_book
@@ -228,8 +223,8 @@ impl PartitionHealer {
             .collect()
     }
 
-    /// Backs off from an address for at most `max`, because it has refused this node permanently.
-    /// Returns whether this was the first refusal.
+    /// Backs off from an address for up to `max` after a permanent refusal. Returns `true` if this
+    /// was its first refusal.
     pub(super) fn back_off(&mut self, now: Timestamp, addr: SocketAddr, max: Duration) -> bool {
         if self.backoffs.len() >= BACKOFF_ENTRIES_MAX && !self.backoffs.contains_key(&addr) {
             self.backoffs.pop_first();
@@ -244,14 +239,14 @@ impl PartitionHealer {
         backoff.refusals == 1
     }
 
-    /// Returns whether an address has refused this node permanently more than once.
+    /// Returns whether an address has permanently refused us more than once.
     pub(super) fn refuses_again(&self, addr: SocketAddr) -> bool {
         self.backoffs
             .get(&addr)
             .is_some_and(|backoff| backoff.refusals > 1)
     }
 
-    /// Clears the backoff of an address, or of all addresses if `addr` is `None`.
+    /// Clears the backoff for `addr`, or for all addresses if it's `None`.
     pub(super) fn clear_backoff(&mut self, addr: Option<SocketAddr>) {
         self.backoffs
             .retain(|other, _| addr.is_some_and(|addr| addr != *other));
@@ -274,15 +269,17 @@ impl PartitionHealer {
     }
 }
 
-/// The last known addresses of dead members. It has the latest deaths, and a random sample of all
-/// earlier ones. So after any partition, some node very probably has an address on the other side,
-/// even if many members have died before or since.
+/// The last known addresses of dead members.
+///
+/// We keep the most recent deaths plus a random sample of earlier ones. However many members die
+/// before or after a partition, it's then very likely that some node still has an address on the
+/// other side.
 #[derive(Debug, Default)]
 pub(super) struct DeadMemberAddresses {
-    /// The dead members, in the order of their deaths.
+    /// Oldest first.
     deaths: Vec<DeadMember>,
-    /// The number of earlier deaths since the book was last empty. Each of them is in the book with
-    /// the same probability (reservoir sampling, Vitter 1985, algorithm R).
+    /// How many deaths have been candidates for the sample since the list was last empty. Each is
+    /// equally likely to be kept (reservoir sampling, Vitter 1985, Algorithm R).
     sampled: u64,
 }
 
@@ -291,10 +288,10 @@ struct DeadMember {
     member: LostMember,
     addr: SocketAddr,
     at: Timestamp,
-    /// The time of the last attempt, or of the death if there was none.
+    /// When we last tried the address, or when the member died if we haven't yet.
     tried_at: Timestamp,
-    /// The time from the death to the next early attempt. `None` if this node makes no more early
-    /// attempts.
+    /// How long after the death to make the next early attempt, or `None` if we won't make any
+    /// more.
     early: Option<Duration>,
 }
 
@@ -303,7 +300,7 @@ impl DeadMember {
         self.early.map(|after| self.at + after)
     }
 
-    /// Continues with the first early attempt that is not due yet.
+    /// Skips ahead to the first early attempt that is still in the future.
     fn skip_early(&mut self, now: Timestamp) {
         while self.next_early().is_some_and(|at| at <= now) {
             let doubled = self.early.map(|after| after * 2);
@@ -311,7 +308,7 @@ impl DeadMember {
         }
     }
 
-    /// Returns the time since the last attempt, in percent of the time since the death.
+    /// Returns the time since the last attempt as a percentage of the time since the death.
     fn overdue(&self, now: Timestamp) -> u128 {
         let age = now.saturating_since(self.at) + Duration::from_secs(1);
         100 * now.saturating_since(self.tried_at).as_millis() / age.as_millis()
@@ -319,7 +316,8 @@ impl DeadMember {
 }
 
 impl DeadMemberAddresses {
-    /// Adds a dead member. `live` is the number of live members.
+    /// Adds a dead member. `live` is the number of live members, which determines our chance of
+    /// being an early dialer.
     pub(super) fn insert(
         &mut self,
         now: Timestamp,
@@ -345,8 +343,8 @@ impl DeadMemberAddresses {
         }
     }
 
-    /// Moves the oldest of the latest deaths to the sample of the earlier ones, and drops a random
-    /// one of these.
+    /// Makes room by moving the oldest recent death into the sample and evicting a sampled entry at
+    /// random.
     fn drop_one(&mut self, rng: &mut Pcg64) {
         let earlier = self.deaths.len() - LATEST_MAX - 1;
         self.sampled = self.sampled.max(earlier as u64) + 1;
@@ -355,20 +353,19 @@ impl DeadMemberAddresses {
         self.deaths.remove(index);
     }
 
-    /// Removes a member that is back or has left. Also removes the address, because a live member
-    /// has it now.
+    /// Removes a member that has come back or left, along with any other entry for its address.
     pub(super) fn remove(&mut self, id: &MemberId, addr: SocketAddr) {
         self.deaths
             .retain(|death| death.member.id != *id && death.addr != addr);
     }
 
-    /// Removes an address, because it belongs to another cluster. Returns the member that had it.
+    /// Removes an address that now belongs to another cluster, returning the member that used to
+    /// have it.
     pub(super) fn remove_addr(&mut self, addr: SocketAddr) -> Option<MemberId> {
         let index = self.deaths.iter().position(|death| death.addr == addr)?;
         Some(self.deaths.remove(index).member.id)
     }
 
-    /// Removes a member that should not be redialed.
     pub(super) fn forget(&mut self, id: &MemberId) {
         let Self { deaths, sampled: _ } = self;
         deaths.retain(|death| death.member.id != *id);
@@ -405,7 +402,7 @@ mod tests {
         None,
     }
 
-    /// Lets the members 1 to `count` die, one each second.
+    /// Kills members 1 to `count` at one-second intervals.
     fn after_deaths(count: u16, early_dials: EarlyDials) -> (PartitionHealer, Timestamp) {
         let mut rng = Pcg64::seed_from_u64(7);
         let mut healer = PartitionHealer::new(NOW);

@@ -1,28 +1,27 @@
-//! [`Readiness`]: whether a node is ready, and if not, what it lacks.
+//! Tracks whether the node is ready, and if not, why.
 //!
 //! ```text
 //! Searching <──> Waiting ──> Ready <──> Refused, AddressUnverified
 //! ```
 //!
-//! The first step to `Ready` is reported as an event. A node never returns to the left of it,
-//! because the deaths of members must not take the survivors out of service.
+//! The first transition to `Ready` emits an event. The node never goes back to `Searching` or
+//! `Waiting`, since losing members mustn't take the survivors out of service.
 
-/// See the [module documentation](self).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Readiness {
-    /// The node has neither found a member, nor found that it is alone.
+    /// The node doesn't know yet whether any other members are reachable.
     Searching,
-    /// It has, but it waits for more members or for a usable address.
+    /// The search is over, but the node still needs more members or a usable address.
     Waiting,
     Ready,
-    /// It was ready. Now it is alone, and every contact point that responds refuses it.
+    /// The node was ready, but is now alone and refused by every contact point that responds.
     Refused,
-    /// It was ready. Now others may not reach its address.
+    /// The node was ready, but its address may no longer be reachable.
     AddressUnverified,
 }
 
 impl Readiness {
-    /// Records that the node has found a member, or that no contact point responds.
+    /// Records that the node has found a member or that no contact point is responding.
     pub(super) const fn end_search(&mut self) {
         *self = match *self {
             Self::Searching => Self::Waiting,
@@ -31,7 +30,7 @@ impl Readiness {
         };
     }
 
-    /// Records that the node is alone, and every contact point that responds refuses it.
+    /// Records that the node is alone and was refused by every contact point that responded.
     pub(super) const fn refuse(&mut self) {
         *self = if self.has_been_ready() {
             Self::Refused
@@ -40,7 +39,7 @@ impl Readiness {
         };
     }
 
-    /// Applies the facts that can change with any input.
+    /// Re-evaluates the conditions that any input can change.
     pub(super) const fn update(&mut self, has_members: bool, has_address: bool) {
         *self = match *self {
             Self::Waiting if has_members && has_address => Self::Ready,

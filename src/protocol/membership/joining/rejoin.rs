@@ -1,6 +1,8 @@
-//! Joins through the last addresses of members. This happens after a death or a partition, and if a
-//! member no longer knows this node. If the address belongs to another cluster now, this node does
-//! not join there ([`ClusterOriginTracker`](super::origin::ClusterOriginTracker)).
+//! Rejoins through a member's last known address.
+//!
+//! This happens after a death or partition, or when a member no longer recognises us. The join is
+//! abandoned if the address now belongs to another cluster (see
+//! [`ClusterOriginTracker`](super::origin::ClusterOriginTracker)).
 
 use std::collections::btree_map::Entry;
 use std::net::SocketAddr;
@@ -20,9 +22,9 @@ use crate::membership::peers::{FailedHandshake, PeerTable};
 use phalanx_gossip::member::{ClusterOrigin, MemberId, MemberRecord};
 use phalanx_gossip::wire::refusal::RefusalCode;
 
-// Beginning a join.
+// Starting a join.
 impl JoinCoordinator {
-    /// Joins at the address of a contact point, no matter to which cluster it belongs.
+    /// Joins through a contact point, whichever cluster it belongs to.
     pub(in crate::membership) fn join_contact(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -32,7 +34,7 @@ impl JoinCoordinator {
         context.admission.join(context.now, addr);
     }
 
-    /// Joins at an address for another reason, unless a join there already runs.
+    /// Joins through an address for the given reason, unless a join there is already in progress.
     pub(super) fn join(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -45,8 +47,8 @@ impl JoinCoordinator {
         }
     }
 
-    /// Joins at the address of a missing member. If it was the address of a contact point, the name
-    /// is resolved again, because it may still have this address.
+    /// Joins through a missing member's address. If a contact point last resolved to that address,
+    /// it's looked up again to see whether it still does.
     fn join_lost_member(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -62,7 +64,7 @@ impl JoinCoordinator {
 
 // Redialing lost members.
 impl JoinCoordinator {
-    /// Tries addresses that may be on the other side of a partition, if that is due.
+    /// Makes any partition healing attempts that are due.
     pub(in crate::membership) fn heal(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -84,14 +86,14 @@ impl JoinCoordinator {
         if !(is_due || is_early) {
             return;
         }
-        // While the node is alone, the rounds already resolve and dial its contact points.
+        // Bootstrapping already resolves and dials the contact points while we're alone.
         if self.bootstrap.is_running() {
             return;
         }
         if let Some(point) = self.healer.choose_contact(context) {
             self.resolve(context, &point);
         }
-        // This finds new addresses of another contact point for the next attempt.
+        // Refresh a random contact point too, so the next attempt knows about any new addresses.
         let points = self.bootstrap.points();
         if !points.is_empty() {
             let point = points[context.rng.random_range(0..points.len())].clone();
@@ -99,7 +101,7 @@ impl JoinCoordinator {
         }
     }
 
-    /// Stores the address of a member that has died, to redial it there.
+    /// Remembers a dead member's address so we can redial it.
     pub(in crate::membership) fn handle_dead(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -116,8 +118,8 @@ impl JoinCoordinator {
         book.insert(now, lost, record.addr, live, context.rng);
     }
 
-    /// Joins at the address of a member that does not know this node. The member may have started
-    /// again, a partition may have ended, or another node may have the address.
+    /// Rejoins through a member that doesn't recognise us. It may have restarted or been
+    /// partitioned from us, or another node may have taken its address.
     pub(in crate::membership) fn rejoin(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -132,8 +134,8 @@ impl JoinCoordinator {
         }
     }
 
-    /// Returns whether to join through a peer that has responded. If its address is only the last
-    /// one of a member, the peer must belong to this node's cluster.
+    /// Decides whether to go ahead and join through a peer. Unless we reached it as a contact
+    /// point, it must belong to our cluster.
     pub(in crate::membership) fn should_join(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -156,8 +158,8 @@ impl JoinCoordinator {
             .classify_peer(&certificates, peer, lost.as_ref());
         if let (ClusterMatch::Other(_) | ClusterMatch::Unknown, Some(lost)) = (cluster_match, &lost)
         {
-            // If the member is alive in this view, it must become suspect, no matter which node
-            // responds at its address.
+            // If we still consider the member alive, answers from this other node mustn't keep it
+            // from becoming suspect.
             table.mark_address_reused(lost.id.clone());
         }
         if let ClusterMatch::Other(origin) = cluster_match {
@@ -166,8 +168,8 @@ impl JoinCoordinator {
         cluster_match == ClusterMatch::Same
     }
 
-    /// Returns whether a refusal needs no report. Either another cluster has refused this node at
-    /// the address of a member, or the address has refused it before.
+    /// Returns whether a refusal should go unreported, either because it came from another cluster
+    /// at a member's old address or because the address has refused us before.
     fn is_known_refusal(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -180,19 +182,19 @@ impl JoinCoordinator {
             && refused.code == RefusalCode::SecurityMismatch
             && self.tls_mode_split.is_detected();
         match refused.code {
-            // The other node may soon have the same TLS mode.
+            // Keep the backoff short, since the peer may be about to switch to our TLS mode.
             _ if is_tls_mismatch => {
                 !self
                     .healer
                     .back_off(context.now, addr, TLS_MISMATCH_BACKOFF_MAX)
             }
-            // A node without a cluster needs its contact points, so it reports every problem with
-            // them.
+            // Until we've found a cluster we depend on our contact points, so report every problem
+            // with them.
             _ if is_contact && !self.has_known_peer => false,
             RefusalCode::ClusterIdMismatch | RefusalCode::ClusterNameMismatch if !is_contact => {
                 self.handle_address_reused(context, addr, None)
             }
-            // The address may belong to a node of another cluster with the same id as this node.
+            // The address may now belong to a node in another cluster that happens to share our id.
             RefusalCode::MemberIdInUse if reason.is_some() && !is_contact && !refused.by_us => {
                 self.handle_address_reused(context, addr, None)
             }
@@ -203,8 +205,8 @@ impl JoinCoordinator {
         }
     }
 
-    /// Returns the output for a refusal. There is none if the refusal is known already. If
-    /// [`Event::JoinRefused`] follows, the output is only for the log.
+    /// Decides how to report a refusal, returning `None` if it's already known. If
+    /// [`Event::JoinRefused`] will follow, the refusal is only logged.
     pub(in crate::membership) fn refusal_output(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -221,8 +223,8 @@ impl JoinCoordinator {
         (!self.is_known_refusal(context, refused)).then_some(to_output)
     }
 
-    /// Forgets the address of a member, because another cluster has it. Returns whether it was the
-    /// address of a member.
+    /// Stops using a member's address now that it belongs to another cluster. Returns `false` if it
+    /// wasn't a member's address.
     fn handle_address_reused(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -247,7 +249,7 @@ impl JoinCoordinator {
         true
     }
 
-    /// Stops redialing a member that is back or has left.
+    /// Stops redialing a member that has come back or left.
     pub(in crate::membership) fn handle_found(&mut self, record: &MemberRecord) {
         self.healer.address_book().remove(&record.id, record.addr);
         self.healer.clear_backoff(Some(record.addr));
@@ -279,12 +281,12 @@ impl JoinCoordinator {
         reused_addresses.retain(|_, other| other != id);
     }
 
-    /// Tries all addresses again that have refused this node, because its truststore has changed.
+    /// Clears all backoffs after a truststore change, since refused addresses may work now.
     pub(in crate::membership) fn reload_tls(&mut self) {
         self.healer.clear_backoff(None);
     }
 
-    /// Dials the contact points again if no other member is left.
+    /// Resumes dialing the contact points if no other members are left.
     pub(in crate::membership) fn resume_if_alone(
         &mut self,
         context: &MembershipContext<'_>,
@@ -297,7 +299,7 @@ impl JoinCoordinator {
     }
 }
 
-/// Returns the data by which this node recognizes a member at its last address.
+/// Captures what we need to recognise a member at its last known address.
 fn lost_member(
     context: &MembershipContext<'_>,
     identities: &IdentityVerifier,

@@ -1,10 +1,9 @@
-//! [`TlsMismatchTracker`] recognizes contact points with the other TLS mode, so that only one of
-//! the two ends has TLS.
+//! Detects contact points that disagree with this node about whether to use TLS.
 //!
-//! No node accepts both modes. So a rolling update from one to the other divides the cluster for
-//! some time. Orchestrators update the next node only when the last one is ready. For this reason,
-//! a node that finds the other mode is ready without its contact points, if
-//! [`MembershipOptions::ready_on_tls_mismatch`] is set.
+//! No node accepts both TLS and plaintext, so a rolling update between the two temporarily splits
+//! the cluster. Orchestrators wait for each node to become ready before updating the next, so
+//! [`MembershipOptions::ready_on_tls_mismatch`] lets a node become ready without its contact points
+//! in this situation.
 //!
 //! [`MembershipOptions::ready_on_tls_mismatch`]: crate::membership::MembershipOptions::ready_on_tls_mismatch
 
@@ -16,10 +15,8 @@ use crate::membership::output::Event;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
-/// The shortest time between two reports.
 const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(3_600);
 
-/// See the [module documentation](self).
 #[derive(Debug, Default)]
 pub(super) struct TlsMismatchTracker {
     is_detected: bool,
@@ -27,8 +24,8 @@ pub(super) struct TlsMismatchTracker {
 }
 
 impl TlsMismatchTracker {
-    /// Handles a refusal by a contact point. Returns whether the contact point has the other TLS
-    /// mode. Reports that to the application at most once an hour.
+    /// Handles a contact point's refusal, returning whether it's a TLS mismatch that we're
+    /// configured to tolerate. Mismatches are reported to the application at most once an hour.
     pub(super) fn handle_refusal(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -49,12 +46,11 @@ impl TlsMismatchTracker {
         is_mismatch
     }
 
-    /// Records that no contact point responds any more.
+    /// Clears the mismatch once no contact point is responding.
     pub(super) const fn handle_unreachable(&mut self) {
         self.is_detected = false;
     }
 
-    /// Returns whether a contact point has the other TLS mode.
     pub(super) const fn is_detected(&self) -> bool {
         self.is_detected
     }

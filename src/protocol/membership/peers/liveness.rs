@@ -1,16 +1,16 @@
-//! The rule for stalled connections, and the rule for slow dials. Message connections use them too.
+//! Detects slow dials and stalled connections. The same rules are used for message connections.
 //!
 //! # Slow dials
 //!
-//! TCP backs off while a path is cut, so a new dial succeeds sooner when the path is back. While
-//! work waits for a slow dial, another dial starts beside it (see [`hedge_at`]). The first one goes
-//! on, because the network may only be slow.
+//! TCP backs off during an outage, so once the network recovers, a fresh dial will connect sooner
+//! than an old one. If work is waiting on a slow dial, we therefore start another in parallel (see
+//! [`hedge_at`]). The original keeps running in case the network is merely slow.
 //!
 //! # Stalled connections
 //!
-//! A connection can be open and deliver nothing, for example because a firewall has forgotten it.
-//! So a ping precedes each request. The request does not wait for the ack. The ack is short and
-//! comes first, so neither a long reply nor a slow one looks like silence.
+//! A connection can look open yet deliver nothing, for example if a firewall has dropped its state.
+//! To detect this, each request is sent right behind a ping, without waiting for the ack. Since the
+//! ack is small and arrives first, a large or slow reply can't be mistaken for silence.
 //!
 //! ```text
 //!          Ping                   silent for stall_timeout           silent for handshake_timeout
@@ -18,17 +18,16 @@
 //!   └──<── acked ─────┘└──────────<── any bytes ───────────┘
 //! ```
 //!
-//! A stalled connection gets no new work, and its requests are repeated on another one. It
-//! stays open for now, because the member may only be paused. If its process is then killed, the
-//! end of the connection is evidence of that.
+//! A stalled connection is given no new work, and its requests are retried on another. We keep it
+//! open for a while, though, because the member may only be paused, and seeing the connection close
+//! would tell us that its process has been killed.
 //!
-//! If a new connection works while the old one is still silent, the member is not paused. A
-//! firewall has probably forgotten the connections with other members too. So all of them count as
-//! stalled until they have acked a ping. Otherwise, a fetch would wait for each of its peers in
-//! turn.
+//! If a new connection works while the old one is still silent, the member can't be paused, and a
+//! firewall has probably dropped our other connections too. They are all treated as stalled until
+//! they ack a ping, which saves a fetch from timing out on each of its peers in turn.
 //!
-//! The stall timeout grows with the time that the member needed for its last acks. Otherwise, each
-//! ping to an overloaded member would cause a handshake, which adds to its load.
+//! The stall timeout scales with the member's recent round-trip times. Otherwise, every ping to an
+//! overloaded member would trigger a new handshake and add to its load.
 
 use std::time::Duration;
 
@@ -42,17 +41,18 @@ use phalanx_gossip::swim::DisconnectKind;
 use phalanx_gossip::wire::frame::{Frame, Request};
 use phalanx_time::Timestamp;
 
-/// The shortest time without a byte after which a connection with an unacked ping is stalled. It
-/// covers two TCP retransmissions on most links, and leaves time to dial before the acks of voters
-/// expire.
+/// The minimum time a connection must be silent after a ping before it's considered stalled.
+///
+/// This allows for two TCP retransmissions on most networks, while leaving time to redial before a
+/// voter's acks expire.
 pub const STALL_TIMEOUT: Duration = Duration::from_millis(1_500);
-/// The stall timeout of a slow member, in round-trip times. TCP uses the same factor after its
-/// first measurement (RFC 6298).
+/// The stall timeout for slow members, as a multiple of their round-trip time. TCP uses the same
+/// factor after its first measurement (RFC 6298).
 const STALL_ROUND_TRIPS: u32 = 3;
-/// The shortest time after which a dial is slow. It is a little longer than TCP waits before it
-/// repeats a SYN (RFC 6298), so one lost packet causes no second dial.
+/// Minimum delay before hedging a dial. This is slightly longer than TCP's initial SYN timeout (RFC
+/// 6298), so a single lost packet won't trigger a second dial.
 const HEDGE_DELAY: Duration = Duration::from_millis(1_200);
-/// The id of a ping that only tests the connection. Requests count from 1.
+/// The request id reserved for liveness pings. Real requests start at 1.
 pub(super) const LIVENESS_PING: u64 = 0;
 
 /// What a connection has delivered.
@@ -64,28 +64,31 @@ pub(in crate::membership) enum Received {
     Other,
 }
 
-/// Returns when another dial starts beside the one of `dialed_at`, for work that has waited since
-/// `waits_since`. The pauses grow while the same work waits, and stay short while new work comes.
+/// Returns when to start another dial alongside the one started at `dialed_at`.
+///
+/// The delay grows with how long the work has been waiting, as given by `waits_since`. Dials thus
+/// back off for a long-waiting request, but stay frequent while new work keeps arriving.
 #[must_use]
 pub fn hedge_at(dialed_at: Timestamp, waits_since: Timestamp) -> Timestamp {
     dialed_at + (dialed_at.saturating_since(waits_since) * 2).max(HEDGE_DELAY)
 }
 
-/// The state of a connection that has unacked pings or is stalled.
+/// State for a connection that is stalled or has unacked pings.
 #[derive(Debug, Default)]
 pub(super) struct LivenessCheck {
     unacked_pings: u32,
-    /// When the first ping was sent, until its ack arrives.
+    /// When the first ping was sent. Cleared when its ack arrives.
     first_ping_at: Option<Timestamp>,
-    /// When the connection becomes stalled, or is closed. Without an unacked ping, it is the time
-    /// at which the connection no longer counts as stalled.
+    /// When to mark the connection as stalled, or to close it if it already is. If no pings are
+    /// outstanding, this is instead when it becomes usable again.
     deadline: Option<Timestamp>,
     is_stalled: bool,
-    /// True if it is stalled because of its own silence, and not that of another connection.
+    /// Set if this connection timed out itself, rather than being presumed stalled because another
+    /// did.
     has_timed_out: bool,
 }
 
-/// The last two times from a ping until its ack.
+/// The two most recent round-trip times to a peer.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RoundTrips {
     previous: Duration,
@@ -93,15 +96,15 @@ pub struct RoundTrips {
 }
 
 impl RoundTrips {
-    /// Records the time that an ack has taken.
+    /// Records how long a ping took to be acked.
     pub const fn record(&mut self, sample: Duration) {
         self.previous = std::mem::replace(&mut self.last, sample);
     }
 
-    /// Returns the time of silence after which a connection with an unacked ping is stalled.
+    /// Returns how long a connection may stay silent after a ping before it's considered stalled.
     #[must_use]
     pub fn stall_timeout(&self) -> Duration {
-        // The shorter time counts, because one pause must not delay the detection of a later stall.
+        // Use the faster sample, so that a one-off pause doesn't delay detecting the next stall.
         let round_trip = self.previous.min(self.last);
         round_trip
             .saturating_mul(STALL_ROUND_TRIPS)
@@ -109,14 +112,14 @@ impl RoundTrips {
     }
 }
 
-/// Returns when a connection is stalled if it is silent from now on.
+/// Returns when a connection will be considered stalled if nothing arrives from now on.
 fn stall_deadline(context: &MembershipContext<'_>, round_trips: Option<&RoundTrips>) -> Timestamp {
     let timeout = round_trips.map_or(STALL_TIMEOUT, RoundTrips::stall_timeout);
     context.now + timeout.min(context.options.handshake_timeout.max(STALL_TIMEOUT))
 }
 
 impl PeerTable {
-    /// Sends a request, and watches its connection.
+    /// Sends a request and starts watching the connection for a stall.
     pub(super) fn send_request(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -127,23 +130,24 @@ impl PeerTable {
         if request == Request::Ping {
             return self.ping(context, link, id);
         }
-        // Bytes that have just arrived prove nothing, because they may have waited while this
-        // process was paused. Only a join needs no ping, because admission has a deadline for it.
+        // Ping even if we've just received data, since it may have been buffered while this process
+        // was paused. Joins are the exception, as admission enforces its own deadline.
         if self.open[&link].is_member_link() {
             self.ping(context, link, LIVENESS_PING);
         }
         context.send(link, Frame::Request { id, request });
     }
 
-    /// Pings before gossip, unless the connection is being checked or has just delivered something.
-    /// Gossip tolerates loss, so it is enough if a later body finds the stall.
+    /// Sends a ping ahead of gossip, unless the connection is already being checked or has just
+    /// received data. Gossip tolerates loss, so it's fine if the stall is only detected by a later
+    /// send.
     pub(super) fn ping_if_silent(&mut self, context: &mut MembershipContext<'_>, link: LinkId) {
         if !self.checks.contains_key(&link) && self.open[&link].received_at < context.now {
             self.ping(context, link, LIVENESS_PING);
         }
     }
 
-    /// Sends a ping, and starts to wait for its ack.
+    /// Sends a ping and starts waiting for its ack.
     fn ping(&mut self, context: &mut MembershipContext<'_>, link: LinkId, id: u64) {
         let round_trips = self.round_trips.get(&self.open[&link].peer);
         let check = self.checks.entry(link).or_default();
@@ -161,7 +165,7 @@ impl PeerTable {
         context.send(link, Frame::Request { id, request });
     }
 
-    /// Records that a connection has delivered a frame, or a part of one.
+    /// Records that all or part of a frame has arrived on a connection.
     pub(in crate::membership) fn record_received(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -193,7 +197,6 @@ impl PeerTable {
         }
     }
 
-    /// Returns when the next connection stalls or is closed.
     pub(super) fn next_timeout(&self) -> Option<Timestamp> {
         self.checks
             .values()
@@ -201,7 +204,7 @@ impl PeerTable {
             .min()
     }
 
-    /// Tests the older connections after a new one with this member has opened.
+    /// Rechecks existing connections once a new one to `peer` has opened.
     pub(super) fn check_older_links(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -219,8 +222,8 @@ impl PeerTable {
         }
     }
 
-    /// Pings the idle connections with some members that count as stalled only because another one
-    /// was. Each of them then recovers or is closed.
+    /// Pings idle connections that are only presumed to be stalled, so that each will either
+    /// recover or be closed.
     fn ping_stalled(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -237,7 +240,7 @@ impl PeerTable {
         }
     }
 
-    /// Handles the connections that have been silent for too long.
+    /// Stalls or closes connections that have been silent for too long.
     pub(super) fn handle_silence(&mut self, context: &mut MembershipContext<'_>) {
         debug_assert!(
             self.checks.keys().all(|link| self.open.contains_key(link)),
@@ -254,7 +257,7 @@ impl PeerTable {
             }
             if check.is_stalled {
                 trace!(%peer, %link, "closing a stalled connection");
-                // The `Bye` precedes the FIN, so the member never takes this for a crash.
+                // A `Bye` is sent before the FIN, so the member won't mistake this for a crash.
                 self.remove(link, Some(DisconnectKind::Lost));
                 context.admission.close(now, link, None);
                 self.ping_stalled(context, |id| *id == peer);
@@ -264,8 +267,8 @@ impl PeerTable {
             check.has_timed_out = true;
             check.deadline = Some(context.deadline());
             trace!(%peer, %link, "connection stalled");
-            // A firewall forgets all connections at once. Nothing is sent on the idle ones yet,
-            // because the member may be paused.
+            // Firewalls tend to drop all connections together, so presume the idle ones are stalled
+            // too. Don't ping them yet, in case the member is just paused.
             self.stall_idle_links(now, None, |id| *id == peer);
             let is_cut_off = self.member_links(&peer).all(|it| self.is_stalled(it.1));
             // A node that is on its way out only dials on demand. When many nodes leave together,
@@ -277,9 +280,11 @@ impl PeerTable {
         }
     }
 
-    /// Removes a connection that has ended without a `Bye`. After a reset, the idle connections
-    /// with the member count as stalled. Its process may be dying, and a request on one of them
-    /// would cause another reset instead of the FIN that is evidence of that.
+    /// Removes a connection that ended without a `Bye`.
+    ///
+    /// After a reset, the member's idle connections are treated as stalled. Its process may be
+    /// exiting, and sending a request would provoke another reset instead of the FIN we need as
+    /// evidence.
     pub(in crate::membership) fn handle_end(
         &mut self,
         now: Timestamp,
@@ -290,17 +295,17 @@ impl PeerTable {
             && end == DisconnectKind::Lost;
         if let Some(closed) = self.remove(link, Some(end)).filter(|_| is_reset) {
             let peer = closed.peer.clone();
-            // This cannot last until a new connection opens, because a firewall may refuse that.
+            // Use a timeout rather than waiting for a new connection, which a firewall might
+            // refuse.
             self.stall_idle_links(now, Some(now + STALL_TIMEOUT), |id| *id == peer);
         }
     }
 
-    /// Returns whether a connection must get no new work.
     pub(super) fn is_stalled(&self, link: LinkId) -> bool {
         self.checks.get(&link).is_some_and(|check| check.is_stalled)
     }
 
-    /// Marks the connections with some members as stalled, unless they were used recently.
+    /// Marks the selected members' connections as stalled, skipping any that were used recently.
     fn stall_idle_links(
         &mut self,
         now: Timestamp,

@@ -1,7 +1,7 @@
-//! [`Peers`] is the one way in which the parts of a node talk to other members over connections.
+//! Sends requests to other members and manages the connections they travel over.
 //!
-//! A part chooses a member, calls [`Peers::request`], and handles the outcome. It has no dial, no
-//! stall timer and no table of replies of its own.
+//! Components just pick a member, call [`Peers::request`] and handle the outcome. Dialing, stall
+//! detection and matching replies to requests are all taken care of here.
 //!
 //! ```text
 //! request ──> waits for a dial ──> sent ──> parts of the reply ──> last part
@@ -10,17 +10,17 @@
 //!                    └── the dial fails, or the deadline passes ──> PeerEvent::Failed
 //! ```
 //!
-//! Each request has exactly one outcome, which is either the last part of its reply or
-//! [`PeerEvent::Failed`]. Before that, [`PeerEvent::Delayed`] may say that the member is slow.
+//! Every request ends in exactly one outcome: either the last part of its reply or
+//! [`PeerEvent::Failed`]. This may be preceded by [`PeerEvent::Delayed`] if the member is slow.
 //!
-//! | module | owns |
+//! | module | responsibility |
 //! |---|---|
-//! | `table` | the connections with each member, and its dial |
-//! | `requests` | the requests that wait for their outcome |
-//! | `liveness` | the rule for stalled connections, and the rule for slow dials |
-//! | `messages` | message connections, which the driver takes over |
-//! | `monitoring` | the idle connections that show when a process ends |
-//! | `refusals` | the number of refusals for each reason |
+//! | `table` | open connections and dials to each member |
+//! | `requests` | in-flight requests |
+//! | `liveness` | detecting stalled connections and slow dials |
+//! | `messages` | message connections, which are handed over to the driver |
+//! | `monitoring` | idle connections kept open to detect process exits |
+//! | `refusals` | refusal counters |
 
 mod liveness;
 mod messages;
@@ -46,7 +46,7 @@ use phalanx_time::Timestamp;
 use refusals::RefusalCounters;
 use requests::Requests;
 
-/// The connections with other members, and the requests to them.
+/// Our connections and in-flight requests to other members.
 #[derive(Debug, Default)]
 pub(super) struct Peers {
     pub(super) table: PeerTable,
@@ -54,25 +54,26 @@ pub(super) struct Peers {
     pub(super) refusals: RefusalCounters,
 }
 
-/// Something that other parts must react to.
+/// A notification for other components.
 #[derive(Debug)]
 pub(super) enum PeerEvent {
-    /// A connection has ended.
     Closed(ClosedLink),
-    /// The connection of a request has stalled, or its dial or its reply is slow. The request goes
-    /// on, but its owner may want to ask another member too. This happens at most once for a
-    /// request.
+    /// A request's connection has stalled, or its dial or reply is slow.
+    ///
+    /// The request is still in flight, but its owner may want to ask another member as well. This
+    /// is reported at most once per request.
     Delayed(PendingRequest),
-    /// A request has ended without its whole reply.
+    /// A request failed before its reply was complete.
     Failed(PendingRequest, RefusalCode),
 }
 
-/// The peer has sent a frame that the protocol does not allow.
+/// The peer sent a frame that the protocol doesn't allow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ProtocolViolation;
 
 impl Peers {
-    /// Sends a request to a member, and dials it if necessary. The reply must begin by `deadline`.
+    /// Sends a request to a member, dialing it if necessary. The reply must start arriving by
+    /// `deadline`.
     pub(super) fn request(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -86,7 +87,8 @@ impl Peers {
         id
     }
 
-    /// Like [`Peers::request`], but begins on a connection, which must carry frames.
+    /// Like [`Peers::request`], but makes the first attempt on `link`, which must not be a message
+    /// connection.
     pub(super) fn request_on(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -100,7 +102,7 @@ impl Peers {
         id
     }
 
-    /// Starts to use a connection with a member, first for what has waited for it.
+    /// Registers a new member connection and sends everything that was waiting for it.
     pub(super) fn handle_opened(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -116,16 +118,16 @@ impl Peers {
         self.table.check_older_links(context, &peer.id);
     }
 
-    /// Fails the requests that have waited for a dial. Returns false if the failure does not count,
-    /// because a later dial may still succeed.
+    /// Fails the requests that were waiting on a dial. Returns `false` and leaves them pending if a
+    /// newer dial may still succeed.
     pub(super) fn handle_dial_failed(
         &mut self,
         link: LinkId,
         peer: &MemberId,
         code: RefusalCode,
     ) -> bool {
-        // On a slow path, each dial is hedged before its refusal arrives. This node would then
-        // never learn that it must join again.
+        // `JoinFirst` always counts. On a slow path, every dial is hedged before its refusal
+        // arrives, so we'd otherwise never learn that we need to rejoin.
         let counts = self.table.fail_dial(link, peer) || code == RefusalCode::JoinFirst;
         if counts {
             self.requests.handle_dial_failed(&self.table, peer, code);
@@ -149,7 +151,6 @@ impl Peers {
             .min()
     }
 
-    /// Returns the next event.
     pub(super) fn poll(&mut self, context: &mut MembershipContext<'_>) -> Option<PeerEvent> {
         let Some(closed) = self.table.closed.pop_front() else {
             return self.requests.events.pop_front();
@@ -159,18 +160,17 @@ impl Peers {
         Some(PeerEvent::Closed(closed))
     }
 
-    /// Returns whether [`Peers::poll`] has no event.
+    /// Returns whether [`Peers::poll`] would return `None`.
     pub(super) fn is_idle(&self) -> bool {
         self.table.closed.is_empty() && self.requests.events.is_empty()
     }
 }
 
-/// The destination of a reply.
+/// Where to send the reply to an incoming request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ReplyTo {
-    /// The connection on which the request has arrived.
     pub(super) link: LinkId,
-    /// The id of the request.
+    /// The request id chosen by the peer.
     pub(super) id: u64,
 }
 
@@ -188,7 +188,7 @@ impl ReplyTo {
         );
     }
 
-    /// Sends a list in as many parts as it needs.
+    /// Sends a list, split into as many parts as needed.
     pub(super) fn send_list<T>(
         self,
         context: &mut MembershipContext<'_>,
@@ -208,8 +208,8 @@ impl ReplyTo {
     }
 }
 
-/// Distributes entries over frames of at most [`PAGE_LEN_MAX`] bytes. There is always a last frame,
-/// so that the other end knows when it has all of them.
+/// Splits entries into frames of at most [`PAGE_LEN_MAX`] bytes. There is always a final frame,
+/// even if it's empty, so the peer can tell when the list is complete.
 pub(super) fn paginate<T>(
     entries: Vec<T>,
     len_of: impl Fn(&T) -> usize,

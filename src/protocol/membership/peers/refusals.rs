@@ -1,5 +1,7 @@
-//! [`RefusalCounters`] counts refusals by reason, and stores the last one of each. There is no list
-//! of all refusals, because any node can cause as many as it wants.
+//! Counts refusals by code.
+//!
+//! Only the most recent refusal for each code is kept, since any peer can trigger an unlimited
+//! number of them.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,32 +14,32 @@ use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
-/// All refusals by this node or by others with the same code.
+/// Statistics for one refusal code, covering refusals both sent and received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RefusalStats {
-    /// The code that these refusals have in common.
+    /// The refusal code.
     pub code: RefusalCode,
-    /// The number since the start.
+    /// How many refusals have used this code since startup.
     pub count: u64,
-    /// The peer of the last one.
+    /// The peer involved in the most recent refusal.
     pub last_peer: SocketAddr,
-    /// The time of the last one.
+    /// When the most recent refusal occurred.
     pub last_at: Timestamp,
-    /// The correlation id of the last connection, if known.
+    /// The correlation id of the most recently refused connection, if known.
     pub last_correlation: Option<CorrelationId>,
 }
 
-/// A connection that failed during the TLS handshake, as the driver reports it.
+/// A refused connection, such as a failed TLS handshake reported by the driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FailedHandshake {
     /// The peer's address.
     pub peer: SocketAddr,
-    /// Why the handshake has failed.
+    /// Why the handshake failed.
     pub code: RefusalCode,
-    /// True if this node refused, false if the peer did.
+    /// `true` if this node refused the peer, or `false` if the peer refused this node.
     pub by_us: bool,
-    /// The correlation id of the connection, if known.
+    /// The connection's correlation id, if known.
     pub correlation: Option<CorrelationId>,
 }
 
@@ -70,9 +72,8 @@ impl FailedHandshake {
         }
     }
 
-    /// Returns whether the refusal is a normal part of the protocol, so that it need not be
-    /// reported. One node has closed a connection regularly, is leaving, or does not know the other
-    /// yet, which then joins.
+    /// Returns whether the refusal is part of normal operation and not worth reporting. That covers
+    /// clean closes, leaving nodes, and peers that are told to join first.
     const fn is_routine(&self) -> bool {
         matches!(
             self.code,
@@ -81,12 +82,11 @@ impl FailedHandshake {
     }
 }
 
-/// Refusals by code.
 #[derive(Debug, Default)]
 pub(in crate::membership) struct RefusalCounters(BTreeMap<RefusalCode, RefusalStats>);
 
 impl RefusalCounters {
-    /// Counts a refusal. Unless it is routine, reports it with the output that `to_output` creates.
+    /// Counts a refusal and, unless it's routine, emits an event wrapped by `to_output`.
     pub(in crate::membership) fn record(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -123,7 +123,7 @@ impl RefusalCounters {
         };
     }
 
-    /// Returns one entry for each code that has occurred, in the order of the codes.
+    /// Returns an entry for each code seen so far, sorted by code.
     pub(in crate::membership) fn list(&self) -> Vec<RefusalStats> {
         self.0.values().copied().collect()
     }

@@ -1,4 +1,4 @@
-//! Tests of connections and requests.
+//! Tests for member connections and requests.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ fn id(text: &str) -> MemberId {
     MemberId::new(text).unwrap()
 }
 
-/// What the owner of a request is told.
+/// A notification delivered to a request's owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Notice {
     Delayed,
@@ -39,21 +39,22 @@ enum Notice {
     Part,
 }
 
-/// [`Peers`] of a node that knows the member `a`. The test plays that member and the network.
+/// A node's [`Peers`], with one known member called `a`. The test acts as both that member and the
+/// network.
 struct Fixture {
     node: Membership,
     peers: Peers,
-    /// The frames that were sent, until a test takes them.
+    /// Sent frames that the test hasn't taken yet.
     sent: Vec<(LinkId, Frame)>,
-    /// All dials, each with its time in milliseconds.
+    /// Every dial so far, with its start time in milliseconds.
     dials: Vec<(u128, LinkId)>,
     notices: Vec<(RequestId, Notice)>,
-    /// The losses that failure detection is told.
+    /// Lost connections reported to the failure detector.
     lost: Vec<(Generation, Option<DisconnectKind>)>,
 }
 
 impl Fixture {
-    /// Begins with these connections with `a`, which have been silent for a millisecond.
+    /// Creates a fixture with these connections to `a`, each idle for one millisecond.
     fn new(links: &[LinkId]) -> Self {
         let mut fixture = Self {
             node: node(None),
@@ -75,7 +76,7 @@ impl Fixture {
         fixture
     }
 
-    /// Passes in an input, and collects what follows from it.
+    /// Applies an input and collects its effects.
     fn input<T>(&mut self, input: impl FnOnce(&mut Peers, &mut MembershipContext<'_>) -> T) -> T {
         let (mut context, _) = self.node.split();
         let result = input(&mut self.peers, &mut context);
@@ -102,7 +103,7 @@ impl Fixture {
         result
     }
 
-    /// Asks a member for metadata, with a deadline of 15 s. Requests count from 1.
+    /// Requests metadata from a member with a 15 s deadline. Request ids start at 1.
     fn request(&mut self, peer: &str) -> RequestId {
         let body = Request::WantMetadata(Vec::new());
         self.input(|peers, context| {
@@ -159,7 +160,7 @@ impl Fixture {
         self.input(|peers, context| peers.table.handle_end(context.now, link, end));
     }
 
-    /// Fails the dial with this number. Returns whether that counts.
+    /// Fails the n-th dial, returning whether the failure counted.
     fn fail_dial(&mut self, n: usize, code: RefusalCode) -> bool {
         let (_, link) = self.dials[n];
         self.input(|peers, _| peers.handle_dial_failed(link, &id("a"), code))
@@ -292,7 +293,7 @@ fn slow_dial_delays_each_waiting_request() {
     assert_eq!(fixture.dials.len(), 2);
 }
 
-/// The kernel of a killed process may reset one connection before it closes the other.
+/// When a process is killed, its kernel may reset one connection before closing the other.
 #[test]
 fn reset_keeps_requests_off_the_spare_connection() {
     let mut fixture = Fixture::new(&LINKS[..2]);
@@ -313,7 +314,7 @@ fn reset_keeps_requests_off_the_spare_connection() {
     );
 }
 
-/// A firewall may refuse new connections, while the spare one still works.
+/// A firewall may refuse new connections while the spare one still works.
 #[test]
 fn spare_connection_recovers_without_new_one() {
     let mut fixture = Fixture::new(&LINKS[..2]);
@@ -326,7 +327,7 @@ fn spare_connection_recovers_without_new_one() {
     assert!(fixture.take_sent().contains(&(LINKS[0], "Ping")));
 }
 
-/// On a slow path, new requests start a hedged dial before each refusal arrives.
+/// On a slow path, new requests hedge each dial before its refusal arrives.
 #[test]
 fn join_first_counts_after_hedged_dial() {
     let mut fixture = Fixture::new(&[]);
@@ -348,7 +349,7 @@ fn request_does_not_wait_for_ping() {
     );
 }
 
-/// The reply may have waited during a pause, in which a firewall has forgotten the connection.
+/// The reply may have been buffered during a pause, while a firewall dropped the connection.
 #[test]
 fn request_right_after_reply_detects_stall() {
     let link = LINKS[0];
@@ -382,7 +383,7 @@ fn unanswered_request_fails_at_its_deadline() {
     );
 }
 
-/// Returns a request that was sent on a connection that has stalled, and then on a new one.
+/// Sets up a request that stalled on one connection and was resent on a new one.
 fn repeated_request() -> (Fixture, [LinkId; 2]) {
     let mut fixture = Fixture::new(&LINKS[..1]);
     fixture.request("a");
@@ -482,7 +483,7 @@ fn request_is_not_repeated_after_part_or_refusal() {
     }
 }
 
-/// Otherwise, a member could keep the owner from asking others for half an hour.
+/// Otherwise, a member could stop the requester from asking anyone else for half an hour.
 #[test]
 fn trickling_reply_is_delayed_and_limited() {
     let link = LINKS[0];
@@ -527,7 +528,7 @@ fn reply_must_match_its_request() {
 fn delayed_requests_hold_no_slot() {
     const SLOTS: usize = 4;
     let mut fixture = Fixture::new(&[]);
-    // Asks as many of these new members as have a slot, and returns how many that was.
+    // Sends requests to as many of these new members as the slots allow, returning the count.
     let ask = |fixture: &mut Fixture, hosts: std::ops::Range<u8>| {
         let has_slot = |host: &u8| {
             let member = record(&format!("m{host}"), *host, 1);

@@ -1,5 +1,7 @@
-//! [`PropagationBarrier`] finds out whether an update from this node has reached a member. The
-//! driver polls every live member with [`Membership::poll_barrier`] until all have confirmed.
+//! Checks whether an update from this node has reached other members.
+//!
+//! The driver polls each live member with [`Membership::poll_barrier`] until all of them have
+//! confirmed.
 //!
 //! ```text
 //! A                                                        B
@@ -8,12 +10,13 @@
 //!  |<-- confirmed, with the live members that B knows ------|  yes
 //! ```
 //!
-//! Gossip spreads the update. The request itself changes nothing at B.
+//! The poll has no effect on B, which receives the update through gossip as usual.
 //!
-//! The update must also reach joiners. A joiner may have received B's view just before B received
-//! the update. So B does not confirm while a joiner has its view but is not a member yet. A accepts
-//! a confirmation only if A knows all members that B knows, and A polls those too. After its
-//! confirmation, B sends only views that contain the update. A also waits for its own joiners.
+//! Joiners complicate this, since one may have copied B's view just before the update arrived. B
+//! therefore withholds its confirmation while any joiner has its view but isn't a member yet, and A
+//! likewise waits for its own joiners. A also ignores the confirmation until it knows every member
+//! B listed, which ensures that it polls them too. Any view B sends after confirming will already
+//! contain the update.
 
 use std::collections::BTreeMap;
 
@@ -30,39 +33,42 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 /// The maximum encoded length of a member's id hash and generation.
 const ENTRY_LEN_MAX: usize = 9 + 9;
 
-/// An update of this node that must reach all live members.
+/// An update from this node that must reach all live members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PropagationBarrier {
-    /// Its metadata has at least this version.
+    /// The node's metadata is at this version or later.
     Metadata(u64),
-    /// It is draining, and its metadata has at least this version.
+    /// The node is draining, and its metadata is at this version or later.
     Draining(u64),
 }
 
-/// The result of one [`Membership::poll_barrier`].
+/// The result of a call to [`Membership::poll_barrier`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BarrierOutcome {
-    /// The member has the update.
+    /// The member has received the update.
     Confirmed {
         /// Whether the member has a message connection to this node, or is dialing one. If so, the
         /// confirmation may have overtaken calls that the member started earlier.
         has_messages: bool,
     },
-    /// The update may not have reached the member, or a joiner that it knows of. Poll again later.
+    /// The update may not have reached the member or one of its joiners yet. Poll again later.
     Pending,
     /// The member couldn't be reached, refused the connection or didn't reply in time.
     Failed(RefusalCode),
 }
 
 impl PropagationBarrier {
-    /// Returns whether a joiner has this node's view, but is not among the members to poll yet.
+    /// Returns whether a joiner has received this node's view but isn't among the members to poll
+    /// yet.
     #[must_use]
     pub fn has_pending_join(membership: &Membership) -> bool {
         membership.admission.has_pending_join()
     }
 
-    /// Returns the members to poll. These are all other live members, each with its generation,
-    /// because a process loses the update when it restarts.
+    /// Returns the members to poll, which are all live members except this node.
+    ///
+    /// Each is paired with its generation, since a member that restarts loses the update and must
+    /// be polled again.
     pub fn members(membership: &Membership) -> impl Iterator<Item = (MemberId, Generation)> {
         live(&membership.swim).map(|member| (member.id().clone(), member.record().generation))
     }
@@ -76,7 +82,7 @@ impl PropagationBarrier {
         }
     }
 
-    /// Returns whether this update from the given generation of a member has reached this node.
+    /// Returns whether we've received this update from the given generation of a member.
     pub(in crate::membership) fn has_arrived(
         self,
         swim: &Swim,
@@ -98,7 +104,7 @@ impl PropagationBarrier {
     }
 }
 
-/// Tells a member whether its update has reached this node.
+/// Tells a member whether its update has reached us.
 pub(in crate::membership) fn reply(
     context: &mut MembershipContext<'_>,
     table: &PeerTable,
@@ -122,7 +128,7 @@ pub(in crate::membership) fn reply(
     reply_to.send_list(context, members, |_| ENTRY_LEN_MAX, part);
 }
 
-/// Returns whether this node knows every member listed in a reply, so that it polls them too.
+/// Returns whether we know every member listed in a reply, and will therefore poll them too.
 pub(in crate::membership) fn knows_all(swim: &Swim, members: &[(u64, u64)]) -> bool {
     let known: BTreeMap<_, _> = std::iter::once(swim.local())
         .chain(swim.members())
@@ -135,7 +141,7 @@ pub(in crate::membership) fn knows_all(swim: &Swim, members: &[(u64, u64)]) -> b
     })
 }
 
-/// Reports the outcome of a poll to the driver.
+/// Reports a poll's outcome to the driver.
 pub(in crate::membership) fn finish(
     context: &mut MembershipContext<'_>,
     poll: u64,
@@ -144,7 +150,6 @@ pub(in crate::membership) fn finish(
     context.emit(MembershipOutput::BarrierPolled { poll, outcome });
 }
 
-/// Returns the other live members.
 fn live(swim: &Swim) -> impl Iterator<Item = &Member> {
     swim.members().filter(|member| member.state().is_live())
 }

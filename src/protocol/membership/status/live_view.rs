@@ -1,5 +1,4 @@
-//! [`LiveView`] has the members that an application can give work to now, and tells which of them
-//! owns a key.
+//! Snapshots of the members available for work, and key ownership among them.
 
 use std::cmp::Reverse;
 use std::net::SocketAddr;
@@ -13,34 +12,33 @@ use phalanx_gossip::member::{Generation, Lifecycle, MemberId, Metadata};
 use phalanx_gossip::swim::Member;
 use phalanx_gossip::wire::hash::short_hash;
 
-/// The members that an application can give work to now, in the order of their ids.
+/// A snapshot of the members available for work, sorted by id.
 ///
-/// A member is in the view if all of this is true:
+/// A member is included, whether it's the local node or a peer, as long as:
 ///
-/// * It is alive or suspect. A suspect member usually responds soon. If it were not in the view,
-///   its work would move twice.
-/// * It is not draining, and has not left.
-/// * Its metadata has arrived, if it has any. Otherwise, filters would miss it. After a restart,
-///   the new metadata must arrive too, because the member may have another role now. After a
-///   change, the old metadata counts until the new metadata has arrived.
+/// * It is alive or suspect. Suspects usually recover quickly, so leaving them out would just move
+///   their work away and back again.
+/// * It isn't draining and hasn't left.
+/// * Its metadata, if any, has arrived, so that filters won't overlook it. After an ordinary
+///   update, the old metadata is used until the new version arrives. After a restart, the member is
+///   left out until then, since its role may have changed.
 ///
-/// This node is a member like any other, so it is in its own view too.
+/// Nodes may briefly disagree after a failure, but their views soon converge.
 ///
-/// Soon after a fault, the views of all members are equal again.
-///
-/// A view never changes. Take a new one for each decision, and use one view for all parts of a
-/// decision.
+/// A `LiveView` is immutable. Take a fresh one whenever you need to make a decision, and use it
+/// throughout so that you get consistent answers.
 ///
 /// # Which member owns a key
 ///
 /// [`LiveView::owner`] uses rendezvous hashing (D. G. Thaler and C. V. Ravishankar, *Using
-/// Name-Based Mappings to Increase Hit Rates*, IEEE/ACM Transactions on Networking 6(1), 1998).
-/// Each member has a weight for each key, and the heaviest member owns the key. If a member joins,
-/// it takes over keys equally from all others. If a member leaves or dies, only its own keys move.
+/// Name-Based Mappings to Increase Hit Rates*, IEEE/ACM Transactions on Networking 6(1), 1998),
+/// which computes a weight for every member and assigns the key to the highest. A new member takes
+/// an equal share of keys from each existing member, and when a member leaves or dies, only its own
+/// keys move.
 ///
-/// The result depends only on the ids of the members and the bytes of the key. No release changes
-/// it, and a program in another language can calculate it. All numbers are unsigned and have 64
-/// bits, multiplication wraps around, and `>>` fills with zeros:
+/// Ownership depends only on the member ids and the key's bytes. The algorithm is stable across
+/// releases, so you can reimplement it in other languages. It uses unsigned 64-bit integers,
+/// wrapping multiplication and logical shifts:
 ///
 /// ```text
 /// h(bytes) = the first 8 bytes of SHA-256(bytes), as a big-endian number
@@ -52,11 +50,11 @@ use phalanx_gossip::wire::hash::short_hash;
 ///     return x xor (x >> 31)
 /// ```
 ///
-/// The last three steps are those of SplitMix64 (Steele, Lea and Flood, *Fast Splittable
-/// Pseudorandom Number Generators*, OOPSLA 2014). If two weights are equal, the member whose id
-/// comes first in the order of bytes wins. For example, the key `apple` has the weight
-/// `0x5dc1008d6feda772` at member `1`, `0xcce01b30551c214d` at member `2`, and `0x0c11767b944c8b29`
-/// at member `3`. So `2` owns it, and `1` would be the next owner.
+/// The last three steps are taken from SplitMix64 (Steele, Lea and Flood, *Fast Splittable
+/// Pseudorandom Number Generators*, OOPSLA 2014). Ties go to the member whose id sorts first
+/// bytewise. For example, the key `apple` weighs `0x5dc1008d6feda772` on member `1`,
+/// `0xcce01b30551c214d` on member `2` and `0x0c11767b944c8b29` on member `3`, making `2` the owner
+/// and `1` next in line.
 ///
 /// # Examples
 ///
@@ -76,8 +74,10 @@ pub struct LiveView {
     members: Vec<LiveMember>,
 }
 
-/// One member of a [`LiveView`]. It is serialized with `id`, `generation`, `addr` and
-/// `metadata`, and a view as a sequence of its members.
+/// A member in a [`LiveView`].
+///
+/// Members serialize as structs with the fields `id`, `generation`, `addr` and `metadata`, and
+/// views as sequences of members.
 ///
 /// # Examples
 ///
@@ -101,33 +101,35 @@ pub struct LiveMember {
     metadata: Arc<Metadata>,
 }
 
-/// The change of one member between two [`LiveView`]s. See [`LiveView::changes_since`].
+/// A difference between two [`LiveView`]s, as returned by [`LiveView::changes_since`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LiveChange<'a> {
-    /// The member is only in the newer view.
+    /// The member wasn't in the older view.
     Added(&'a LiveMember),
-    /// The member has the same generation, but its metadata differs.
+    /// The member's metadata changed without a restart.
     Changed {
-        /// The member in the older view.
+        /// The member as it appeared in the older view.
         previous: &'a LiveMember,
-        /// The member in the newer view.
+        /// The member as it appears in the newer view.
         current: &'a LiveMember,
     },
-    /// The member is only in the older view. It has died, has left or is draining, or it has
-    /// restarted and its new metadata has not arrived yet.
+    /// The member is missing from the newer view.
+    ///
+    /// It may have died, left or started draining, or it may have restarted and its new metadata
+    /// hasn't arrived yet.
     Removed(&'a LiveMember),
-    /// The member has another [generation](LiveMember::generation), because it has restarted or has
-    /// moved to another address. Its metadata may differ too.
+    /// The member restarted or changed address, starting a new
+    /// [generation](LiveMember::generation). Its metadata may also have changed.
     Restarted {
-        /// The member in the older view.
+        /// The member as it appeared in the older view.
         previous: &'a LiveMember,
-        /// The member in the newer view.
+        /// The member as it appears in the newer view.
         current: &'a LiveMember,
     },
 }
 
 impl LiveView {
-    /// Returns the current view of a node.
+    /// Takes a snapshot of a node's current view.
     #[doc(hidden)]
     #[must_use]
     pub fn new(membership: &Membership) -> Self {
@@ -140,25 +142,27 @@ impl LiveView {
         Self { members }
     }
 
-    /// Returns all members in the order of their ids.
+    /// Returns an iterator over the members, sorted by id.
     pub fn iter(&self) -> slice::Iter<'_, LiveMember> {
         self.members.iter()
     }
 
-    /// Returns the number of members, including this node.
+    /// Returns the number of members in the view, which normally includes the local node.
     #[must_use]
     pub fn len(&self) -> usize {
         self.members.len()
     }
 
-    /// Returns whether there is no member, not even this node. This happens if the node is draining
-    /// and alone, or has ended.
+    /// Returns `true` if the view contains no members.
+    ///
+    /// Since the local node counts as a member, an unfiltered view is only empty if the node has
+    /// stopped, or is draining with no other members available.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
 
-    /// Returns the member with this id.
+    /// Looks up a member by id.
     ///
     /// # Examples
     ///
@@ -175,8 +179,9 @@ impl LiveView {
         at.ok().map(|at| &self.members[at])
     }
 
-    /// Returns the members whose metadata has this value for this key, in the order of their ids.
-    /// Use it for roles, zones and versions.
+    /// Returns the members whose metadata maps `key` to `value`, sorted by id.
+    ///
+    /// This is useful for finding members by role, zone or version.
     ///
     /// # Examples
     ///
@@ -201,9 +206,10 @@ impl LiveView {
             .filter(move |member| member.metadata.get(key) == Some(value.as_bytes()))
     }
 
-    /// Returns a view with only the members for which `keep` returns true. For example, this finds
-    /// the owner of a key among the members of one role: `live.filter(|member| member.get("role")
-    /// == Some("store")).owner(key)`.
+    /// Returns a new view containing only the members for which `keep` returns `true`.
+    ///
+    /// Call [`owner`](LiveView::owner) on the result to distribute keys over a subset of the
+    /// cluster, such as the members with a particular role.
     ///
     /// # Examples
     ///
@@ -222,11 +228,14 @@ impl LiveView {
         }
     }
 
-    /// Returns how this view differs from an older one, with at most one change for each member.
-    /// The removed members come first, and then the others, both in the order of their ids.
+    /// Returns the changes that lead from `previous` to this view.
     ///
-    /// Compare the first view with [`LiveView::default`], which is empty. A member that was absent
-    /// only between the two views, and has not restarted, is not a change.
+    /// Each member is reported at most once. Removals come first, followed by all other changes,
+    /// and both groups are sorted by id. Only the two snapshots are compared, so a member that
+    /// dropped out and came back in between won't be reported unless it restarted or changed its
+    /// metadata.
+    ///
+    /// If you don't have a previous view yet, pass the empty [`LiveView::default`].
     ///
     /// # Examples
     ///
@@ -262,8 +271,10 @@ impl LiveView {
         removed.map(LiveChange::Removed).chain(others)
     }
 
-    /// Returns the member that owns a key, or `None` if the view is empty. Nodes with the same
-    /// members get the same owner. See [the algorithm](LiveView#which-member-owns-a-key).
+    /// Returns the member that owns `key`, or `None` if the view is empty.
+    ///
+    /// Nodes that see the same members will pick the same owner. See [the
+    /// algorithm](LiveView#which-member-owns-a-key) for details.
     ///
     /// # Examples
     ///
@@ -284,8 +295,10 @@ impl LiveView {
         self.iter().max_by_key(|member| member.rank(key))
     }
 
-    /// Returns the `count` members that should store copies of a key, or all if there are fewer.
-    /// The owner is the first. If it leaves or dies, the second one becomes the owner.
+    /// Returns up to `count` members that should hold replicas of `key`, in order of preference.
+    ///
+    /// The first is the key's owner, and the second will take over if the owner leaves or dies. If
+    /// the view has fewer than `count` members, all of them are returned.
     ///
     /// # Examples
     ///
@@ -338,53 +351,55 @@ impl LiveMember {
         })
     }
 
-    /// Returns its id. Use it to send messages to the member.
+    /// Returns the member's id, which you can use to send it messages.
     #[must_use]
     pub const fn id(&self) -> &MemberId {
         &self.id
     }
 
-    /// Returns its generation. A member that has restarted has a higher one, and has lost
-    /// everything that it had in memory.
+    /// Returns the member's generation.
+    ///
+    /// The generation increases whenever the member restarts or changes address, so a higher value
+    /// means it may have lost its in-memory state.
     #[must_use]
     pub const fn generation(&self) -> Generation {
         self.generation
     }
 
-    /// Returns the address at which Phalanx reaches it. Its own services have other ports. Put
-    /// those into its metadata.
+    /// Returns the address the member uses for cluster traffic.
+    ///
+    /// To advertise ports for your own services, publish them as metadata.
     #[must_use]
     pub const fn addr(&self) -> SocketAddr {
         self.addr
     }
 
-    /// Returns a value of its metadata, or `None` if there is none or it is not a text.
+    /// Returns the metadata value for `key`, or `None` if it is missing or isn't valid UTF-8.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&str> {
         str::from_utf8(self.metadata.get(key)?).ok()
     }
 
-    /// Returns all its metadata, including values that are not a text.
+    /// Returns all of the member's metadata, including binary values.
     #[must_use]
     pub fn metadata(&self) -> &Metadata {
         &self.metadata
     }
 
-    /// Returns the rank of the member for a key with this hash. The member with the highest rank is
-    /// the owner.
+    /// Ranks this member for a hashed key. The highest-ranked member owns the key.
     fn rank(&self, key: u64) -> (u64, Reverse<&MemberId>) {
         (mix(self.id_hash ^ key), Reverse(&self.id))
     }
 }
 
-/// This allows functions to take members instead of ids.
+/// Lets you pass a member to functions that accept an id.
 impl AsRef<MemberId> for LiveMember {
     fn as_ref(&self) -> &MemberId {
         &self.id
     }
 }
 
-/// Returns the output of SplitMix64 for `x`.
+/// The SplitMix64 finalizer.
 const fn mix(mut x: u64) -> u64 {
     x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -414,8 +429,8 @@ mod tests {
             .collect()
     }
 
-    /// Programs in other languages must get the same results. The rows come from such a program in
-    /// Python.
+    /// These vectors were generated in Python, to check that other implementations can reproduce
+    /// the results.
     #[test]
     fn rendezvous_hashing_matches_test_vectors() {
         let view = view(["2", "3"].map(String::from));
@@ -503,7 +518,7 @@ mod tests {
     fn rendezvous_hashing_is_balanced_and_stable() {
         const KEYS: u32 = 20_000;
         let name = |n| format!("node-{n}");
-        // Member 1 is this node.
+        // Member 1 is the local node.
         let nine = view((2..10).map(name));
         let ten = view((2..11).map(name));
         let newcomer = name(10);
@@ -523,7 +538,7 @@ mod tests {
                 assert_eq!(before.id, owner.id, "{key} stays");
             }
         }
-        // The limit is six standard deviations of a fair distribution.
+        // Allow six standard deviations from a uniform distribution.
         let is_fair = |count: u32, keys: u32, members: u32| {
             let mean = keys / members;
             count.abs_diff(mean).pow(2) <= 36 * mean

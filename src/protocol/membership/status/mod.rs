@@ -1,4 +1,4 @@
-//! The state of the cluster as an application sees it: the live view and the quorum.
+//! Cluster state as seen by applications: the live view and quorum status.
 
 pub(super) mod live_view;
 pub(super) mod quorum;

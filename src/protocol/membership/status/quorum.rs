@@ -1,7 +1,8 @@
-//! [`QuorumTracker`] determines whether this node can reach a majority of the voters.
+//! Tracks whether this node can reach a majority of the voters.
 //!
-//! The voters are a fixed list of member ids. Members that die stay on it, because a cluster that
-//! shrinks the list by itself can split into two majorities. The node pings all voters together:
+//! The voters are a fixed list of member ids. Dead voters stay on the list, since a cluster that
+//! shrank it automatically could split into two majorities. Each probe pings all voters at the same
+//! time:
 //!
 //! ```text
 //! this node                               each voter
@@ -9,20 +10,22 @@
 //!   |<-- Ack, nonce --------------------------|   counts from the time of the probe
 //! ```
 //!
-//! A voter that has not acked the previous ping is also pinged over a connection, because
-//! datagrams may not reach it. Dead voters are probed only while no majority acks.
+//! If a voter missed the previous ping, it is also pinged over a connection in case UDP isn't
+//! getting through. Dead voters are only probed while there is no majority.
 //!
-//! | the newest probe that a majority has acked | [`QuorumStatus`] |
-//! |---|---|
-//! | is younger than [`ACK_AGE_MAX`] | `Majority` |
-//! | is older, and [`PROBES_MAX`] probes were sent since, including this one | `Minority` |
-//! | is older, and fewer probes were sent since, because the process has just started or was paused | `Unknown` |
+//! The status depends on the most recent probe that a majority acked:
 //!
-//! A process that was paused needs no special treatment. Its acks are too old, and it had no time
-//! to probe again.
+//! | that probe's age | probes sent since, counting that one | [`QuorumStatus`] |
+//! |---|---|---|
+//! | under [`ACK_AGE_MAX`] | any | `Majority` |
+//! | older | at least [`PROBES_MAX`] | `Minority` |
+//! | older | fewer | `Unknown` |
 //!
-//! With TLS, the MAC of a datagram or the connection authenticates the sender, so no member can ack
-//! for another.
+//! The last row covers both startup and process pauses without any special handling: a process that
+//! has just resumed has only stale acks, but hasn't had time to send enough new probes.
+//!
+//! With TLS, acks are authenticated by the datagram's MAC or by the connection, so one member can't
+//! ack on behalf of another.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -40,13 +43,12 @@ use phalanx_gossip::wire::frame::{Frame, Request};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 
-/// The maximum number of members whose different voters are stored.
+/// Maximum number of voter mismatches to remember.
 const MISMATCHES_MAX: usize = 64;
-/// The time between two probes.
 const PROBE_INTERVAL: Duration = Duration::from_millis(850);
-/// The time for which an ack counts, from the time of its probe.
+/// How long an ack stays valid, measured from when its probe was sent.
 const ACK_AGE_MAX: Duration = Duration::from_millis(4_500);
-/// The number of probes within that time, including the first and the last one.
+/// Number of probes sent within `ACK_AGE_MAX`, counting both the first and the last.
 const PROBES_MAX: usize = 6;
 
 const _: () = assert!(
@@ -56,24 +58,26 @@ const _: () = assert!(
 
 /// Whether a node can reach a majority of the voters.
 ///
-/// This is not a lock. For up to 4.5 seconds after a partition begins, both sides may see
-/// themselves as the majority.
+/// Don't use this as a lock: for up to 4.5 seconds after a partition begins, both sides may believe
+/// they are in the majority.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum QuorumStatus {
-    /// A majority of the voters responds.
+    /// A majority of the voters are responding.
     Majority,
-    /// No majority responds, although the node had time to probe.
+    /// The node has had time to probe the voters, but can't reach a majority.
     Minority,
-    /// The node cannot know yet, because it has just started, its process was paused, or it has no
-    /// voters. Keep the work that the node has, and begin nothing new.
+    /// The node can't tell, because it has just started, has just resumed from a pause, or has no
+    /// voters configured.
+    ///
+    /// Applications should hold on to existing work but avoid taking on more.
     #[default]
     Unknown,
 }
 
 impl QuorumStatus {
-    /// Returns the name in JSON and scenarios.
+    /// Returns the lowercase name used in JSON and scenario files.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -90,19 +94,19 @@ impl fmt::Display for QuorumStatus {
     }
 }
 
-/// The number of voters that respond.
+/// A quorum status along with the voter counts behind it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QuorumCount {
-    /// The status that follows from the count.
+    /// The resulting quorum status.
     pub status: QuorumStatus,
-    /// The number of voters that respond, including this node if it is a voter.
+    /// How many voters are responding, including this node if it is a voter.
     pub responding: usize,
-    /// The number of all voters, including those that do not run.
+    /// The total number of voters, whether or not they are running.
     pub voters: usize,
 }
 
 impl fmt::Display for QuorumCount {
-    /// Writes a text such as `with the majority: 3 of 3 voters responding`.
+    /// Formats the count as, for example, `with the majority: 3 of 3 voters responding`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let status = match self.status {
             QuorumStatus::Majority => "with the majority",
@@ -116,27 +120,29 @@ impl fmt::Display for QuorumCount {
     }
 }
 
-/// A member that has other voters than this node. In a partition, both may have the majority.
+/// A member whose voter list differs from this node's.
+///
+/// If a partition separates the two nodes, each could conclude that it is in the majority.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct VoterMismatch {
-    /// The member whose voters differ.
+    /// The member's id.
     pub member: MemberId,
-    /// Its voters, in the order of their ids.
+    /// The member's voters, sorted by id.
     pub voters: Vec<MemberId>,
     generation: Generation,
 }
 
-/// The voters and their acks.
+/// Probes the voters and derives the quorum status from their acks.
 #[derive(Debug)]
 pub struct QuorumTracker {
-    /// The voters, in the order of their ids.
+    /// Sorted by id.
     voters: Vec<Voter>,
-    /// The time of the next probe. `None` if this node does not need the quorum status.
+    /// When the next probe is due, or `None` if this node isn't tracking quorum.
     next_at: Option<Timestamp>,
-    /// The times of the latest probes, up to [`PROBES_MAX`]. The newest one is last.
+    /// When each of the last [`PROBES_MAX`] probes was sent, oldest first.
     probes: VecDeque<Timestamp>,
-    /// The time of the newest probe that a majority has acked.
+    /// Send time of the most recent probe that a majority acked.
     quorum_at: Option<Timestamp>,
     mismatches: BTreeMap<MemberId, VoterMismatch>,
 }
@@ -144,17 +150,17 @@ pub struct QuorumTracker {
 #[derive(Debug)]
 struct Voter {
     id: MemberId,
-    /// The time of the newest probe that it has acked.
+    /// Send time of the most recent probe that this voter acked.
     acked: Option<Timestamp>,
-    /// True if it has acked by datagram since the last probe.
+    /// Whether the voter has acked over UDP since the last probe.
     has_acked_ping: bool,
-    /// True if a node at its address has refused this one since the voter was last live. The
-    /// address may belong to another cluster now, so only partition healing dials it.
+    /// Set if we've been refused at the voter's address since it was last live. The address may now
+    /// belong to another cluster, so we leave it to partition healing.
     is_refusing: bool,
 }
 
 impl QuorumTracker {
-    /// Creates the list of voters. If this node is a voter, it probes the others from the start.
+    /// Creates a tracker. If this node is itself a voter, probing starts immediately.
     pub(in crate::membership) fn new(now: Timestamp, ids: &[MemberId], own: &MemberId) -> Self {
         let distinct: BTreeSet<_> = ids.iter().cloned().collect();
         let voter = |id| Voter {
@@ -172,21 +178,21 @@ impl QuorumTracker {
         }
     }
 
-    /// Returns when the next probe is due, or `None` if the node does not probe.
+    /// Returns when the next probe is due, or `None` if this node isn't tracking quorum.
     #[must_use]
     pub const fn next_probe(&self) -> Option<Timestamp> {
         self.next_at
     }
 
-    /// Returns when the next probe is due, or when the status changes because acks expire. Drivers
-    /// read the status only after an input.
+    /// Returns when to wake up for the next probe or for the acks to expire, whichever comes first.
+    /// Drivers only read the status after an input, so they would otherwise miss the expiry.
     pub(in crate::membership) fn next_timeout(&self, now: Timestamp) -> Option<Timestamp> {
         let expires_at = self.quorum_at.map(|at| at + ACK_AGE_MAX);
         let expires_at = expires_at.filter(|at| *at > now);
         self.next_at.into_iter().chain(expires_at).min()
     }
 
-    /// Starts to probe the voters, if there are any.
+    /// Starts probing, unless there are no voters.
     pub(in crate::membership) fn begin(&mut self, now: Timestamp) {
         if !self.voters.is_empty() {
             self.next_at.get_or_insert(now);
@@ -226,7 +232,7 @@ impl QuorumTracker {
         }
     }
 
-    /// Starts a probe if one is due, and returns whether it did. This node's own ack counts
+    /// Starts a probe if one is due, returning `true` if so. The local node acks its own probe
     /// immediately.
     fn poll_probe(&mut self, now: Timestamp, own: &MemberId) -> bool {
         if self.next_at.is_none_or(|at| at > now) {
@@ -241,19 +247,19 @@ impl QuorumTracker {
         true
     }
 
-    /// Handles the ack to the probe of this time. It has no effect if the sender is not a voter, or
-    /// if the probe is too old.
+    /// Records an ack for the probe sent at `sent_at`. Acks from non-voters and acks for old probes
+    /// are ignored.
     pub(in crate::membership) fn handle_ack(&mut self, from: &MemberId, sent_at: Timestamp) {
         let is_recent = self.probes.contains(&sent_at);
         let Some(voter) = self.voter_mut(from).filter(|_| is_recent) else {
             return;
         };
         voter.acked = voter.acked.max(Some(sent_at));
-        // The times are sorted, so this is the newest probe that a majority has acked.
+        // The ack times are sorted newest first, so the median is the latest one a majority has
+        // reached.
         self.quorum_at = self.ack_times().get(self.voters.len() / 2).copied();
     }
 
-    /// Handles an ack that has come by datagram.
     pub(in crate::membership) fn handle_datagram_ack(
         &mut self,
         from: &MemberId,
@@ -265,7 +271,7 @@ impl QuorumTracker {
         self.handle_ack(from, sent_at);
     }
 
-    /// Handles a quorum probe that has failed over a connection.
+    /// Handles a failure to ping a voter over a connection.
     pub(in crate::membership) fn handle_failure(&mut self, id: &MemberId, code: RefusalCode) {
         use RefusalCode::{Busy, HandshakeTimeout, Unreachable};
         if let Some(voter) = self.voter_mut(id) {
@@ -273,7 +279,7 @@ impl QuorumTracker {
         }
     }
 
-    /// Discards all acks, because an unknown time may have passed since.
+    /// Discards all acks. Used when we can't tell how much time has passed.
     pub(in crate::membership) fn clear_acks(&mut self) {
         self.quorum_at = None;
         self.probes.clear();
@@ -286,7 +292,7 @@ impl QuorumTracker {
         self.voters.iter_mut().find(|voter| voter.id == *id)
     }
 
-    /// Returns the time of the newest probe that each voter has acked, in descending order.
+    /// Returns the send time of each voter's latest acked probe, newest first.
     fn ack_times(&self) -> Vec<Timestamp> {
         let mut times: Vec<_> = self.voters.iter().filter_map(|voter| voter.acked).collect();
         times.sort_by_key(|at| Reverse(*at));
@@ -294,9 +300,9 @@ impl QuorumTracker {
     }
 }
 
-// The voters of other members.
+// Comparing voter lists.
 impl QuorumTracker {
-    /// Tells the other end of a new connection the voters of this node, if it has any.
+    /// Sends our voter list, if any, on a new connection.
     pub(in crate::membership) fn send_voters(
         &self,
         context: &mut MembershipContext<'_>,
@@ -307,8 +313,8 @@ impl QuorumTracker {
         }
     }
 
-    /// Compares the voters of a member with those of this node. A node without voters never has the
-    /// majority, so it conflicts with no other.
+    /// Records a mismatch if a member's voter list differs from ours. An empty list never
+    /// conflicts, since a node without voters can't claim a majority.
     pub(in crate::membership) fn compare_voters(
         &mut self,
         member: &MemberId,
@@ -330,7 +336,7 @@ impl QuorumTracker {
         }
     }
 
-    /// Forgets the voters of a member whose process has ended.
+    /// Clears a member's mismatch, for example once its process has exited.
     pub(in crate::membership) fn forget(&mut self, member: &MemberId) {
         let Self {
             // Voters are configured, so they outlive their membership.
@@ -343,7 +349,7 @@ impl QuorumTracker {
         mismatches.remove(member);
     }
 
-    /// Forgets the voters of a member if they belong to a generation before this one.
+    /// Clears a member's mismatch if it dates from before `generation`.
     pub(in crate::membership) fn forget_before(&mut self, id: &MemberId, generation: Generation) {
         let mismatch = self.mismatches.get(id);
         if mismatch.is_some_and(|mismatch| mismatch.generation < generation) {
@@ -351,13 +357,15 @@ impl QuorumTracker {
         }
     }
 
-    /// Returns the voters of this node, in the order of their ids.
+    /// Returns this node's voters, sorted by id.
     pub fn voters(&self) -> impl Iterator<Item = &MemberId> {
         self.voters.iter().map(|voter| &voter.id)
     }
 
-    /// Returns up to 64 members that have other voters than this node, in the order of their ids.
-    /// Only members that have had a connection with this node are known.
+    /// Returns up to 64 members whose voter list differs from this node's, sorted by id.
+    ///
+    /// Voter lists are exchanged over connections, so this only covers members that this node has
+    /// been connected to.
     pub fn mismatches(&self) -> impl Iterator<Item = &VoterMismatch> {
         self.mismatches.values()
     }
@@ -365,7 +373,7 @@ impl QuorumTracker {
 
 // Views.
 impl QuorumTracker {
-    /// Returns the quorum status.
+    /// Returns the quorum status as of `now`.
     #[must_use]
     pub fn status(&self, now: Timestamp) -> QuorumStatus {
         if self.quorum_at.is_some_and(|at| is_recent(now, at)) {
@@ -379,8 +387,10 @@ impl QuorumTracker {
         }
     }
 
-    /// Returns the number of voters that respond. Returns `None` if the node does not probe them,
-    /// because it is not a voter and its application does not need the quorum status.
+    /// Returns the quorum status along with how many voters are responding.
+    ///
+    /// Returns `None` if this node isn't probing the voters. Non-voters only start probing once the
+    /// application asks for the quorum status.
     #[must_use]
     pub fn count(&self, now: Timestamp) -> Option<QuorumCount> {
         self.next_at?;
@@ -418,11 +428,11 @@ mod tests {
         (0..count).map(id).collect()
     }
 
-    /// Times in milliseconds, each with the numbers of the voters that ack the probes of member 0
-    /// then.
+    /// Which voters ack member 0's probes during each time range, in milliseconds.
     type AckSchedule = &'static [(Range<u64>, &'static [usize])];
 
-    /// Returns each new status of voter 0 and its time. The process does not run during `pause`.
+    /// Returns voter 0's status changes and when they occur. The process is suspended during
+    /// `pause`.
     fn status_changes(
         count: usize,
         responding: AckSchedule,
@@ -482,7 +492,7 @@ mod tests {
                 3,
                 &[(0..10_000, &[1, 2]), (20_000..30_000, &[1, 2])],
                 NO_PAUSE,
-                // The last acked probe is the one at 9.35 s.
+                // The last probe to be acked was sent at 9.35 s.
                 &[
                     (0, Unknown),
                     (0, Majority),
@@ -516,7 +526,7 @@ mod tests {
                 3,
                 &[(0..12_000, &[1, 2]), (17_100..30_000, &[1, 2])],
                 12_000..17_000,
-                // It probes immediately, and again 0.85 s later.
+                // The node probes as soon as it resumes, and again 0.85 s later.
                 &[
                     (0, Unknown),
                     (0, Majority),
@@ -557,14 +567,14 @@ mod tests {
     #[test]
     fn quorum_counts_each_voter_id_once() {
         let ids = ids(6);
-        // The voter, and the difference in milliseconds between the probe and the acked one.
+        // A voter, and how many milliseconds before the real probe its ack claims to be for.
         type Ack = (usize, u64);
         let rows: [(&[Ack], usize); 6] = [
             (&[], 1),
             (&[(1, 0), (2, 0)], 3),
             (&[(1, 0), (3, 0)], 3),
             (&[(1, 0), (1, 0)], 2),
-            // The sender is not a voter, or the probe was never sent.
+            // Acks from a non-voter and for a probe that was never sent.
             (&[(5, 0)], 1),
             (&[(3, 1)], 1),
         ];

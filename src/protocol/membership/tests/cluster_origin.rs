@@ -1,4 +1,4 @@
-//! Tests of joins at the address of a member, and of the merger of two clusters.
+//! Tests for rejoining through a member's address, and for merging clusters.
 
 use super::{NOW, add_member, addr, node, outputs, record};
 use crate::membership::*;
@@ -8,7 +8,7 @@ use phalanx_gossip::wire::hello::{ConnectionSide, Hello, LinkPurpose};
 const OURS: ClusterOrigin = ClusterOrigin([1; 16]);
 const OTHER: ClusterOrigin = ClusterOrigin([2; 16]);
 
-/// Returns a node of the cluster `OURS`.
+/// Returns a node whose cluster origin is `OURS`.
 fn member() -> Membership {
     let mut node = node(None);
     let (mut context, parts) = node.split();
@@ -17,7 +17,7 @@ fn member() -> Membership {
     node
 }
 
-/// Returns the same node, after member 2 has died.
+/// Like `member`, but after member 2 has died.
 fn survivor() -> Membership {
     let mut node = member();
     let (mut context, parts) = node.split();
@@ -27,8 +27,7 @@ fn survivor() -> Membership {
     node
 }
 
-/// Lets time pass until the node dials the address of member 2, for at most twenty
-/// minutes.
+/// Runs the node until it dials member 2's address, giving up after twenty minutes.
 fn next_dial(node: &mut Membership) -> Option<LinkId> {
     let to_member = |output: &MembershipOutput| match output {
         MembershipOutput::Open { link, addr: to, .. } if *to == addr(2) => Some(*link),
@@ -47,8 +46,8 @@ fn next_dial(node: &mut Membership) -> Option<LinkId> {
     None
 }
 
-/// Answers a dial as a node with this id, generation and cluster. Returns the reaction of the
-/// dialer.
+/// Answers a dial as a node with the given id, generation and origin, returning the dialer's
+/// outputs.
 fn accept_dial(
     node: &mut Membership,
     link: LinkId,
@@ -178,7 +177,7 @@ fn foreign_cluster_is_merged_only_via_current_contact_point() {
         ("it cannot be resolved now", [vec![addr(2)], vec![]], false),
     ] {
         let mut node = survivor();
-        // The node knows another member, so it does no rounds over its contact points.
+        // Knowing another member stops the node from bootstrapping.
         add_member(&mut node, &record("4", 4, 5));
         let now = node.now;
         node.handle_resolved(now, &contact, &resolutions[0]);
@@ -193,7 +192,7 @@ fn foreign_cluster_is_merged_only_via_current_contact_point() {
     }
 }
 
-/// Here, the member is alive in the view, but the node at its address does not know this one.
+/// The member is still alive in our view, but the node at its address doesn't recognise us.
 #[test]
 fn foreign_node_at_live_members_address_is_not_joined() {
     let mut node = member();
@@ -289,7 +288,7 @@ fn merged_cluster_keeps_older_formation_stamp() {
         };
         observe(ours, None);
         assert_eq!(observe(theirs, Some(addr(3))), (Some(OURS), 1));
-        // A Byzantine member may name another origin each time.
+        // A misbehaving member could send a different origin every time.
         assert_eq!(
             observe(ClusterOrigin([0; 16]), None),
             (Some(ClusterOrigin([0; 16])), 0)
@@ -321,7 +320,7 @@ fn founding_node_gives_all_joiners_same_formation_stamp() {
     outputs(&mut node);
 }
 
-/// While a cluster forms, its first nodes may accept each other concurrently.
+/// The first nodes of a new cluster may accept each other concurrently.
 #[test]
 fn concurrent_cluster_formation_reports_no_merge() {
     let mut node = node(None);

@@ -1,4 +1,4 @@
-//! Tests of a node whose DNS answers or own address are wrong at first.
+//! Tests for nodes that start out with stale DNS answers or the wrong advertised address.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ fn joining_node(ready_members: usize) -> Membership {
     node
 }
 
-/// Runs the node for a time in which DNS has these hosts. Returns the hosts that the node dials.
+/// Runs the node for `duration` with DNS resolving to `hosts`, and returns the hosts it dialed.
 fn run(node: &mut Membership, duration: Duration, hosts: &[u8]) -> Vec<u8> {
     let addrs: Vec<_> = hosts.iter().map(|host| addr(*host)).collect();
     let end: Timestamp = node.now + duration;

@@ -1,4 +1,4 @@
-//! Tests of message connections with a single node.
+//! Single-node tests for message connections.
 
 use super::{NOW, add_member, addr, node, outputs, record};
 use crate::membership::*;
@@ -13,8 +13,8 @@ fn connect_fails_before_node_runs() {
     assert_eq!(refused, Err(ConnectError::NotRunning));
 }
 
-/// Returns a node without TLS that knows the members 2 to 6, and its message connection with member
-/// 4.
+/// Returns a plaintext node that knows members 2 to 6, along with its message connection to
+/// member 4.
 fn handed_over() -> (Membership, LinkId) {
     let mut node = node(None);
     (2..=6).for_each(|n| add_member(&mut node, &record(&n.to_string(), n, 5)));
@@ -72,7 +72,7 @@ fn handed_over() -> (Membership, LinkId) {
     (node, link)
 }
 
-/// Returns the address to which the next probe goes.
+/// Returns the target of the node's next probe.
 fn next_probed(mut node: Membership) -> SocketAddr {
     loop {
         let wakeup = loop {

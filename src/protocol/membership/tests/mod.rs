@@ -1,5 +1,4 @@
-//! Tests of datagrams and joins with a single node. The simulation has the tests with several
-//! nodes.
+//! Single-node tests for datagrams and joins. Most multi-node tests live in `phalanx-simulation`.
 
 mod attack;
 mod cluster_origin;
@@ -22,7 +21,7 @@ use phalanx_gossip::wire::hash::cluster_hash;
 use phalanx_gossip::wire::message::{GossipMessage, encode_message};
 use phalanx_gossip::wire::update::{decode_record, encode_record};
 
-/// Returns the counter for a datagram.
+/// Selects the counter that a datagram should increment.
 type DatagramCounterFn = fn(&DatagramStats) -> u64;
 
 pub(super) const NOW: Timestamp = Timestamp::from_secs(1_700_000_000);
@@ -38,7 +37,6 @@ fn addr(host: u8) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, host], 26_502))
 }
 
-/// Returns a certificate that never expires.
 const fn non_expiring(leaf: [u8; 32]) -> LocalCertificate {
     LocalCertificate {
         leaf,
@@ -76,7 +74,7 @@ pub(super) fn node(certificate: Option<[u8; 32]>) -> Membership {
     Membership::new(NOW, options, RngSeed::new([7; 32]))
 }
 
-/// Returns a node with TLS whose identity is signed.
+/// Returns a TLS node whose identity has already been signed.
 fn tls_node() -> Membership {
     let mut node = node(Some([9; 32]));
     let MembershipOutput::SignIdentity(claims) = node.poll_output() else {
@@ -100,14 +98,13 @@ pub(super) fn record(id: &str, host: u8, generation: u64) -> MemberRecord {
     record
 }
 
-/// Adds a member to the view of `node`.
 pub(super) fn add_member(node: &mut Membership, record: &MemberRecord) {
     let bytes = encode_record(record, &[]);
     node.swim.admit(NOW, &decode_record(&bytes).unwrap());
     node.run_to_quiescence();
 }
 
-/// Returns a datagram from member 2 to member 1 of the cluster "blue". `mutate` can change its
+/// Builds a datagram from member 2 to member 1 in the cluster "blue", letting `mutate` adjust the
 /// header.
 fn datagram(mutate: impl FnOnce(&mut DatagramHeader<'_>)) -> Vec<u8> {
     let mut header = DatagramHeader {
@@ -171,7 +168,7 @@ fn invalid_datagrams_are_counted_and_dropped() {
     ));
 }
 
-/// Returns the decision of a node about a joiner.
+/// Returns a node's verdict on a joiner.
 fn authorize(node: &mut Membership, peer: &PeerInfo, record: &MemberRecord) -> JoinVerdict {
     let (context, parts) = node.split();
     joining::authorize_joiner(&context, &parts.identities, peer, record)

@@ -1,4 +1,4 @@
-//! How refusals from admission are reported.
+//! Tests for how refusals from admission are reported.
 
 use super::{add_member, addr, node, record};
 use crate::admission::{LinkId, LinkRefusal};
@@ -12,7 +12,7 @@ fn failed_dial_back_to_leaving_member_is_routine() {
         (Lifecycle::Active, 5, RefusalCode::DialBackFailed),
         (Lifecycle::Draining, 5, RefusalCode::Leaving),
         (Lifecycle::Left, 5, RefusalCode::Leaving),
-        // The member has restarted, and its new address may really be wrong.
+        // The member has restarted, so its new address may really be wrong.
         (Lifecycle::Left, 6, RefusalCode::DialBackFailed),
     ] {
         let mut node = node(None);

@@ -1,4 +1,4 @@
-//! Tests of the syncs that a single node starts.
+//! Single-node tests for initiating syncs.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use phalanx_gossip::member::ClusterOrigin;
 use phalanx_gossip::swim::{SwimAction, SyncReason};
 use phalanx_gossip::wire::frame::{DigestEntry, Reply, Request};
 
-/// The connection with member `m0`.
+/// The connection to member `m0`.
 const LINK: LinkId = LinkId::accepted(0);
 
-/// Returns a node that has a connection with each of the members `m0` to `m9`.
+/// Returns a node connected to members `m0` to `m9`.
 fn connected() -> Membership {
     let mut node = node(None);
     node.admission.set_origin(ClusterOrigin([1; 16]));
@@ -30,7 +30,7 @@ fn connected() -> Membership {
     node
 }
 
-/// Returns the requests that the node has sent, with their ids, except pings.
+/// Returns the requests the node has sent and their ids, skipping pings.
 fn requests(node: &mut Membership) -> Vec<(u64, Request)> {
     let request = |output| match output {
         MembershipOutput::Send(_, Frame::Request { id, request }) => Some((id, request)),
@@ -42,8 +42,7 @@ fn requests(node: &mut Membership) -> Vec<(u64, Request)> {
         .collect()
 }
 
-/// Lets failure detection ask for a sync with a member. Returns the id of its request, if it
-/// starts.
+/// Triggers a sync as the failure detector would, returning the request id if one was started.
 fn start(node: &mut Membership, member: usize, reason: SyncReason) -> Option<u64> {
     let with = MemberId::new(&format!("m{member}")).unwrap();
     node.dispatch_swim(SwimAction::StartSync { with, reason });
@@ -57,7 +56,8 @@ fn reply(node: &mut Membership, id: u64, reply: Reply, part: Part) -> Result<(),
     result
 }
 
-/// Lets time pass for requests. The members ack no probe here, so failure detection does not run.
+/// Advances time for requests only. The failure detector doesn't run, since these members never ack
+/// probes.
 fn advance(node: &mut Membership, duration: Duration) {
     node.now += duration;
     node.wakeup = None;

@@ -1,5 +1,7 @@
-//! [`VerifiedMetadata`] is one version of a member's metadata. It logs the version in which each
-//! key last changed, so it can compute a delta for a base that this node has never had itself.
+//! A single version of a member's metadata.
+//!
+//! Each version carries a log of when every key last changed, so a node can compute a delta even
+//! from a base version that it never had itself.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,19 +12,20 @@ use phalanx_gossip::wire::metadata::{
     DELTA_CHANGES_MAX, MetadataDelta, MetadataKeyChange, metadata_digest,
 };
 
-/// Metadata that matches a commitment of its owner.
+/// Metadata that matches its owner's commitment.
 #[derive(Debug)]
 pub(super) struct VerifiedMetadata {
     pub(super) metadata: MemberMetadata,
     pub(super) digest: MetadataDigest,
     salt: [u8; 32],
-    /// The version in which each key was last set or removed, for all changes after `base_min`.
+    /// The version in which each key was last set or removed, covering all changes after
+    /// `base_min`.
     changed_in: BTreeMap<String, u64>,
     base_min: u64,
 }
 
 impl VerifiedMetadata {
-    /// Commits to metadata with a salt. The log is empty.
+    /// Computes a salted commitment to `metadata`, starting with an empty change log.
     pub(super) fn new(metadata: MemberMetadata, salt: [u8; 32]) -> Self {
         Self {
             digest: metadata_digest(salt, &metadata.entries),
@@ -33,8 +36,8 @@ impl VerifiedMetadata {
         }
     }
 
-    /// Applies a delta to `base`. Returns `None` if the result exceeds a limit. The caller must
-    /// compare the digest with the commitment.
+    /// Applies a delta to `base`, returning `None` if the base is missing or the result exceeds a
+    /// limit. The caller must check the resulting digest against the owner's commitment.
     pub(super) fn from_delta(
         base: Option<&Self>,
         delta: &MetadataDelta,
@@ -50,7 +53,7 @@ impl VerifiedMetadata {
         let entries = Arc::new(entries);
         let mut content = Self::new(MemberMetadata { version, entries }, delta.salt);
         if delta.base > 0 {
-            // Each change keeps its own version. Otherwise, it would look newer after each hop.
+            // Preserve each change's original version, or it would look newer with every hop.
             let changes = delta.changes.iter();
             let changes = changes.map(|change| (change.key.clone(), change.version.min(version)));
             content.changed_in = changes.collect();
@@ -58,7 +61,7 @@ impl VerifiedMetadata {
         Some(content)
     }
 
-    /// Continues the log of the content that this one replaces.
+    /// Inherits the change log from the version being replaced.
     pub(super) fn succeed(&mut self, previous: Self) {
         for key in self.metadata.entries.diff(&previous.metadata.entries) {
             self.changed_in.entry(key).or_insert(self.metadata.version);
@@ -76,8 +79,8 @@ impl VerifiedMetadata {
         }
     }
 
-    /// Returns the changes after version `base`, or all entries if the log does not cover them.
-    /// `record` must commit to this content.
+    /// Returns the changes since version `base`, or every entry if the log doesn't go back that
+    /// far. `record` must commit to this content.
     pub(super) fn delta(&self, base: u64, record: &[u8]) -> MetadataDelta {
         let MemberMetadata { version, entries } = &self.metadata;
         let change = |key: &str, version: u64| MetadataKeyChange {
@@ -104,7 +107,7 @@ impl VerifiedMetadata {
 mod tests {
     use super::*;
 
-    /// Returns the content after one change.
+    /// Returns the next version, with one key set or removed.
     fn change(previous: VerifiedMetadata, key: &str, value: Option<&str>) -> VerifiedMetadata {
         let mut entries = Metadata::clone(&previous.metadata.entries);
         entries.update([(key, value)]).unwrap();

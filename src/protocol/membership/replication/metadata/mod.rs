@@ -1,22 +1,22 @@
-//! [`MetadataStore`] has the metadata of all members. Each application publishes metadata about its
-//! own node, and all members get a copy.
+//! Replicates each node's application metadata to every other member.
 //!
 //! ```text
 //! owner: changes ──> coalesced, salted ──> record with version and commitment, by gossip
 //! peer:  newer record ──> WantMetadata with the version that it has ──> delta with a record
 //! ```
 //!
-//! | module | owns |
+//! | module | responsibility |
 //! |---|---|
-//! | `content` | one version of a member's metadata, and its deltas |
-//! | `fetches` | the members whose metadata is outdated, and the peer to ask for each |
+//! | `content` | a single version of a member's metadata, and computing deltas |
+//! | `fetches` | tracking outdated metadata and choosing which peer to ask for it |
 //!
-//! Any member can provide content, so a node trusts only the commitment in a record that the owner
-//! has signed. A delta carries that record. So a peer can reply with the newest version that it
-//! has, and every reply is progress, however fast the owner changes its metadata.
+//! Since any member can serve the content, it is only trusted if it matches the commitment in a
+//! record signed by its owner. Each delta carries that record, which lets a peer reply with the
+//! newest version it has. Every reply therefore makes progress, however quickly the owner is
+//! changing its metadata.
 //!
-//! Content is sent only over authenticated connections. Until newer content arrives, the
-//! application sees the one before, but never one of a previous generation.
+//! Content is only sent over authenticated connections. The application keeps seeing the old
+//! content until the new version arrives, unless the old content is from a previous generation.
 
 mod content;
 mod fetches;
@@ -50,40 +50,41 @@ pub(in crate::membership) use fetches::MissCause;
 /// a fraction of this, and a member that stays silent for this long is about to be declared dead.
 const SETTLE_TIME: Duration = Duration::from_secs(5);
 
-/// The metadata of a member.
+/// A member's metadata and its version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct MemberMetadata {
-    /// The version, from 1 in each generation. The owner raises it at every change.
+    /// The version number, which starts at 1 when the member starts and increases with every
+    /// change.
     pub version: u64,
-    /// The values by key.
+    /// The key-value pairs.
     pub entries: Arc<Metadata>,
 }
 
-/// The metadata of all members, including this node. See the [module documentation](self).
+/// Stores every member's metadata, including our own.
 #[derive(Debug)]
 pub(in crate::membership) struct MetadataStore {
     own_id: MemberId,
-    /// The newest metadata of this node. It may not be published yet.
+    /// Our latest metadata, which may not have been published yet.
     local: MemberMetadata,
-    /// The content to which this node's record commits.
+    /// The content that our record currently commits to.
     published: Option<VerifiedMetadata>,
-    /// The earliest time for the next record with new metadata.
+    /// The earliest time we may publish another version.
     publish_at: Timestamp,
     by_member: BTreeMap<MemberId, MetadataReplica>,
     fetches: MetadataFetches,
 }
 
-/// The metadata of another member.
+/// Our copy of another member's metadata.
 #[derive(Debug)]
 struct MetadataReplica {
     content: VerifiedMetadata,
-    /// A record of the owner that commits to the content.
+    /// The owner's record, which commits to `content`.
     record: Arc<[u8]>,
     generation: Generation,
     incarnation: Incarnation,
-    /// False after a restart of the member, because it may have another role and other ports now.
-    /// The content stays only to report the keys that are gone.
+    /// Cleared when the member restarts, since its role or ports may have changed. The content is
+    /// then only kept so we can report which keys were removed.
     is_visible: bool,
 }
 
@@ -102,8 +103,8 @@ impl MetadataStore {
         }
     }
 
-    /// Returns the metadata of a member or of this node. Returns `None` if there is none, or if it
-    /// has not arrived yet.
+    /// Returns any member's metadata, including our own, or `None` if it has none or it hasn't
+    /// arrived yet.
     pub(in crate::membership) fn get(&self, id: &MemberId) -> Option<&MemberMetadata> {
         if *id == self.own_id {
             return Some(&self.local).filter(|local| local.version > 0);
@@ -115,12 +116,12 @@ impl MetadataStore {
         self.by_member.get(id).filter(|replica| replica.is_visible)
     }
 
-    /// Returns the version and the hash for this node's record.
+    /// Returns the version and commitment to put in our record.
     pub(in crate::membership) fn own(&self) -> MetadataVersion {
         self.published.as_ref().map(stamp).unwrap_or_default()
     }
 
-    /// Returns the newest metadata of this node.
+    /// Returns our latest metadata, whether or not it has been published.
     pub(in crate::membership) const fn local(&self) -> &MemberMetadata {
         &self.local
     }
@@ -136,9 +137,9 @@ impl MetadataStore {
     }
 }
 
-// This node's own metadata.
+// Our own metadata.
 impl MetadataStore {
-    /// Replaces the metadata of this node, if that is a change.
+    /// Replaces our metadata, bumping the version only if something changed.
     pub(in crate::membership) fn replace(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -158,8 +159,10 @@ impl MetadataStore {
         self.own().version != self.local.version
     }
 
-    /// Issues a record for the newest metadata, at most once in a gossip interval. Gossip would
-    /// only replace more frequent records in its queue.
+    /// Publishes our latest metadata in a new record.
+    ///
+    /// This happens at most once per gossip interval, since more frequent records would only
+    /// replace each other in the gossip queue.
     pub(in crate::membership) fn publish(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -168,8 +171,9 @@ impl MetadataStore {
         if !self.has_unpublished() || context.now < self.publish_at {
             return;
         }
-        // Each record has a higher incarnation, so the others take it for a refutation. A node that
-        // can only send would thus stay alive for as long as its metadata changes.
+        // Each new record has a higher incarnation and so acts as a refutation. A node that can
+        // send but not receive would otherwise stay alive for as long as its metadata kept
+        // changing.
         if local.is_running() && context.swim.is_deaf(context.now) {
             self.publish_at = context.now + context.options.params.gossip_interval;
             return;
@@ -190,10 +194,10 @@ impl MetadataStore {
     }
 }
 
-// The metadata of other members.
+// Other members' metadata.
 impl MetadataStore {
-    /// Handles a new record of a live member. `is_broadcast` is true if such records are broadcast,
-    /// so that all members get them at the same moment.
+    /// Starts a fetch if a live member's new record calls for one. `is_broadcast` is set if this
+    /// kind of record is broadcast, so that all members receive it at the same time.
     pub(in crate::membership) fn update_from(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -213,7 +217,8 @@ impl MetadataStore {
         }
     }
 
-    /// Compares a member's replica with its record in the view. Returns the fetch that is needed.
+    /// Compares our replica with the member's record, returning the fetch needed to bring it up to
+    /// date.
     fn reconcile(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -225,7 +230,7 @@ impl MetadataStore {
         if let Some(replica) = self.by_member.get_mut(id) {
             let is_same_generation = replica.generation == record.generation;
             if is_same_generation && replica.incarnation >= record.incarnation {
-                // A delta has arrived before gossip has brought its record.
+                // The delta got here before gossip delivered its record.
                 return None;
             }
             if stamp(&replica.content) == record.metadata && replica.is_visible {
@@ -251,12 +256,11 @@ impl MetadataStore {
         None
     }
 
-    /// Stops requesting the metadata of a member, because it is dead or has left.
+    /// Stops fetching metadata for a member that has died or left.
     pub(in crate::membership) fn stop_fetching(&mut self, id: &MemberId) {
         self.fetches.stop(id);
     }
 
-    /// Drops the metadata of a forgotten member.
     pub(in crate::membership) fn forget(&mut self, id: &MemberId) {
         self.stop_fetching(id);
         let Self {
@@ -271,7 +275,8 @@ impl MetadataStore {
         by_member.remove(id);
     }
 
-    /// Shows content to the application. `record` is authentic, and commits to the content.
+    /// Makes new content visible to the application. The caller must have verified that `record` is
+    /// authentic and commits to the content.
     fn install(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -312,9 +317,8 @@ impl MetadataStore {
     }
 }
 
-// Requests of this node.
+// Outgoing requests.
 impl MetadataStore {
-    /// Asks members for missing metadata.
     pub(in crate::membership) fn send_requests(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -323,8 +327,8 @@ impl MetadataStore {
         self.fetches.send_requests(context, peers);
     }
 
-    /// Handles a part of a reply. Unusable deltas are ignored, because the member may be honest and
-    /// only outdated.
+    /// Handles part of a reply. Unusable deltas are ignored rather than treated as violations,
+    /// since the sender may just be out of date.
     pub(in crate::membership) fn receive(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -345,7 +349,7 @@ impl MetadataStore {
         Ok(())
     }
 
-    /// Asks other members for what a request has not brought.
+    /// Retries with other members for any metadata that a request failed to deliver.
     pub(in crate::membership) fn handle_miss(
         &mut self,
         context: &mut MembershipContext<'_>,
@@ -356,8 +360,8 @@ impl MetadataStore {
         self.fetches.handle_miss(context, table, request, cause);
     }
 
-    /// Returns the owner and the content of a delta, if it is newer than the replica and matches
-    /// the commitment that the owner has signed.
+    /// Applies a delta and returns its owner and the resulting content, provided it is newer than
+    /// our replica and matches the owner's signed commitment.
     fn verify(
         &mut self,
         context: &MembershipContext<'_>,
@@ -382,9 +386,10 @@ impl MetadataStore {
     }
 }
 
-// Requests of other members.
+// Incoming requests.
 impl MetadataStore {
-    /// Sends a delta for each member of which this node has a newer version, each member once.
+    /// Replies with a delta for each requested member that we have newer metadata for, ignoring
+    /// duplicates.
     pub(in crate::membership) fn handle_request(
         &self,
         context: &mut MembershipContext<'_>,
@@ -414,7 +419,7 @@ impl MetadataStore {
             let member = context.swim.member(id.as_str());
             (&replica.content, member, Some(&replica.record))
         };
-        // After a refutation, the view has a newer record for the same content.
+        // After a refutation, the view holds a newer record for the same content.
         let current = member.filter(|member| member.record().metadata == stamp(content));
         let records = current.map(Member::encoded).into_iter().chain(stored);
         let record = records
@@ -427,8 +432,8 @@ impl MetadataStore {
     }
 }
 
-/// Returns the keys for an event. After a restart of their owner, all keys count as changed, because
-/// the application could not read them in between.
+/// Returns the keys to report as changed. After a restart that's all of them, since the application
+/// couldn't read any in the meantime.
 fn changed_keys(previous: Option<&MetadataReplica>, entries: &Metadata) -> Vec<String> {
     let before = previous.map(|it| &*it.content.metadata.entries);
     match before {
@@ -441,7 +446,7 @@ fn changed_keys(previous: Option<&MetadataReplica>, entries: &Metadata) -> Vec<S
     }
 }
 
-/// Returns the version and the commitment that a record has for this content.
+/// Returns the version and commitment that a record would carry for this content.
 const fn stamp(content: &VerifiedMetadata) -> MetadataVersion {
     MetadataVersion {
         version: content.metadata.version,

@@ -1,4 +1,4 @@
-//! [`BoundaryValues`] makes the parts of frames and datagrams, at and around their limits.
+//! Generates frame and datagram contents at and around their limits.
 
 use std::net::SocketAddr;
 
@@ -25,14 +25,14 @@ use phalanx_gossip::wire::update::{
     encode_signed_body, record_body, record_statement,
 };
 
-/// The number of rounds in which [`BoundaryValues::count`] returns each edge of up to three limits.
+/// Enough rounds for [`BoundaryValues::count`] to cover every edge case of up to three limits.
 pub(super) const ROUNDS: usize = 11;
 
 #[derive(Clone)]
 pub(super) struct BoundaryValues {
     pub(super) rng: Pcg64,
     round: usize,
-    /// The members in the victim's view, beginning with the victim, each with its encoded record.
+    /// The members in the victim's view and their encoded records, starting with the victim.
     pub(super) members: Vec<(MemberRecord, Vec<u8>)>,
     pub(super) attacker: MemberRecord,
     key: Option<GossipKeyPair>,
@@ -64,19 +64,20 @@ impl BoundaryValues {
         self.rng.random()
     }
 
-    /// Returns the main count of a frame. It follows the round, so that no edge is left to chance.
+    /// Returns a frame's main element count. This cycles with the round, so that no edge case is
+    /// left to chance.
     pub(super) fn count(&self, limits: &[usize]) -> usize {
         let edges = edges(limits);
         assert!(edges.len() <= ROUNDS);
         edges[self.round % edges.len()]
     }
 
-    /// Returns a random edge of these limits.
+    /// Returns a random edge case for these limits.
     pub(super) fn size(&mut self, limits: &[usize]) -> usize {
         self.pick(&edges(limits))
     }
 
-    /// Returns a number at an edge of the integer types and encodings, or close to `current`.
+    /// Returns a number close to `current`, or to a boundary of an integer type or encoding.
     pub(super) fn number(&mut self, current: u64) -> u64 {
         let limits = [250, u32::MAX.into(), Generation::MAX.get(), 1 << 63, 0];
         let limit = self.pick(&limits);
@@ -95,7 +96,7 @@ impl BoundaryValues {
         self.pick(&[current, other])
     }
 
-    /// Returns a list of which all, none or some of the entries are `known`.
+    /// Returns a list in which all, some or none of the entries come from `known`.
     pub(super) fn list<T: Clone>(
         &mut self,
         len: usize,
@@ -159,7 +160,7 @@ impl BoundaryValues {
         ])
     }
 
-    /// Returns a text of `len` bytes with characters of several bytes and control characters.
+    /// Returns a `len`-byte string of multi-byte and control characters.
     pub(super) fn text(len: usize) -> String {
         "\u{1b}".repeat(len % 3) + &"€".repeat(len / 3)
     }
@@ -177,7 +178,7 @@ impl BoundaryValues {
         vec![vec![0x30; len]; self.count(&[CHAIN_LEN_MAX])]
     }
 
-    /// Returns metadata that need not respect any limit. Its keys may all be equal.
+    /// Returns metadata that may exceed any limit, and whose keys may all be identical.
     pub(super) fn metadata(&mut self) -> Vec<(String, Vec<u8>)> {
         let count = self.size(&[8, METADATA_ENTRIES_MAX]);
         let total = self.count(&[METADATA_LEN_MAX, FRAME_LEN_MAX - 2_048]);
@@ -188,13 +189,13 @@ impl BoundaryValues {
         (0..count).map(entry).collect()
     }
 
-    /// Returns the fields of a later version, which are often none.
+    /// Returns unknown fields such as a later version might append. Usually empty.
     pub(super) fn unknown_fields(&mut self, len_max: usize) -> Vec<u8> {
         vec![0xff; self.pick(&[0, 0, 0, 1, len_max])]
     }
 
-    /// Encodes a record, and signs it with the attacker's key if there is TLS. In some rounds,
-    /// unknown fields bring it to the limit of its length, or beyond.
+    /// Encodes a record, signing it with the attacker's key if TLS is enabled. In some rounds, it's
+    /// padded with unknown fields up to or beyond the size limit.
     pub(super) fn sign(&self, record: &MemberRecord) -> Vec<u8> {
         let mut body = record_body(record);
         let signature_len = self.key.as_ref().map_or(0, |_| SIGNATURE_LEN);
@@ -208,8 +209,8 @@ impl BoundaryValues {
         encode_signed_body(&body, signature.as_ref().map_or(&[], |it| it))
     }
 
-    /// Returns an unsigned record of a new member, whose identity nobody has. Unknown fields make it
-    /// as long as possible.
+    /// Returns an unsigned record for a new member whose identity doesn't exist, padded to the
+    /// maximum size.
     pub(super) fn unknown_record(&mut self) -> Vec<u8> {
         let record = MemberRecord {
             id: self.new_id(),
@@ -223,7 +224,8 @@ impl BoundaryValues {
     }
 
     pub(super) fn change(&mut self, mut record: MemberRecord) -> MemberRecord {
-        // A node stops if its id has a later generation, as the protocol requires.
+        // Leave the victim's generation alone, since the protocol requires a node to stop on seeing
+        // a later one.
         if record.id != self.members[0].0.id && self.flip() {
             record.generation = self.generation(record.generation);
         }
@@ -250,12 +252,12 @@ impl BoundaryValues {
         record
     }
 
-    /// Returns the true record of a member, or a changed one.
+    /// Returns a member's record, either genuine or modified.
     pub(super) fn record(&mut self) -> Vec<u8> {
         if self.flip() {
             return self.members.choose(&mut self.rng).unwrap().1.clone();
         }
-        // With TLS, only the attacker's own records can have a valid signature.
+        // With TLS, the attacker can only produce valid signatures for its own records.
         let record = if self.key.is_some() {
             self.attacker.clone()
         } else {
@@ -299,9 +301,9 @@ impl BoundaryValues {
     }
 }
 
-/// Appends unknown fields to the body of a record, until the whole update has at least `len` bytes.
+/// Pads a record body with unknown fields until the whole update is at least `len` bytes.
 fn fill(body: &mut Vec<u8>, signature_len: usize, len: usize) {
-    // The kind and both lengths take three bytes, and two more if the body is longer than 250.
+    // The kind and the two lengths take three bytes, plus two more if the body exceeds 250 bytes.
     let body_len = len - signature_len - 3;
     body.resize(
         if body_len > 252 {
@@ -313,7 +315,7 @@ fn fill(body: &mut Vec<u8>, signature_len: usize, len: usize) {
     );
 }
 
-/// Returns the commitment to metadata with a salt of zeros, without the checks of `Metadata`.
+/// Computes a metadata commitment with an all-zero salt, bypassing `Metadata`'s validation.
 pub(super) fn unchecked_digest(entries: &[(String, Vec<u8>)]) -> MetadataDigest {
     let content = bincode::encode_to_vec(entries, bincode::config::standard()).unwrap();
     let covered = [b"Phalanx metadata v1".as_slice(), &[0; 32], &content].concat();

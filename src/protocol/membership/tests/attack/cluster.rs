@@ -1,6 +1,7 @@
-//! [`AttackCluster`] runs three nodes in memory and virtual time, and checks what the honest ones
-//! send. The attacker is a correct node too, so that it passes handshakes and joins. A test
-//! replaces its frames on their way, or adds others.
+//! An in-memory cluster of three nodes that checks everything the honest ones send.
+//!
+//! The attacker runs the real protocol too, so that it can complete handshakes and joins. Tests
+//! then replace its frames in transit or inject new ones.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -18,19 +19,18 @@ use phalanx_gossip::wire::update::RECORD_LEN_MAX;
 use phalanx_test_support::TestCertificate;
 use phalanx_trust::{IdentitySignature, PeerClaims, TlsContext, TlsPem};
 
-/// The honest node that runs from the beginning to the end.
+/// The honest node under attack, which runs for the whole test.
 pub(super) const VICTIM: usize = 0;
 pub(super) const ATTACKER: usize = 1;
-/// An honest node that gets what the victim passes on, and that joins through the attacker.
+/// An honest node that receives whatever the victim forwards, and also joins through the attacker.
 pub(super) const JOINER: usize = 2;
 
-/// The maximum number of bytes in a frame of an honest node: a page, and the fields around its
-/// entries.
+/// Maximum size of a frame from an honest node: a full page plus framing.
 const SENT_LEN_MAX: usize = PAGE_LEN_MAX + 64;
-/// An upper limit for the length of one member in a page: the record, its length and an accusation.
+/// Upper bound on a page entry's size, covering the record, its length and an accusation.
 const ENTRY_LEN_MAX: usize = RECORD_LEN_MAX + 5;
 
-/// Returns the frames to send instead of a frame of the attacker, or `None` to let it pass.
+/// Returns frames to send in place of one from the attacker, or `None` to let it through.
 pub(super) type FrameReplacer = Box<dyn FnMut(&Frame) -> Option<Vec<Frame>>>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,26 +43,26 @@ pub(super) struct AttackCluster {
     pub(super) now: Timestamp,
     pub(super) nodes: Vec<Membership>,
     pub(super) trust: Option<TlsContext>,
-    /// It is removed when it has replaced a frame.
+    /// Cleared after it replaces a frame.
     pub(super) replace: Option<FrameReplacer>,
-    /// The kinds of the attacker's forged frames that an honest node has taken without an error.
-    /// A reply counts only if the node has waited for it, because it ignores a late one.
+    /// The kinds of forged frame that an honest node has accepted without error. Late replies don't
+    /// count, since they're ignored.
     pub(super) accepted: BTreeSet<&'static str>,
-    /// The peak memory of the process after an input, in bytes.
+    /// Peak process memory in bytes, sampled after each input.
     pub(super) peak_memory: usize,
-    /// True if the outputs of the victim are checked and then dropped.
+    /// Whether to discard the victim's outputs after checking them.
     pub(super) is_victim_muted: bool,
-    /// Overrides the victim's verdict on the identities of these members.
+    /// Overrides the victim's verdict on these members' identities.
     pub(super) rejected: BTreeMap<MemberId, RefusalCode>,
-    /// True if the victim's verifications never finish.
+    /// Whether the victim's verifications hang forever.
     pub(super) is_verifier_stalled: bool,
     /// If set, collects the attacker's frames from `JoinDone` on instead of delivering them.
     pub(super) withheld: Option<Vec<(LinkId, Frame)>>,
     queue: VecDeque<(usize, LinkId, QueuedInput)>,
     links: BTreeMap<(usize, LinkId), (usize, LinkId)>,
-    /// The names of the requests of honest nodes whose reply has not ended, by node, link and id.
+    /// Names of the honest nodes' unanswered requests, keyed by node, link and request id.
     unanswered: BTreeMap<(usize, LinkId, u64), &'static str>,
-    /// The last number for a link or a process.
+    /// The last number assigned to a link or process.
     serial: u16,
 }
 
@@ -100,12 +100,12 @@ impl AttackCluster {
         cluster
     }
 
-    /// Replaces a node by one with a new id and address, which has not joined yet.
+    /// Replaces a node with a fresh, unjoined one that has a new id and address.
     pub(super) fn start(&mut self, n: usize) {
         self.start_as(n, &format!("node-{}", self.serial + 1));
     }
 
-    /// Replaces a node by one with this id and a new address, which has not joined yet.
+    /// Like `start`, but uses the given id.
     pub(super) fn start_as(&mut self, n: usize, id: &str) {
         let ends = self.links.keys().filter(|(node, _)| *node == n);
         for (_, link) in ends.copied().collect::<Vec<_>>() {
@@ -120,7 +120,7 @@ impl AttackCluster {
         options.local.id = MemberId::new(id).unwrap();
         options.local.advertised = SocketAddr::from(([10, 1, high, low], 26_502));
         options.certificate = self.trust.as_ref().map(LocalCertificate::from);
-        // Members must be forgotten during a run, because their rows are then used again.
+        // Expire tombstones during the run, to exercise the reuse of their rows.
         options.params.tombstone_ttl = Duration::from_secs(60);
         options.voters = vec![options.local.id.clone()];
         let mut seed = [low; 32];
@@ -149,12 +149,12 @@ impl AttackCluster {
         self.nodes[n].options.local.advertised
     }
 
-    /// Returns the victim's end of an authenticated connection with the attacker. If the victim no
-    /// longer accepts the attacker, another one joins.
+    /// Returns the victim's end of an authenticated connection to the attacker. If the victim no
+    /// longer accepts the attacker, a new attacker joins.
     pub(super) fn member_link(&mut self) -> LinkId {
         for _ in 0..5 {
             let attacker = self.id(ATTACKER);
-            // The victim sends its requests on this one.
+            // This is the connection the victim will send its requests on.
             if let Some(link) = self.nodes[VICTIM].connections().last_used_link(&attacker) {
                 return link;
             }
@@ -233,7 +233,7 @@ impl AttackCluster {
         panic!("a timer is due again and again");
     }
 
-    /// Delivers everything that is on its way.
+    /// Delivers everything in transit.
     pub(super) fn run(&mut self) {
         for n in 0..self.nodes.len() {
             self.process_outputs(n, None);
@@ -258,8 +258,8 @@ impl AttackCluster {
                 QueuedInput::Datagram(bytes) => drop(node.handle_datagram(self.now, &bytes)),
                 QueuedInput::Forged(frame) => {
                     let name = frame.name();
-                    // A node ignores a connection that it has closed. It has no information about
-                    // one before the first hello.
+                    // Nodes ignore frames on connections they've closed. `link_info` alone can't
+                    // tell us that, since it's also empty before the first hello.
                     let is_open = self.links.contains_key(&(n, link))
                         || node.link_info(link) != LinkInfo::default();
                     if node.handle_frame(self.now, link, frame).is_ok() && is_open && !is_late {
@@ -275,7 +275,8 @@ impl AttackCluster {
         panic!("the nodes answer each other without end");
     }
 
-    /// Does what a node asks for. `source` is the connection of its last input.
+    /// Checks and carries out a node's outputs. `source` is the connection its last input arrived
+    /// on.
     fn process_outputs(&mut self, n: usize, source: Option<LinkId>) {
         let mut reply_len = 0;
         loop {
@@ -288,7 +289,8 @@ impl AttackCluster {
                     if let Frame::Request { id, request } = frame {
                         self.unanswered.insert((n, *link, *id), request.name());
                     }
-                    // A node forwards each new update, however many there are.
+                    // Don't count gossip, since a node forwards every new update however many there
+                    // are.
                     if Some(*link) == source && !matches!(frame, Frame::Body(_)) {
                         reply_len += len;
                     }
@@ -296,7 +298,8 @@ impl AttackCluster {
                 MembershipOutput::Transmit { payload, .. } => {
                     assert!(payload.len() <= self.nodes[n].options.params.datagram_len_max);
                 }
-                // The texts of an event contain values from the peer, such as dates.
+                // Formatting mustn't panic either, since events contain peer-supplied values such
+                // as dates.
                 MembershipOutput::Event(event) => {
                     std::hint::black_box(event.details());
                 }
@@ -376,7 +379,7 @@ impl AttackCluster {
         }
     }
 
-    /// Queues those of the frames that a driver would pass to its node.
+    /// Queues forged frames, dropping any that a driver would fail to decode.
     fn send_forged(&mut self, to: usize, link: LinkId, frames: Vec<Frame>) {
         for frame in frames.into_iter().filter_map(|frame| transfer(&frame)) {
             self.queue.push_back((to, link, QueuedInput::Forged(frame)));
@@ -464,14 +467,15 @@ impl AttackCluster {
     }
 }
 
-/// Encodes and decodes a frame. Returns `None` if it exceeds a limit of the wire format.
+/// Encodes and decodes a frame, returning `None` if it exceeds the wire format's limits.
 fn transfer(frame: &Frame) -> Option<Frame> {
     let bytes = frame.encode().ok()?;
     let (header, payload) = bytes.split_first_chunk::<FRAME_HEADER_LEN>()?;
     Frame::decode(FrameHeader::decode(header).ok()?, payload).ok()
 }
 
-/// Returns the certificate of all nodes. Its Ed25519 key is fixed, so that runs are repeatable.
+/// Returns the certificate shared by all nodes, using a fixed Ed25519 key to keep runs
+/// reproducible.
 fn trust() -> TlsContext {
     let TestCertificate { chain, key, .. } = TestCertificate::self_signed(&[7; 32]);
     let pem = TlsPem {

@@ -1,4 +1,5 @@
-//! Two processes have the same member id, because one was started while the other was cut off.
+//! Tests for two processes sharing a member id, after one was started while the other was
+//! partitioned away.
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ fn join(cluster: &mut AttackCluster, node: usize, contact: usize) {
     cluster.nodes[node].run_to_quiescence();
 }
 
-/// Nodes 0 and 1 are one side of a partition, and nodes 2 and 3 the other.
+/// Nodes 0 and 1 are on one side of a partition, and nodes 2 and 3 on the other.
 #[test]
 fn earlier_generation_stops_after_heal() {
     let heals: [&[(usize, usize)]; 4] = [

@@ -1,5 +1,7 @@
-//! The attack with each kind of frame and datagram. The matches here have no default arm, so a new
-//! kind does not compile until it has an attack.
+//! Attacks for every kind of frame and datagram.
+//!
+//! The matches here are deliberately exhaustive, so adding a new kind won't compile until it has an
+//! attack.
 
 use std::time::Duration;
 
@@ -34,22 +36,22 @@ use phalanx_gossip::wire::metadata::{
 };
 use phalanx_gossip::wire::update::decode_record;
 
-/// The maximum number of id hashes that fit into a frame, after the longest id of a request.
+/// Maximum number of id hashes that fit in a frame, allowing for the longest request id.
 pub(super) const HASHES_MAX: usize = (FRAME_LEN_MAX - 13) / 9;
 
-/// Returns one frame of each kind that the decoder knows, and one for each request and reply.
+/// Returns an example of every kind of frame, request and reply that the decoder knows.
 pub(super) fn examples() -> Vec<Frame> {
     let example = |kind| {
         let [m0, m1] = FRAME_MAGIC;
         let header: [u8; FRAME_HEADER_LEN] = [m0, m1, FRAME_VERSION, kind, 0, 0, 0, 0];
         let header = FrameHeader::decode(&header).unwrap();
-        // Zeros are valid for all fields except chains, which have at least one certificate.
+        // Zero is valid for every field except chains, which need at least one certificate.
         let frame = (0..64)
             .map(|len| vec![0; len])
             .chain([vec![0, 1, 0, 0, 0]])
             .find_map(|payload| Frame::decode(header, &payload).ok())
             .unwrap();
-        // One unknown kind stands for all.
+        // One unknown kind is enough to represent them all.
         (kind == u8::MAX || !matches!(frame, Frame::Unknown { .. })).then_some(frame)
     };
     let with_bodies = |frame| match frame {
@@ -63,7 +65,7 @@ pub(super) fn examples() -> Vec<Frame> {
         .collect()
 }
 
-/// Returns each variant of an enum, with zeros in all its fields.
+/// Returns every variant of an enum, with all fields zeroed.
 fn variants<T: for<'a> BorrowDecode<'a, ()>>() -> impl Iterator<Item = T> {
     (0..=u8::MAX).map_while(|variant| {
         let mut bytes = [0; 64];
@@ -79,13 +81,13 @@ pub(super) const fn request(request: Request) -> Frame {
     Frame::Request { id: 1, request }
 }
 
-/// Returns the last part of a reply.
+/// Builds a final reply frame.
 pub(super) const fn reply(id: u64, reply: Reply) -> Frame {
     let last = true;
     Frame::Reply { id, last, reply }
 }
 
-/// Brings an honest node into the state in which it accepts this kind of frame, and sends it.
+/// Puts an honest node into a state where it accepts this kind of frame, then sends a forged one.
 pub(super) fn attack_with_frame(
     cluster: &mut AttackCluster,
     example: &Frame,
@@ -134,7 +136,7 @@ pub(super) fn attack_with_frame(
     cluster.replace = None;
 }
 
-/// Makes the victim send the request that `body` answers, and forges the reply.
+/// Makes the victim send the request that `body` answers, then forges the reply.
 fn attack_with_reply(
     cluster: &mut AttackCluster,
     example: &Frame,
@@ -171,7 +173,7 @@ fn attack_with_reply(
             cluster.advance(Duration::from_millis(200));
             cluster.replace = None;
             cluster.member_link();
-            // The victim gets only the changes if it has a base.
+            // The victim only receives a real delta if it already has a base version.
             change_metadata(cluster, ATTACKER);
             replace(cluster, &["Metadata"], example, values);
             change_metadata(cluster, ATTACKER);
@@ -184,7 +186,7 @@ fn attack_with_reply(
     }
 }
 
-/// Replaces the attacker's next frame with one of these names by forged frames like `example`.
+/// Replaces the attacker's next frame matching `names` with forged frames modelled on `example`.
 fn replace(
     cluster: &mut AttackCluster,
     names: &[&'static str],
@@ -197,7 +199,7 @@ fn replace(
         if !names.contains(&original.name()) {
             return None;
         }
-        // The receiver accepts a frame only with the ids of the running exchange.
+        // Copy the ids from the real exchange, or the receiver won't accept the frame.
         let mut frame = example.clone();
         match (&mut frame, original.clone()) {
             (
@@ -226,7 +228,7 @@ fn replace(
     }));
 }
 
-/// Returns frames of the same kind, with extreme values.
+/// Returns frames of the same kind as `frame`, filled with extreme values.
 pub(super) fn forge(mut frame: Frame, values: &mut BoundaryValues) -> Vec<Frame> {
     match &mut frame {
         Frame::Body(bytes) => {
@@ -245,7 +247,7 @@ pub(super) fn forge(mut frame: Frame, values: &mut BoundaryValues) -> Vec<Frame>
             }
         }
         Frame::Reply { id, reply, .. } => {
-            // An example answers no request. Its id may be that of a finished one.
+            // Examples don't answer a real request, so pick an id that may match a finished one.
             let near = values.rng.random_range(0..100);
             let id = if *id == 0 { values.number(near) } else { *id };
             return forge_reply(id, reply.clone(), values);
@@ -381,7 +383,7 @@ fn forge_reply(id: u64, mut body: Reply, values: &mut BoundaryValues) -> Vec<Fra
         }
         Reply::Members(entries) => (*entries, last) = (page(values), values.flip()),
         Reply::Metadata(deltas) => {
-            // A delta without a base has extreme values already, which match its commitment.
+            // Deltas without a base already contain extreme values that match their commitment.
             for delta in deltas.iter_mut().filter(|delta| delta.base > 0) {
                 forge_delta(delta, values);
             }
@@ -434,7 +436,7 @@ fn page(values: &mut BoundaryValues) -> Vec<SyncPageEntry> {
     let count = values.count(&[BROADCAST_MEMBERS_MAX, PENDING_RECORDS_MAX]);
     let mut entries: Vec<_> = (0..8).map(|_| values.page_entry()).collect();
     entries = entries.into_iter().cycle().take(count).collect();
-    // Each new member costs all nodes several probes, so the flood of them has its own test.
+    // Each new member costs every node several probes, so member floods have a test of their own.
     for entry in entries
         .iter_mut()
         .take(values.size(&[BROADCAST_MEMBERS_MAX]))
@@ -466,16 +468,16 @@ fn change_identity(signed_identity: &mut SignedIdentity, values: &mut BoundaryVa
     }
 }
 
-/// Lets a node change a value, and gives the others time to fetch it.
+/// Changes a value in a node's metadata and gives the other nodes time to fetch it.
 pub(super) fn change_metadata(cluster: &mut AttackCluster, node: usize) {
     let value = cluster.now.as_micros().to_be_bytes().to_vec();
-    // The attack may have stopped the attacker's node.
+    // This may fail if the attack has stopped the attacker's own node.
     let _ = cluster.nodes[node].set_metadata(cluster.now, "time", Some(value));
     cluster.advance(Duration::from_millis(600));
 }
 
-/// Changes the record or the base of a delta, or adds changes. Removals of unknown keys do not
-/// change the result, so the victim accepts and logs them.
+/// Tampers with a delta's record or base, or adds changes to it. Removing unknown keys doesn't
+/// affect the result, so the victim accepts those removals and adds them to its change log.
 fn forge_delta(delta: &mut MetadataDelta, values: &mut BoundaryValues) {
     match values.rng.random_range(0..6) {
         0 => delta.record = values.record(),
@@ -495,7 +497,7 @@ fn forge_delta(delta: &mut MetadataDelta, values: &mut BoundaryValues) {
     }
 }
 
-/// Announces a record with the hash of this metadata, and answers the victim's request for it.
+/// Gossips a record committing to this metadata, then answers the victim's request for it.
 pub(super) fn offer_metadata(
     cluster: &mut AttackCluster,
     entries: Vec<(String, Vec<u8>)>,
@@ -527,7 +529,7 @@ pub(super) fn offer_metadata(
     offer(cluster, &record, Reply::Metadata(vec![delta]), values);
 }
 
-/// Announces a member with a signed identity, and answers the victim's request for that.
+/// Gossips a record that refers to a new signed identity, then answers the victim's request for it.
 fn offer_identity(cluster: &mut AttackCluster, mut values: BoundaryValues) {
     let Some(own) = cluster.nodes[ATTACKER].parts.local.signed_identity() else {
         return;
@@ -590,7 +592,7 @@ fn offer(
     }]);
 }
 
-/// Returns a message, followed by updates until the body has at least `len` bytes.
+/// Builds a gossip body from a message and enough updates to reach `len` bytes.
 fn body(kind: MessageKind, len: usize, values: &mut BoundaryValues) -> Vec<u8> {
     let id = values.id();
     let near = values.rng.random_range(0..1_000);
@@ -620,7 +622,7 @@ fn body(kind: MessageKind, len: usize, values: &mut BoundaryValues) -> Vec<u8> {
     body
 }
 
-/// Sends many short datagrams with this kind of message, and then one with updates.
+/// Sends many short datagrams carrying this kind of message, followed by one with updates.
 pub(super) fn attack_with_datagrams(
     cluster: &mut AttackCluster,
     kind: MessageKind,

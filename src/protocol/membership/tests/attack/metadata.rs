@@ -1,4 +1,4 @@
-//! The attacker lies about the metadata that it relays, or exceeds the limits with its own.
+//! Tests in which the attacker forges relayed metadata or publishes oversized metadata of its own.
 
 use std::time::Duration;
 
@@ -13,9 +13,11 @@ use phalanx_gossip::wire::metadata::{
     MetadataDelta, MetadataDeltaRequest, MetadataKeyChange, metadata_digest,
 };
 
-/// The joiner changes its metadata. The victim gets the record from the attacker, and asks it for
-/// the delta. `forge` gets the record before the change. The victim must never show anything but
-/// the owner's metadata, and must get the newest from another member.
+/// Has the attacker relay a change to the joiner's metadata, answering the victim's fetch with the
+/// output of `forge`, which is given the previous record.
+///
+/// The victim must only ever expose the owner's real metadata, and must get the new version from
+/// another member.
 fn reply_as_relay(forge: impl FnOnce(&AttackCluster, Vec<u8>) -> Vec<MetadataDelta>) {
     let mut cluster = AttackCluster::new(Security::Tls);
     cluster.member_link();
@@ -134,7 +136,8 @@ fn repeated_delta_request_is_answered_once() {
     assert!(cluster.accepted.contains("WantMetadata"));
 }
 
-/// The attacker commits to these entries and sends them. Returns whether the victim shows them.
+/// Has the attacker commit to these entries and send them, returning whether the victim accepts
+/// them.
 fn is_accepted(entries: Vec<(String, Vec<u8>)>) -> bool {
     let mut cluster = AttackCluster::new(Security::Tls);
     cluster.member_link();
@@ -150,7 +153,8 @@ fn is_accepted(entries: Vec<(String, Vec<u8>)>) -> bool {
         .is_some()
 }
 
-/// Each value replaces the one before, so the decoded metadata alone would be within its limit.
+/// Each value overwrites the last, so the decoded metadata would be within the limit even though
+/// the delta isn't.
 #[test]
 fn metadata_with_repeated_keys_is_refused() {
     let entry = ("key".to_owned(), vec![0; METADATA_LEN_MAX - 3]);

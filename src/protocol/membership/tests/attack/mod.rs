@@ -1,8 +1,9 @@
-//! An admitted member attacks a node with valid frames and datagrams, whose lengths, counts and
-//! numbers are at and around their limits. The node must not panic, its replies must be small, and
-//! its memory must stay bounded.
+//! Tests in which an admitted member attacks a node.
 //!
-//! `PHALANX_SEEDS=100` runs 100 seeds, and `PHALANX_SEEDS=9..9` runs only seed 9.
+//! The attacker sends well-formed frames and datagrams whose lengths, counts and numbers are at or
+//! near their limits. The victim must not panic, send oversized replies or use unbounded memory.
+//!
+//! Set `PHALANX_SEEDS=100` to run 100 seeds, or `PHALANX_SEEDS=9..9` to run only seed 9.
 
 mod boundary_values;
 mod cluster;
@@ -40,15 +41,14 @@ use phalanx_test_support::seeds;
 static ALLOCATOR: Cap<System> = Cap::new(System, usize::MAX);
 
 const MIB: usize = 1 << 20;
-/// With TLS, this seed sends a digest with more unknown ids than fit into one `WantMembers`.
+/// With TLS, this seed sends a digest with too many unknown ids for a single `WantMembers`.
 const SEED: u64 = 7;
 
-/// Runs the current test again in a process of its own, because the allocator also counts the
-/// memory of other tests.
+/// Reruns the current test in its own process, so the allocator doesn't count other tests' memory.
 fn in_own_process(test: impl FnOnce()) {
     const IS_CHILD: &str = "PHALANX_ATTACK_CHILD";
     if env::var_os(IS_CHILD).is_some() {
-        // This also catches memory that a node takes and frees within one input.
+        // A hard limit also catches memory that is allocated and freed within a single input.
         ALLOCATOR.set_limit(256 * MIB).unwrap();
         return test();
     }
@@ -63,7 +63,7 @@ fn in_own_process(test: impl FnOnce()) {
     assert!(output.status.success() && stdout.contains(" 1 passed"));
 }
 
-/// Checks the peak memory of the process, and the memory that the victim keeps in the end.
+/// Checks the process's peak memory and how much the victim still holds at the end.
 fn check_memory(mut cluster: AttackCluster, peak_max: usize, kept_max: usize) {
     let before = ALLOCATOR.allocated();
     drop(cluster.nodes.remove(VICTIM));
@@ -91,7 +91,7 @@ fn attack(security: Security, seed: u64) {
             let kind = MessageKind::ALL[kind - examples.len()];
             attack_with_datagrams(&mut cluster, kind, values);
         }
-        // Frames also arrive in states in which nobody expects them.
+        // Also send frames at times when they aren't expected.
         if rng.random_ratio(1, 4) {
             let example = examples[rng.random_range(0..examples.len())].clone();
             let mut values = BoundaryValues::new(&cluster, rng.random(), round);
@@ -101,7 +101,8 @@ fn attack(security: Security, seed: u64) {
         assert!(cluster.nodes[VICTIM].parts.local.is_running());
     }
 
-    // The attack proves nothing about a kind that was always refused.
+    // Make sure every kind of frame gets accepted at least once, or the attack proves nothing about
+    // it.
     let tls_only = ["Identity", "Identities", "WantIdentity", "WantIdentities"];
     examples.retain(|example| security == Security::Tls || !tls_only.contains(&example.name()));
     for example in &examples {
@@ -135,7 +136,7 @@ fn tls_node_survives_frames_with_extreme_values() {
     in_own_process(|| seeds([SEED]).for_each(|seed| attack(Security::Tls, seed)));
 }
 
-/// Fills the member table, or with TLS the table of records that wait for a signed identity.
+/// Fills the member table or, with TLS, the table of records waiting for an identity.
 #[test]
 #[ignore = "fills a table of 65,536 members"]
 fn member_flood_keeps_memory_bounded() {
@@ -176,7 +177,7 @@ fn unknown_entries(count: usize) -> Vec<DigestEntry> {
     (0..count).map(entry).collect()
 }
 
-/// Answers a sync of the victim with this digest. Returns whether the connection is still open.
+/// Answers the victim's sync with this digest, returning whether the connection survives.
 fn reply_to_sync(
     security: Security,
     entries: impl FnOnce(&AttackCluster) -> Vec<DigestEntry>,

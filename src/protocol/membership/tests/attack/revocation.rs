@@ -1,4 +1,5 @@
-//! A member that has been revoked, or a node without the join token, tries to get back in.
+//! Tests in which a revoked member, or a node without the join token, tries to get into the
+//! cluster.
 
 use std::time::Duration;
 
