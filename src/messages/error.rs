@@ -1,16 +1,16 @@
-//! Errors of messages, streams and connections.
+//! Error types for messages, streams and connections.
 
 use std::{fmt, io};
 
 use crate::wire::{RemoteFailure, SUBJECT_LEN_MAX, WireError};
 use phalanx_gossip::wire::refusal::RefusalCode;
 
-/// States whether a failed message may have reached a handler.
+/// Whether a failed message may have reached a handler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum DeliveryStatus {
-    /// No handler has seen it, and none will. It may be sent again without harm.
+    /// No handler has seen the message or ever will, so it is safe to resend.
     NotSent,
-    /// A handler may have seen it.
+    /// A handler may have received the message.
     Unknown,
 }
 
@@ -23,54 +23,58 @@ impl fmt::Display for DeliveryStatus {
     }
 }
 
-/// The reason why a request, a message or the opening of a stream failed.
-/// [`MessageError::delivery`] says whether a handler may have received it.
+/// Error returned when sending a request or message, or opening a stream, fails.
+///
+/// Use [`MessageError::delivery`] to find out whether a handler may have received it.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MessageError {
-    /// The connection ended in the meantime. The member died or left, the connection was lost, or
-    /// the member broke the protocol.
+    /// The connection closed before the operation completed.
+    ///
+    /// The member may have died, left or violated the protocol, or the connection may have been
+    /// lost.
     #[error("connection closed ({delivery}): {code}: {}", code.help().line())]
     #[non_exhaustive]
     Closed {
-        /// Why the connection has ended.
+        /// Why the connection closed.
         code: RefusalCode,
-        /// States whether a handler may have received it.
+        /// Whether a handler may have received the message.
         delivery: DeliveryStatus,
     },
-    /// The handler failed or panicked.
+    /// The handler returned an error or panicked.
     #[error("the handler failed: {message}")]
     #[non_exhaustive]
     HandlerFailed {
-        /// The handler's text, of at most 1 KiB.
+        /// The handler's error message, truncated to 1 KiB.
         message: String,
     },
-    /// A subject has 1 to 255 bytes. Nothing was sent.
+    /// The subject is empty or longer than 255 bytes. Nothing was sent.
     #[error("subject must be 1 to {SUBJECT_LEN_MAX} bytes, got {len}")]
     #[non_exhaustive]
     InvalidSubject {
-        /// The number of bytes of the subject.
+        /// The subject's length in bytes.
         len: usize,
     },
-    /// The member has no handler for the subject.
+    /// The member has no handler registered for the subject.
     #[error(
         "the member has no handler for this subject; register one there and keep its \
          `HandlerGuard` alive"
     )]
     NoHandler,
-    /// This node has stopped, or is about to.
+    /// This node has stopped or is shutting down.
     #[error("the node has stopped ({delivery}){}{reason}", if reason.is_empty() { "" } else { ": " })]
     #[non_exhaustive]
     NodeStopped {
-        /// States whether a handler may have received it.
+        /// Whether a handler may have received the message.
         delivery: DeliveryStatus,
-        /// The reason, with the remedy if there is one. It may be empty while the node leaves.
+        /// Why the node stopped, including a remedy if there is one. This may be empty while the
+        /// node is leaving.
         reason: String,
     },
-    /// No live member has this id.
+    /// There is no live member with this id.
     #[error("no live member has this id; wait for it with `Node::wait_until`")]
     NotAMember,
-    /// The member refuses it, or too many messages for that member already wait here
+    /// The member refused the message, or too many messages are already queued for it on this node
     /// ([`RefusalCode::Busy`]).
     #[error("refused: {code}: {}", refusal_text(*code))]
     #[non_exhaustive]
@@ -78,42 +82,42 @@ pub enum MessageError {
         /// Why the message was refused.
         code: RefusalCode,
     },
-    /// The handler's reply is longer than a message may be.
+    /// The handler's reply exceeded the maximum message size.
     #[error("reply must be at most {max} bytes, got {len}")]
     #[non_exhaustive]
     ReplyTooLarge {
-        /// Its length, in bytes.
+        /// The reply's size in bytes.
         len: usize,
-        /// The longest message, in bytes.
+        /// The maximum message size in bytes.
         max: usize,
     },
-    /// The timeout has expired.
+    /// The operation timed out.
     #[error("timed out ({delivery}); use `Messenger::request_with_timeout` to allow more time")]
     #[non_exhaustive]
     TimedOut {
-        /// States whether a handler may have received it.
+        /// Whether a handler may have received the message.
         delivery: DeliveryStatus,
     },
-    /// The payload is longer than this node or the member permits. Nothing was sent.
+    /// The payload exceeds the maximum message size of this node or the member. Nothing was sent.
     #[error("message must be at most {max} bytes, got {len}")]
     #[non_exhaustive]
     TooLarge {
-        /// Its length, in bytes.
+        /// The payload's size in bytes.
         len: usize,
-        /// The longest message, in bytes.
+        /// The maximum message size in bytes.
         max: usize,
     },
-    /// The member is unreachable at its address.
+    /// The member couldn't be reached at its address.
     #[error("the member is unreachable: {code}: {}", code.help().line())]
     #[non_exhaustive]
     Unreachable {
-        /// Why the connection has failed.
+        /// Why the connection attempt failed.
         code: RefusalCode,
     },
 }
 
 impl MessageError {
-    /// Every [`Self::name`], in alphabetical order.
+    /// All possible values of [`Self::name`], in alphabetical order.
     #[doc(hidden)]
     pub const NAMES: [&'static str; 11] = [
         "Closed",
@@ -129,7 +133,7 @@ impl MessageError {
         "Unreachable",
     ];
 
-    /// Returns the name of the error, for metrics and logs.
+    /// Returns the variant's name, for use in metrics and logs.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         match self {
@@ -147,7 +151,7 @@ impl MessageError {
         }
     }
 
-    /// Returns whether a handler may have received it.
+    /// Returns whether a handler may have received the message.
     #[must_use]
     pub const fn delivery(&self) -> DeliveryStatus {
         match self {
@@ -164,8 +168,10 @@ impl MessageError {
         }
     }
 
-    /// Converts the peer's failure. Returns `None` for [`RemoteFailure::Cancelled`], because the
-    /// peer sends it only for calls that this end has cancelled.
+    /// Converts a failure reported by the peer.
+    ///
+    /// Returns `None` for [`RemoteFailure::Cancelled`], which the peer only sends for calls that we
+    /// cancelled ourselves.
     pub(crate) fn from_failure(failure: RemoteFailure) -> Option<Self> {
         Some(match failure {
             RemoteFailure::HandlerFailed(message) => Self::HandlerFailed { message },
@@ -182,7 +188,6 @@ impl MessageError {
         })
     }
 
-    /// Converts the reason why a connection to a member could not be made.
     pub(crate) const fn from_dial(code: RefusalCode) -> Self {
         match code {
             RefusalCode::HandshakeTimeout | RefusalCode::Unreachable => Self::Unreachable { code },
@@ -191,7 +196,7 @@ impl MessageError {
     }
 }
 
-// Other packages can't construct non-exhaustive variants directly.
+// Other crates can't construct non-exhaustive variants directly.
 #[doc(hidden)]
 impl MessageError {
     #[must_use]
@@ -240,10 +245,10 @@ impl MessageError {
     }
 }
 
-/// Returns the meaning of a refused message, and the remedy.
+/// Explains a refusal and suggests a remedy.
 fn refusal_text(code: RefusalCode) -> String {
     match code {
-        // The help for this code is about joins, which the node itself repeats.
+        // The standard help for this code is about joins, which the node retries automatically.
         RefusalCode::Busy => {
             "too many messages or connections are pending for this member, so the \
             message was not sent; retry once earlier messages have completed"
@@ -253,78 +258,78 @@ fn refusal_text(code: RefusalCode) -> String {
     }
 }
 
-/// The reason why a stream can no longer be read or written.
+/// Error returned when a stream can no longer be read from or written to.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StreamError {
-    /// The connection ended before the stream did.
+    /// The connection closed before the stream was complete.
     #[error("connection closed: {}: {}", .0, .0.help().line())]
     Closed(RefusalCode),
-    /// This end has finished or reset the stream.
+    /// The stream has already been finished, reset or stopped locally.
     #[error("the stream is already finished")]
     Finished,
-    /// The other end has reset the stream. Its last bytes may be lost.
+    /// The peer reset the stream, so some of its data may have been lost.
     #[error("the peer reset the stream (code {0})")]
     Reset(u32),
-    /// The other end has stopped reading.
+    /// The peer stopped reading.
     #[error("the peer stopped reading (code {0})")]
     Stopped(u32),
 }
 
 phalanx_time::debug_as_text! { MessageError; StreamError; }
 
-/// The violation of the protocol by the peer. The connection ends with
+/// A protocol violation by the peer, which closes the connection with
 /// [`RefusalCode::ProtocolViolation`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProtocolViolationError {
-    /// The peer opened more calls or streams than it may.
+    /// The peer exceeded the limit on concurrent calls or streams.
     #[error("too many {0}")]
     TooMany(&'static str),
-    /// The peer sent a longer message than it may.
+    /// The peer exceeded the maximum message size.
     #[error("message must be at most {max} bytes, got {len}")]
     TooLarge {
-        /// Its length, in bytes.
+        /// The message's size in bytes.
         len: u32,
-        /// The longest allowed, in bytes.
+        /// The maximum size in bytes.
         max: u32,
     },
-    /// The peer sent bytes for which it had no credit.
+    /// The peer violated a flow control limit.
     #[error("flow control limit exceeded: {0}")]
     Credit(&'static str),
-    /// The peer sent a frame that is not allowed in this state.
+    /// The peer sent a frame that isn't allowed in the current state.
     #[error("unexpected {0}")]
     Unexpected(&'static str),
-    /// The peer sent bytes that are not a valid frame.
+    /// The peer sent a malformed frame.
     #[error("malformed frame")]
     Malformed(#[from] WireError),
-    /// The peer sent a message that cannot be decompressed.
+    /// The peer sent a message that couldn't be decompressed.
     #[error("message did not decompress to its declared length")]
     Decompress,
 }
 
-/// The reason for the end of a message connection.
+/// What caused a message connection to close.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CloseCause {
-    /// This end closed it.
+    /// The connection was closed locally.
     Local,
-    /// One end shut the connection down gracefully, and all requests and streams have ended.
+    /// One side started a graceful shutdown, and all requests and streams have completed.
     Shutdown,
-    /// The peer closed it.
+    /// The peer closed the connection.
     GoAway,
-    /// The connection was lost, or the peer has sent nothing for too long.
+    /// The connection was lost, or the peer was silent for too long.
     Lost,
-    /// The peer broke the protocol.
+    /// The peer violated the protocol.
     Violation(ProtocolViolationError),
 }
 
-/// The end of a message connection.
+/// Why a message connection closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CloseReason {
-    /// The code for callers and for the peer.
+    /// The code reported to callers and to the peer.
     pub code: RefusalCode,
-    /// Why the connection has ended.
+    /// What caused the connection to close.
     pub cause: CloseCause,
 }
 

@@ -2,7 +2,7 @@ use super::*;
 
 const START: Timestamp = Timestamp::from_secs(100);
 const LATER: Timestamp = Timestamp::from_secs(160);
-/// The certificates of the node before and after a renewal.
+/// The node's certificate before and after a renewal.
 const FIRST: Option<[u8; 32]> = Some([0; 32]);
 const RENEWED: Option<[u8; 32]> = Some([1; 32]);
 
@@ -10,7 +10,7 @@ fn id(text: &str) -> MemberId {
     MemberId::new(text).unwrap()
 }
 
-/// Returns the pool of node `b`, which presents its first certificate.
+/// Returns a pool for node `b`, using its original certificate.
 fn pool() -> ConnectionPool {
     ConnectionPool::new(id("b"), FIRST)
 }
@@ -67,8 +67,8 @@ fn concurrent_callers_share_one_pooled_connection() {
     assert_eq!((pool.waiter_count(), pool.next_timeout()), (0, None));
 }
 
-/// Each row has the reason why there is no connection, and the error for a caller that has a
-/// minute.
+/// Each row pairs a dial failure with the error seen by a caller that has a minute to spare, or
+/// `None` if the dial is retried.
 #[test]
 fn only_transient_dial_failures_are_retried() {
     let unreachable = |code| MessageError::Unreachable { code };
@@ -124,7 +124,7 @@ fn only_transient_dial_failures_are_retried() {
     }
 }
 
-/// Returns a pool with a waiting caller, its first dial, and two hedged ones.
+/// Returns a pool with a waiting caller, its original dial and two hedged dials.
 fn pool_with_hedged_dials(caller: PoolWaiter) -> ConnectionPool {
     let mut pool = pool();
     pool.connect(&id("c"), caller);
@@ -187,7 +187,7 @@ fn dial_without_callers_is_not_hedged() {
     assert_eq!(pool.next_timeout(), None);
 }
 
-/// Returns a pool whose preferred connection is stalled, so that a caller waits for a dial.
+/// Returns a pool whose preferred connection has stalled, leaving a caller waiting for a new dial.
 fn pool_with_stalled_connection(caller: PoolWaiter) -> ConnectionPool {
     let mut pool = pool();
     pool.handle_opened(&id("c"), dialed(1), FIRST);
@@ -318,7 +318,7 @@ fn connection_with_old_certificate_serves_until_replaced() {
     assert_eq!(pool.next_timeout(), None);
 }
 
-/// Both ends have dialed before the renewal, and the handshakes end after it.
+/// Both sides dial before the renewal, but the handshakes complete after it.
 #[test]
 fn connection_opened_across_certificate_renewal_is_replaced() {
     for (first, late) in [(dialed(1), accepted(3)), (accepted(1), dialed(3))] {

@@ -1,6 +1,7 @@
-//! [`EncodedPayload`]: a payload as it is sent, with or without compression. Decompression writes
-//! no more bytes than the length that the sender announced. That length was checked when the
-//! message arrived.
+//! Optional compression for message payloads.
+//!
+//! Decompression is bounded by the length that the sender declared, which has already been checked
+//! against the size limit when the message arrived.
 
 use bytes::Bytes;
 
@@ -8,42 +9,45 @@ use crate::wire::PayloadEncoding;
 #[cfg(feature = "compression")]
 use crate::wire::{COMPRESSION_GZIP, COMPRESSION_SNAPPY};
 
-/// Messages below this length are not compressed, because that would cost more than it saves.
+/// The minimum size in bytes for a message to be compressed. Below this, compression costs more
+/// than it saves.
 pub const COMPRESSED_LEN_MIN: usize = 1024;
 
-/// The compression of messages.
+/// The algorithm used to compress messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Compression {
     /// No compression.
     #[default]
     None,
-    /// Gzip. The result is smaller, but takes more time.
+    /// Gzip, which compresses better than Snappy but is slower.
     #[cfg(feature = "compression")]
     Gzip,
-    /// Snappy. The result is larger, but takes less time.
+    /// Snappy, which is faster than gzip but compresses less.
     #[cfg(feature = "compression")]
     Snappy,
 }
 
-/// The payload of a request or reply, as it is sent.
+/// A request or reply payload in its wire form, which may be compressed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EncodedPayload {
     pub(crate) encoding: PayloadEncoding,
     pub(crate) len: u32,
-    /// The bytes, as they are sent.
+    /// The bytes as sent on the wire.
     pub bytes: Bytes,
 }
 
-/// A compressed payload differs from the announced one. This is the sender's fault, and the
-/// connection ends.
+/// Error returned when a payload is corrupt or doesn't decompress to its declared length.
+///
+/// This is a protocol violation by the sender and closes the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("message did not decompress to its declared length")]
 pub struct DecompressError;
 
 impl EncodedPayload {
-    /// Creates a message without compression. A payload above 4 GiB counts as that long, and is
-    /// refused as too large.
+    /// Wraps a payload without compressing it.
+    ///
+    /// The recorded length saturates at 4 GiB, so anything longer is still refused as too large.
     #[must_use]
     pub fn plain(payload: Bytes) -> Self {
         Self {
@@ -53,9 +57,11 @@ impl EncodedPayload {
         }
     }
 
-    /// Creates a message. It is compressed if that makes it shorter and the peer supports it.
-    /// `supported` is the peer's [`compressions`](crate::wire::SessionSettings::compressions).
-    /// This takes time, so hold no lock.
+    /// Compresses a payload, provided that the peer supports the algorithm and the result is
+    /// smaller.
+    ///
+    /// `supported` is the peer's [`compressions`](crate::wire::SessionSettings::compressions)
+    /// setting. Compression can be slow, so avoid holding a lock during this call.
     #[must_use]
     pub fn compressed(payload: Bytes, compression: Compression, supported: u8) -> Self {
         let plain = Self::plain(payload);
@@ -82,11 +88,14 @@ impl EncodedPayload {
         }
     }
 
-    /// Returns the payload. This takes time, so hold no lock.
+    /// Returns the original payload, decompressing it if necessary.
+    ///
+    /// Decompression can be slow, so avoid holding a lock during this call.
     ///
     /// # Errors
     ///
-    /// [`DecompressError`]. No more than the announced length was written.
+    /// Returns [`DecompressError`] if the data is corrupt or doesn't match its declared length.
+    /// Decompression stops as soon as that length is exceeded.
     pub fn decode(self) -> Result<Bytes, DecompressError> {
         match self.encoding {
             PayloadEncoding::Plain => Ok(self.bytes),
@@ -94,19 +103,19 @@ impl EncodedPayload {
             PayloadEncoding::Gzip => codec::gunzip(&self.bytes, self.len as usize),
             #[cfg(feature = "compression")]
             PayloadEncoding::Snappy => codec::unsnappy(&self.bytes, self.len as usize),
-            // This end has not announced that it supports them.
+            // We never advertised support for these.
             #[cfg(not(feature = "compression"))]
             PayloadEncoding::Gzip | PayloadEncoding::Snappy => Err(DecompressError),
         }
     }
 
-    /// Returns whether decoding takes time.
+    /// Returns whether the payload is compressed, in which case decoding it may be slow.
     #[must_use]
     pub const fn is_compressed(&self) -> bool {
         !matches!(self.encoding, PayloadEncoding::Plain)
     }
 
-    /// Returns the length of the decoded payload, in bytes.
+    /// Returns the uncompressed length in bytes.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.len as usize
@@ -124,10 +133,10 @@ impl EncodedPayload {
 }
 
 impl Compression {
-    /// The compressions that this build can read, as other nodes learn them.
+    /// The algorithms that this build can decompress, as advertised to peers.
     #[cfg(feature = "compression")]
     pub(crate) const SUPPORTED: u8 = COMPRESSION_GZIP | COMPRESSION_SNAPPY;
-    /// The compressions that this build can read, as other nodes learn them.
+    /// The algorithms that this build can decompress, as advertised to peers.
     #[cfg(not(feature = "compression"))]
     pub(crate) const SUPPORTED: u8 = 0;
 
@@ -146,7 +155,7 @@ impl Compression {
     }
 }
 
-/// The two codecs.
+/// Wrappers around the gzip and Snappy crates.
 #[cfg(feature = "compression")]
 mod codec {
     use std::io::{Read, Write};
@@ -163,8 +172,7 @@ mod codec {
         encoder.finish().ok()
     }
 
-    /// Decompresses gzip. The buffer grows with the decoded bytes, up to one byte more than
-    /// announced.
+    /// Grows the buffer only as data is decoded, and stops one byte past the declared length.
     pub(super) fn gunzip(packed: &[u8], len: usize) -> Result<Bytes, DecompressError> {
         let mut out = Vec::new();
         GzDecoder::new(packed)
@@ -178,8 +186,8 @@ mod codec {
         snap::raw::Encoder::new().compress_vec(payload).ok()
     }
 
-    /// Decompresses Snappy. Snappy begins with the decoded length. It is compared with the
-    /// announced length before memory is allocated.
+    /// Snappy data starts with its uncompressed length, which is checked against `len` before
+    /// allocating.
     pub(super) fn unsnappy(packed: &[u8], len: usize) -> Result<Bytes, DecompressError> {
         if snap::raw::decompress_len(packed).map_err(|_| DecompressError)? != len {
             return Err(DecompressError);
@@ -210,7 +218,7 @@ mod tests {
         Bytes::from("all work and no play ".repeat(500))
     }
 
-    /// Returns bytes that no compression makes shorter.
+    /// Returns incompressible bytes.
     fn noise(len: usize) -> Bytes {
         let mut rng = Pcg64::seed_from_u64(1);
         (0..len).map(|_| rng.next_u64() as u8).collect()

@@ -1,5 +1,4 @@
-//! [`SessionEvent`]: the events that a session reports to its driver, with the ids of calls and
-//! streams.
+//! Events that a session reports to its driver, and the ids they refer to.
 
 use super::compression::EncodedPayload;
 use crate::error::MessageError;
@@ -13,8 +12,10 @@ macro_rules! ids {
             pub struct $name(pub(super) u64);
 
             impl $name {
-                /// Returns the number. It is the one on the wire, except for a call of this end
-                /// that others have overtaken.
+                /// Returns the numeric id.
+                ///
+                /// This matches the id on the wire, except for outbound calls that were overtaken
+                /// by later ones.
                 #[must_use]
                 pub const fn number(self) -> u64 {
                     self.0
@@ -25,74 +26,79 @@ macro_rules! ids {
 }
 
 ids! {
-    /// A call that this end has started.
+    /// Identifies an outbound call.
     CallId,
-    /// A call that the peer has started.
+    /// Identifies a call started by the peer.
     InboundCallId,
-    /// A stream of either end.
+    /// Identifies a stream opened by either side.
     StreamId,
 }
 
-/// An event for the driver.
+/// An event reported by a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SessionEvent {
-    /// A call of this end has ended. There is one such event for each call that was not cancelled.
+    /// An outbound call completed. This is emitted exactly once for every call that isn't
+    /// cancelled.
     CallCompleted {
-        /// The call that has ended.
+        /// The call that completed.
         id: CallId,
-        /// The reply, or an empty message if a one-way call was accepted.
+        /// The reply or error. An accepted one-way call yields an empty payload.
         result: Result<EncodedPayload, MessageError>,
     },
-    /// The peer has sent a request or a message, and waits for
-    /// [`MessageSession::respond`](super::MessageSession::respond). The payload counts against the
-    /// peer's credit until [`MessageSession::release`](super::MessageSession::release).
+    /// The peer sent a request or message, which must be answered with
+    /// [`MessageSession::respond`](super::MessageSession::respond).
+    ///
+    /// The payload counts against the peer's credit until
+    /// [`MessageSession::release`](super::MessageSession::release) is called.
     CallReceived(CallReceived),
-    /// A call of the peer was cancelled, has timed out, or has lost its connection. Respond to it
-    /// anyway. The response is dropped, and frees the call's slot.
+    /// An inbound call was cancelled, timed out or lost its connection.
+    ///
+    /// You must still respond to free the call's slot, but the response will be discarded.
     CallCancelled(InboundCallId),
-    /// A stream that had nothing to read now has bytes, its end, or an error.
+    /// A stream that was blocked on reading now has data, an end of stream or an error to report.
     Readable(StreamId),
-    /// The peer has answered the pings of [`MessageSession::flush`](super::MessageSession::flush).
+    /// A [`MessageSession::flush`](super::MessageSession::flush) completed.
     Flushed,
-    /// Bytes have arrived after [`SessionEvent::Stalled`].
+    /// Data arrived on a connection that was [`SessionEvent::Stalled`].
     Resumed,
-    /// The peer's settings have arrived.
+    /// The peer's settings arrived.
     SettingsReceived,
-    /// A ping has had no response for the stall timeout. New calls should use another connection.
-    /// Open calls and streams go on, because the peer may only be paused.
+    /// A ping went unanswered for the stall timeout, so new calls should use another connection.
+    ///
+    /// Existing calls and streams carry on, since the peer may only be paused.
     Stalled,
-    /// A stream that this end opened was accepted or refused. There is one such event for each
-    /// stream.
+    /// An attempt to open a stream succeeded or failed. This is emitted once per outbound stream.
     StreamOpenCompleted {
-        /// The stream that was accepted or refused.
+        /// The stream being opened.
         id: StreamId,
-        /// After an error, the stream does not exist any more.
+        /// The outcome. On error, the stream no longer exists.
         result: Result<(), MessageError>,
     },
-    /// The peer opens a stream, and waits for
-    /// [`MessageSession::accept_stream`](super::MessageSession::accept_stream) or
+    /// The peer wants to open a stream.
+    ///
+    /// Answer with [`MessageSession::accept_stream`](super::MessageSession::accept_stream) or
     /// [`MessageSession::reject_stream`](super::MessageSession::reject_stream).
     IncomingStream {
-        /// The stream that the peer opens.
+        /// The new stream.
         id: StreamId,
-        /// The subject of its handler.
+        /// The subject, which selects the handler.
         subject: String,
     },
-    /// A stream that accepted no more bytes accepts some, or has failed.
+    /// A stream that was blocked on writing can accept data again, or has failed.
     Writable(StreamId),
 }
 
-/// A call of the peer.
+/// A request or one-way message received from the peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CallReceived {
-    /// The id to which the reply must refer.
+    /// The id to use when responding.
     pub id: InboundCallId,
-    /// The subject of its handler.
+    /// The subject, which selects the handler.
     pub subject: String,
-    /// True if the caller waits for a reply, and not only until a handler accepts the message.
+    /// Whether the caller expects a reply rather than just an acknowledgement.
     pub wants_reply: bool,
-    /// The time until which the caller waits.
+    /// When the caller will give up.
     pub deadline: Timestamp,
-    /// The payload in the form that it has on the wire.
+    /// The payload, which may still be compressed.
     pub message: EncodedPayload,
 }

@@ -1,5 +1,4 @@
-//! [`SendBuffer`]: bytes that wait to be sent. Short pieces are coalesced, and long ones are not
-//! copied.
+//! Buffers outgoing bytes, coalescing small chunks and avoiding copies of large ones.
 
 use std::collections::VecDeque;
 use std::io::IoSlice;
@@ -8,10 +7,11 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use crate::wire::SessionFrame;
 
-/// Pieces below this length are coalesced, because a separate piece costs more than a copy.
+/// Chunks up to this size are coalesced, since copying them is cheaper than writing them
+/// separately.
 const COALESCED_LEN_MAX: usize = 4 * 1024;
 
-/// Bytes that wait to be sent.
+/// Outgoing bytes waiting to be written to the socket.
 #[derive(Debug, Default)]
 pub struct SendBuffer {
     pieces: VecDeque<Bytes>,
@@ -20,7 +20,7 @@ pub struct SendBuffer {
 }
 
 impl SendBuffer {
-    /// Appends bytes.
+    /// Appends bytes to the buffer.
     pub fn push(&mut self, bytes: Bytes) {
         self.len += bytes.len();
         if bytes.len() <= COALESCED_LEN_MAX {
@@ -40,11 +40,11 @@ impl SendBuffer {
         }
     }
 
-    /// Removes the first `count` bytes, because they were written.
+    /// Discards the first `count` bytes after they have been written.
     ///
     /// # Panics
     ///
-    /// If fewer bytes wait.
+    /// Panics if `count` exceeds the buffer's length.
     pub fn advance(&mut self, mut count: usize) {
         self.len -= count;
         while let Some(first) = self.pieces.front_mut() {
@@ -58,7 +58,8 @@ impl SendBuffer {
         self.coalesced.advance(count);
     }
 
-    /// Fills `slices` with the first pieces. Returns the number of filled slices.
+    /// Fills `slices` from the front of the buffer for a vectored write, and returns how many were
+    /// filled.
     pub fn fill<'a>(&'a self, slices: &mut [IoSlice<'a>]) -> usize {
         let coalesced = Some(&self.coalesced[..]).filter(|bytes| !bytes.is_empty());
         let pieces = self.pieces.iter().map(|bytes| &bytes[..]).chain(coalesced);
@@ -70,13 +71,13 @@ impl SendBuffer {
         count
     }
 
-    /// Returns the number of waiting bytes.
+    /// Returns the number of buffered bytes.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.len
     }
 
-    /// Returns whether no bytes wait.
+    /// Returns whether the buffer is empty.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.len == 0

@@ -1,4 +1,4 @@
-//! [`GracefulShutdown`]: the graceful shutdown of a connection.
+//! The handshake for closing a connection gracefully.
 //!
 //! ```text
 //! this end                                  peer
@@ -10,11 +10,11 @@
 //!   | <------------------------------- GoAway |
 //! ```
 //!
-//! An end closes the connection only after the peer's `GoAway`. Until then, its last bytes may
-//! still be in a buffer or on the network.
+//! Each side waits for the other's `GoAway` before closing, since until then its own final bytes
+//! may still be buffered or in transit.
 //!
-//! An end shuts a connection down at the request of its application or of the peer, or if the
-//! connection was not used for the idle timeout.
+//! A shutdown starts when the application or the peer requests one, or when the idle timeout
+//! expires.
 
 use std::time::Duration;
 
@@ -27,17 +27,14 @@ use phalanx_time::Timestamp;
 #[derive(Debug)]
 pub(crate) struct GracefulShutdown {
     idle_timeout: Duration,
-    /// The time since which there is no call and no stream, or `None` while there is one.
+    /// When the last call or stream ended, or `None` while any is open.
     pub(crate) idle_since: Option<Timestamp>,
-    /// This end has started the shutdown.
     is_started: bool,
-    /// This end has sent `Shutdown`.
     is_shutdown_sent: bool,
-    /// The peer has sent `Shutdown`.
     is_shutdown_received: bool,
-    /// This end has finished its calls and streams, and has sent `GoAway`.
+    /// We have finished our calls and streams and sent `GoAway`.
     is_go_away_sent: bool,
-    /// The peer has reported that its calls and streams are finished.
+    /// The peer has finished its calls and streams and sent `GoAway`.
     is_go_away_received: bool,
 }
 
@@ -54,7 +51,7 @@ impl GracefulShutdown {
         }
     }
 
-    /// Records whether there is a call or a stream now.
+    /// Updates the idle timer. `is_used` says whether any call or stream is open.
     pub(crate) const fn record_use(&mut self, now: Timestamp, is_used: bool) {
         if is_used {
             self.idle_since = None;
@@ -75,14 +72,13 @@ impl GracefulShutdown {
         Ok(())
     }
 
-    /// Sends `Shutdown`.
     pub(crate) fn transmit(&mut self, out: &mut SendBuffer) {
         self.is_shutdown_sent = true;
         out.push_frame(0, &SessionFrame::Shutdown);
     }
 
-    /// Returns whether the connection may end, because this end has nothing left to do. Otherwise
-    /// sends `GoAway`, to which the peer responds.
+    /// Call this once all local work is done. Returns `true` if the connection can close, or
+    /// otherwise sends `GoAway` and waits for the peer's.
     pub(crate) fn poll_close(&mut self, out: &mut SendBuffer) -> bool {
         let can_close = self.is_go_away_received;
         if !can_close && !self.is_go_away_sent {
@@ -92,45 +88,42 @@ impl GracefulShutdown {
         can_close
     }
 
-    /// Handles the `GoAway` of the peer. Returns whether it ends the connection. It can overtake
-    /// the last bytes of native streams.
+    /// Handles the peer's `GoAway` and returns whether the connection can close. It may have to
+    /// stay open, because `GoAway` can overtake the final bytes of native streams.
     pub(crate) const fn handle_go_away(&mut self, has_native_streams: bool) -> bool {
         self.is_go_away_received = true;
         !has_native_streams || self.is_go_away_sent
     }
 
-    /// Returns whether `Shutdown` must still be sent.
+    /// Returns whether `Shutdown` still needs to be sent.
     pub(crate) const fn has_output(&self) -> bool {
         self.is_started && !self.is_shutdown_sent
     }
 
-    /// Returns whether both ends may start calls and streams.
+    /// Returns whether new calls and streams are still allowed.
     pub(crate) const fn is_open(&self) -> bool {
         !self.is_started && !self.is_shutdown_received
     }
 
-    /// Returns whether the peer has sent `Shutdown`.
     pub(crate) const fn is_shutdown_received(&self) -> bool {
         self.is_shutdown_received
     }
 
-    /// Returns whether this end has reported that its calls and streams are finished.
     pub(crate) const fn is_go_away_sent(&self) -> bool {
         self.is_go_away_sent
     }
 
-    /// Returns whether the peer has reported that its calls and streams are finished.
     pub(crate) const fn is_go_away_received(&self) -> bool {
         self.is_go_away_received
     }
 
-    /// Returns whether both ends have sent `Shutdown`.
+    /// Returns whether both sides have sent `Shutdown`.
     pub(crate) const fn is_agreed(&self) -> bool {
         self.is_shutdown_sent && self.is_shutdown_received
     }
 
-    /// Returns when the connection will have been idle for too long, or `None` while it is used or
-    /// already ending.
+    /// Returns when the idle timeout expires, or `None` if the connection is in use or already
+    /// shutting down.
     pub(crate) fn idle_deadline(&self) -> Option<Timestamp> {
         let since = self.idle_since.filter(|_| self.is_open())?;
         Some(since + self.idle_timeout)

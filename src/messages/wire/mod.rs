@@ -1,21 +1,25 @@
-//! The frames on a *message connection* after both ends are authenticated. They carry calls and
-//! streams, and control their flow.
+//! The wire format of a *message connection*, used once both ends have authenticated.
+//!
+//! Frames carry calls, streams and flow control. They are separate from the frames in
+//! [`phalanx_gossip::wire::frame`], which a message connection uses only up to `Ready`.
 //!
 //! | module | owns |
 //! |---|---|
-//! | `frame` | the kinds of frames, and the bytes after their header |
-//! | `settings` | the limits of an end, which are its first frame |
+//! | `frame` | frame types and their payloads |
+//! | `settings` | the limits that each side sends in its first frame |
+//!
+//! Every frame has the following layout:
 //!
 //! | offset | bytes | field | meaning |
 //! |---|---|---|---|
-//! | 0 | 1 | kind | which frame |
-//! | 1 | 3 | length | of the payload, big endian, at most [`PAYLOAD_LEN_MAX`] |
-//! | 4 | 8 | id | of the call or stream, big endian; 0 if there is none |
-//! | 12 | … | payload | fixed fields in big endian, then bytes up to the end |
+//! | 0 | 1 | kind | frame type |
+//! | 1 | 3 | length | payload length, big-endian, at most [`PAYLOAD_LEN_MAX`] |
+//! | 4 | 8 | id | call or stream id, big-endian; 0 for connection-level frames |
+//! | 12 | … | payload | fixed big-endian fields, followed by any variable-length data |
 //!
-//! These frames differ from those of [`phalanx_gossip::wire::frame`], which end with `Ready`.
-//! Decoding copies nothing, because payloads are slices of the received bytes. It drops what a later
-//! version may add: bytes behind the fields of a frame without data, and frames of unknown kinds.
+//! Decoding is zero-copy, with payloads borrowed as slices of the receive buffer. For forward
+//! compatibility, unknown frame kinds are ignored, as are trailing bytes in frames that carry no
+//! data.
 
 mod frame;
 mod settings;
@@ -25,46 +29,50 @@ pub use settings::{
     COMPRESSION_GZIP, COMPRESSION_SNAPPY, MESSAGES_VERSION, SessionSettings, WINDOW_LEN_MAX,
 };
 
-/// The length of a frame's header, in bytes.
+/// The length of a frame header in bytes.
 pub const HEADER_LEN: usize = 12;
-/// The most bytes of a message or stream that one frame carries.
+/// The maximum number of message or stream bytes in a single frame.
 pub const SEGMENT_LEN_MAX: usize = 64 * 1024;
-/// The longest payload of a frame, in bytes: a segment and the fields before it.
+/// The maximum length of a frame payload in bytes, allowing for a full segment and the fields
+/// before it.
 pub const PAYLOAD_LEN_MAX: usize = SEGMENT_LEN_MAX + 2 * 1024;
-/// The longest subject, in bytes. The shortest has one byte.
+/// The maximum length of a subject in bytes. Subjects can't be empty.
 pub const SUBJECT_LEN_MAX: usize = 255;
-/// The longest text about a handler's failure, in bytes. A longer text is cut.
+/// The maximum length of a handler's error message in bytes. Longer messages are truncated.
 pub const FAILURE_LEN_MAX: usize = 1024;
 
-/// The reason why bytes are not a frame. This is the sender's mistake, so the connection ends.
+/// Error returned when a frame can't be decoded.
+///
+/// This is a protocol violation by the sender and closes the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum WireError {
-    /// The payload does not have the shape of its kind.
+    /// The payload is malformed for this kind of frame.
     #[error("malformed {0}")]
     Frame(&'static str),
-    /// The payload is longer than permitted.
+    /// The payload exceeds the maximum length.
     #[error("frame must be at most {PAYLOAD_LEN_MAX} bytes, got {0}")]
     TooLong(usize),
 }
 
-/// The header of a frame.
+/// A frame header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionFrameHeader {
-    /// The kind of frame. It may be unknown, which shows when it is decoded.
+    /// The frame type, which isn't validated until the payload is decoded.
     pub kind: u8,
-    /// The length of its payload, at most [`PAYLOAD_LEN_MAX`].
+    /// The payload length, at most [`PAYLOAD_LEN_MAX`].
     pub len: usize,
-    /// The id of its call or stream.
+    /// The id of the call or stream that the frame belongs to.
     pub id: u64,
 }
 
 impl SessionFrameHeader {
-    /// Reads a header from the start of `bytes`. Returns `None` if it is not complete yet.
+    /// Decodes a header from the start of `bytes`, or returns `None` if more data is needed.
     ///
     /// # Errors
     ///
-    /// [`WireError::TooLong`], before memory is allocated for the payload.
+    /// Returns [`WireError::TooLong`] if the declared payload is too long, so that it can be
+    /// rejected before any memory is allocated for it.
     pub fn decode(bytes: &[u8]) -> Result<Option<Self>, WireError> {
         let Some(bytes) = bytes.first_chunk::<HEADER_LEN>() else {
             return Ok(None);

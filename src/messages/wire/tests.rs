@@ -99,7 +99,7 @@ fn every_session_frame_round_trips() {
 fn appended_bytes_are_data_or_skipped() {
     for frame in samples() {
         let bytes = encoded(&frame, 1).split_off(HEADER_LEN).freeze();
-        // For `Settings`, this is an empty field with an unknown number.
+        // `Settings` parses these bytes as an empty, unknown field.
         let longer = [&bytes[..], &[0x7f, 0]].concat();
         let has_text = matches!(
             frame,

@@ -1,9 +1,8 @@
-//! [`FairQueue`]: the calls of each subject, both those that wait for credit and those that have
-//! started.
+//! Shares the peer's credit fairly between subjects.
 //!
-//! Calls begin in the order in which they came, with one exception. A subject whose handlers are
-//! stuck must not use up the credit that others need. Therefore the open calls of a subject are at
-//! most as many as there are free slots, and use at most half of the window.
+//! Calls normally start in FIFO order, but a subject with stuck handlers must not starve the
+//! others. A subject can therefore start a call only while it has fewer calls in flight than there
+//! are free slots, and its pending requests may take up at most half of the window.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,32 +11,31 @@ use bytes::Bytes;
 #[derive(Debug, Default)]
 pub(crate) struct FairQueue {
     by_subject: BTreeMap<Bytes, SubjectQueue>,
-    /// The first waiting call of each subject.
+    /// The oldest queued call for each subject.
     heads: BTreeSet<u64>,
 }
 
-/// The queue of one subject.
 #[derive(Debug, Default)]
 struct SubjectQueue {
     waiting: BTreeSet<u64>,
     in_flight: u32,
-    /// Bytes of calls that have started. Only the peer knows how many of them a handler has taken.
+    /// Total size of the calls in flight. Only the peer knows how much of this its handlers have
+    /// consumed.
     len: u64,
 }
 
 /// The credit that the peer has granted.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PeerCredit {
-    /// The number of calls that may start.
+    /// How many more calls may start.
     pub(crate) slots: u32,
-    /// The number of bytes that the peer accepts now.
+    /// How many more bytes the peer will accept.
     pub(crate) window: u32,
-    /// The number of bytes that the peer accepts if none wait there.
+    /// The size of the window when the peer has nothing buffered.
     pub(crate) window_max: u32,
 }
 
 impl FairQueue {
-    /// Adds a call that waits.
     pub(crate) fn push(&mut self, id: u64, subject: &Bytes) {
         let queue = self.by_subject.entry(subject.clone()).or_default();
         if queue.waiting.is_empty() {
@@ -46,7 +44,7 @@ impl FairQueue {
         queue.waiting.insert(id);
     }
 
-    /// Removes a call that no longer waits.
+    /// Removes a call from the queue.
     pub(crate) fn remove(&mut self, id: u64, subject: &Bytes) {
         if let Some(queue) = self.by_subject.get_mut(subject) {
             queue.waiting.remove(&id);
@@ -59,25 +57,25 @@ impl FairQueue {
         }
     }
 
-    /// Records that a waiting call starts.
+    /// Moves a call from queued to in flight.
     pub(crate) fn start(&mut self, id: u64, subject: &Bytes, len: u32) {
         self.start_unqueued(subject, len);
         self.remove(id, subject);
     }
 
-    /// Records that a call starts without having waited.
+    /// Records a call that started without being queued.
     pub(crate) fn start_unqueued(&mut self, subject: &Bytes, len: u32) {
         let queue = self.by_subject.entry(subject.clone()).or_default();
         queue.in_flight += 1;
         queue.len += u64::from(len);
     }
 
-    /// Returns whether no call waits.
+    /// Returns whether the queue is empty, ignoring calls in flight.
     pub(crate) fn is_empty(&self) -> bool {
         self.heads.is_empty()
     }
 
-    /// Records the end of a call that had started.
+    /// Records that an in-flight call has completed.
     pub(crate) fn finish(&mut self, subject: &Bytes, len: u32) {
         if let Some(queue) = self.by_subject.get_mut(subject) {
             queue.in_flight -= 1;
@@ -86,19 +84,18 @@ impl FairQueue {
         }
     }
 
-    /// Returns the first waiting call of any subject, starting at this id.
+    /// Returns the lowest id, at or after `from`, that is at the head of its subject's queue.
     pub(crate) fn head(&self, from: u64) -> Option<u64> {
         self.heads.range(from..).next().copied()
     }
 
-    /// Returns whether a subject may start a call of this length, because enough credit stays free
-    /// for others.
+    /// Returns whether starting a call of `len` bytes would leave enough credit for other subjects.
     pub(crate) fn is_fair(&self, subject: &Bytes, len: u32, credit: PeerCredit) -> bool {
         let Some(queue) = self.by_subject.get(subject) else {
             return true;
         };
         let half = credit.window_max / 2;
-        // While half of the window is free, no subject uses more than half.
+        // If half the window would still be free, no subject can be using more than half.
         let leaves_half = credit.window.saturating_sub(len) >= half;
         let exceeds_half = queue.len + u64::from(len) > u64::from(half);
         queue.in_flight < credit.slots && (leaves_half || !exceeds_half)

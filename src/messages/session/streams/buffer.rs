@@ -1,18 +1,19 @@
-//! [`ChunkQueue`]: the waiting bytes of one direction of a stream. Short pieces are coalesced, so
-//! that they use no more memory than their bytes.
+//! Buffers for stream data and partially received messages.
+//!
+//! Small chunks are coalesced to keep memory use close to the number of bytes buffered.
 
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 
-/// Pieces below this length are coalesced. A longer piece of a read buffer keeps the whole buffer
-/// alive, so this length bounds the memory per waiting byte.
+/// Chunks smaller than this are copied. Larger ones are kept as slices that pin their entire read
+/// buffer, so this threshold bounds the overhead per buffered byte.
 pub(crate) const COPIED_LEN_MAX: usize = 48 * 1024;
 
-/// Pieces are coalesced up to this length.
+/// The size at which a coalesced chunk is closed and a new one started.
 const COALESCED_LEN: usize = 64 * 1024;
 
-/// Waiting bytes.
+/// The data buffered for one direction of a stream.
 #[derive(Debug, Default)]
 pub(crate) struct ChunkQueue {
     chunks: VecDeque<Bytes>,
@@ -39,7 +40,7 @@ impl ChunkQueue {
         }
     }
 
-    /// Removes and returns some of the first bytes, at most `max`. Returns `None` if it is empty.
+    /// Removes up to `max` bytes from the front, or returns `None` if the queue is empty.
     pub(crate) fn pop(&mut self, max: usize) -> Option<Bytes> {
         if self.chunks.is_empty() {
             self.flush_coalesced();
@@ -66,7 +67,7 @@ impl ChunkQueue {
         self.len == 0
     }
 
-    /// Returns the memory that it uses. A slice of a longer buffer counts with its own length.
+    /// Estimates memory use, counting only a slice's own length rather than the buffer it pins.
     #[cfg(test)]
     pub(crate) fn memory_len(&self) -> usize {
         let whole: usize = self.chunks.iter().map(Bytes::len).sum();
@@ -80,14 +81,13 @@ impl ChunkQueue {
     }
 }
 
-/// A message that arrives in segments. The buffer grows only with the bytes that have arrived.
+/// Reassembles a message from its segments, allocating only as data actually arrives.
 #[derive(Debug, Default)]
 pub(crate) struct ReassemblyBuffer {
     bytes: BytesMut,
 }
 
 impl ReassemblyBuffer {
-    /// Starts with the first segment.
     pub(crate) fn new(first: &[u8]) -> Self {
         Self {
             bytes: first.into(),
@@ -112,7 +112,7 @@ impl ReassemblyBuffer {
     }
 }
 
-/// Returns bytes that can be stored for long. A few bytes are copied, and many bytes are shared.
+/// Copies short slices so that keeping them doesn't pin a much larger read buffer.
 pub(crate) fn copy_if_short(bytes: Bytes) -> Bytes {
     if bytes.len() < COPIED_LEN_MAX {
         Bytes::copy_from_slice(&bytes)

@@ -1,9 +1,9 @@
-//! Tests of send buffers, and of credit on native streams.
+//! Tests for send buffers and for flow control on native streams.
 
 use super::*;
 use crate::wire::WINDOW_LEN_MAX;
 
-/// Returns a listener whose peer has announced the largest window for streams.
+/// Returns a listener whose peer has advertised the largest possible stream window.
 fn listener(options: SessionOptions) -> TestEndpoint {
     let mut end = TestEndpoint::new(ConnectionSide::Listener, options);
     let settings = SessionSettings {
@@ -14,7 +14,7 @@ fn listener(options: SessionOptions) -> TestEndpoint {
     end
 }
 
-/// Accepts a stream, and returns how many bytes can be written to it.
+/// Accepts a stream and returns how many bytes can be written before it blocks.
 fn accept_and_fill(end: &mut TestEndpoint, id: u64) -> usize {
     end.receive_frame(id, &SessionFrame::Open("x".into()));
     assert!(end.session.accept_stream(StreamId(id)));

@@ -196,7 +196,7 @@ fn cancel_aborts_reply_in_progress() {
         let ends = [&pair.dialer, &pair.listener];
         assert!(ends.iter().all(|end| end.session.calls() == 0));
     }
-    // The whole window is free again.
+    // The whole window should be available again.
     let ids: Vec<_> = (0..4).map(|_| pair.request("long", Bytes::new())).collect();
     for event in pair.listener.events() {
         if let SessionEvent::CallReceived(received) = event {
@@ -248,8 +248,7 @@ fn shutdown_finishes_open_calls_and_refuses_new_streams() {
     }
 }
 
-/// A call may have started, but none of its bytes was sent, when its end starts a graceful
-/// shutdown.
+/// Covers a call that has started but not yet sent any bytes when the shutdown begins.
 #[test]
 fn started_calls_are_sent_before_shutdown_frame() {
     let mut pair = SessionPair::new(SessionOptions::default());
@@ -352,7 +351,7 @@ fn silent_peer_is_pinged_then_disconnected() {
 #[test]
 fn connection_with_full_socket_stalls() {
     let mut session = SessionPair::new(SessionOptions::default()).dialer.session;
-    // The ping is due, but the driver has no room for it.
+    // The ping is due, but the driver has no room to send it.
     for second in 1..=7 {
         assert_eq!(session.poll_event(), None);
         session.handle_timeout(START + Duration::from_secs(second));
@@ -382,7 +381,7 @@ fn unanswered_call_stalls_connection_until_bytes_arrive() {
     assert_eq!(pair.dialer.session.calls(), 1);
 }
 
-/// The ping waits behind the request, which needs four seconds.
+/// The ping is stuck behind a request that takes four seconds to upload.
 #[test]
 fn slow_upload_does_not_stall_connection() {
     let mut pair = SessionPair::new(SessionOptions::default());
@@ -523,7 +522,7 @@ fn unknown_frames_are_skipped_after_settings() {
 fn unknown_frames_keep_no_idle_connection_open() {
     let options = SessionOptions::default();
     let mut pair = SessionPair::new(options);
-    // Only the listener's timers run, so the dialer does not begin the shutdown.
+    // Only run the listener's timers, so that the dialer doesn't start the shutdown.
     while pair.now <= START + options.idle_timeout {
         pair.now += Duration::from_secs(1);
         let mut unknown = BytesMut::new();

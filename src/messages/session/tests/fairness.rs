@@ -1,4 +1,4 @@
-//! A subject whose handlers are stuck must not delay others.
+//! Tests that a subject with stuck handlers doesn't delay other subjects.
 
 use super::*;
 
@@ -12,7 +12,7 @@ const OPTIONS: SessionOptions = SessionOptions {
     ..memory_limits::OPTIONS
 };
 
-/// Returns the calls that the listener receives, by subject and length.
+/// Returns the subject and length of each call that the listener has received.
 fn received_calls(pair: &mut SessionPair) -> Vec<(String, usize)> {
     pair.listener
         .events()
@@ -54,7 +54,8 @@ fn stuck_handler_uses_at_most_half_receive_window() {
         }
         let used = received_calls(&mut pair).len() * len;
         assert!(used <= 1_000 && used > 1_000 - len, "{used} by {len}");
-        // However other subjects use the rest, the longest message still gets credit.
+        // No matter how other subjects use the rest of the window, a maximum-size message still
+        // gets through.
         for len in [10, 1_000, 990, 1_000] {
             pair.request("other", vec![0; len].into());
             let received = pair.received_call();
@@ -64,7 +65,8 @@ fn stuck_handler_uses_at_most_half_receive_window() {
     }
 }
 
-/// Calls that handlers have started do not use the window, however long they take.
+/// Once a handler has started on a call, the call no longer occupies the window, however long it
+/// takes.
 #[test]
 fn requests_already_being_handled_use_no_receive_window() {
     let mut pair = SessionPair::new(OPTIONS);
@@ -98,7 +100,7 @@ fn requests_queued_for_stuck_handler_still_complete_or_expire() {
         pair.dialer.events(),
         [completed(stuck[0], Ok(Bytes::new()))]
     );
-    // The ninth call gets the free slot.
+    // The ninth call takes the freed slot.
     let ninth = pair.received_call().id;
     assert!(ninth > last);
     pair.respond(ninth, Ok(Bytes::from_static(b"late")));

@@ -1,5 +1,4 @@
-//! Tests of the memory that a peer can make a session use, if it sends as much as it may and reads
-//! nothing.
+//! Tests that memory stays bounded when a peer sends as much as it is allowed to and never reads.
 
 use super::*;
 use crate::wire::{PayloadEncoding, RequestHead, WINDOW_LEN_MAX};
@@ -18,17 +17,17 @@ pub(super) const OPTIONS: SessionOptions = SessionOptions {
     idle_timeout: Duration::MAX,
 };
 
-/// Twice the size of the windows, because buffers grow by doubling, and some memory for entries.
+/// Twice the total window size, since buffers grow by doubling, plus some room for bookkeeping.
 const MEMORY_LEN_MAX: usize = 2 * (2 * 128 * 1024 + 8 * 32 * 1024) + 64 * 1024;
 
-/// Returns a listener whose peer does not read a byte.
+/// Returns a listener whose peer never reads.
 fn stalled_listener() -> TestEndpoint {
     let mut end = TestEndpoint::new(ConnectionSide::Listener, OPTIONS);
     end.receive_frame(0, &SessionFrame::Settings(OPTIONS.settings()));
     end
 }
 
-/// Lets the session write its output, which nobody reads, and checks its memory.
+/// Writes the session's output without delivering it, then checks its memory use.
 fn check(end: &mut TestEndpoint) {
     end.session.poll_transmit(START, &mut end.out, BURST_LEN);
     let memory = end.session.memory_len();
@@ -148,8 +147,8 @@ fn rejected_stream_flood_uses_bounded_memory() {
         }
         check(&mut end);
     }
-    // A slot is given back only when a response is written. Therefore a peer that opens more
-    // streams makes this end write.
+    // Slots are only returned when a response is written, so the peer can't open more streams
+    // without making us write.
     assert!(end.out.len() <= 3 * BURST_LEN);
 }
 
@@ -173,11 +172,11 @@ fn cancelled_calls_to_stalled_peer_leak_nothing() {
     assert!(end.session.calls() <= 16 && end.session.streams() <= 8);
 }
 
-/// The length of a message, of which [`OVERFLOW_COUNT`] have more bytes than a window can count.
+/// [`OVERFLOW_COUNT`] messages of this size are enough to overflow a window counter.
 const OVERFLOW_LEN: u32 = 4 << 20;
 const OVERFLOW_COUNT: u64 = 1_024;
 
-/// Returns a listener whose peer offers the largest windows, and does not read a byte.
+/// Returns a listener whose peer advertises the largest possible windows and never reads.
 fn with_largest_windows() -> TestEndpoint {
     let mut end = TestEndpoint::new(ConnectionSide::Listener, SessionOptions::default());
     let settings = SessionSettings {

@@ -1,4 +1,4 @@
-//! Two sessions that are connected in virtual time.
+//! Tests that connect two sessions to each other in virtual time.
 
 mod buffers;
 mod calls;
@@ -11,18 +11,18 @@ use bytes::{Bytes, BytesMut};
 
 use super::*;
 
-/// The approximate number of bytes that wait to be written.
+/// Roughly how many bytes are buffered per write.
 const BURST_LEN: usize = 64 * 1024;
 const START: Timestamp = Timestamp::from_secs(100);
 const LATER: Timestamp = Timestamp::from_secs(110);
 
-/// One end, which is a session with its sent and received bytes.
+/// A session with its send and receive buffers.
 #[derive(Debug)]
 struct TestEndpoint {
     session: MessageSession,
     out: SendBuffer,
     buffer: BytesMut,
-    /// The approximate number of bytes for one write.
+    /// Roughly how many bytes to buffer per write.
     burst_len: usize,
 }
 
@@ -36,7 +36,7 @@ impl TestEndpoint {
         }
     }
 
-    /// Returns the next bytes to send, at most `max`.
+    /// Returns up to `max` outgoing bytes.
     fn transmit(&mut self, now: Timestamp, max: usize) -> Vec<u8> {
         self.session
             .poll_transmit(now, &mut self.out, self.burst_len);
@@ -76,7 +76,7 @@ impl TestEndpoint {
     }
 }
 
-/// Two ends with a connection that delivers at once.
+/// Two sessions joined by a zero-latency connection.
 struct SessionPair {
     now: Timestamp,
     dialer: TestEndpoint,
@@ -96,7 +96,7 @@ impl SessionPair {
         pair
     }
 
-    /// Delivers bytes until neither end has any.
+    /// Exchanges data until neither side has anything left to send.
     fn deliver(&mut self) {
         loop {
             let to_listener = self.dialer.transmit(self.now, usize::MAX);
@@ -147,7 +147,7 @@ impl SessionPair {
         id.unwrap()
     }
 
-    /// Returns the call that has just arrived at the listener.
+    /// Returns the call that the listener has just received.
     fn received_call(&mut self) -> CallReceived {
         let events = self.listener.events();
         let [SessionEvent::CallReceived(call)] = &events[..] else {

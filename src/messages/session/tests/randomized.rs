@@ -1,4 +1,5 @@
-//! Random operations and random bytes. A failure prints the seed.
+//! Tests sessions with random operations and corrupted input. Failures print the seed needed to
+//! reproduce them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -15,14 +16,13 @@ impl TestRng {
         Self(Pcg64::seed_from_u64(seed))
     }
 
-    /// Returns a number below `end`.
     fn below(&mut self, end: u64) -> u64 {
         self.0.next_u64() % end
     }
 
     fn len(&mut self, max: u32) -> usize {
         let max = u64::from(max) + 1;
-        // Short lengths are frequent.
+        // Favour short lengths.
         let len = if self.below(2) == 0 {
             self.below(max)
         } else {
@@ -45,7 +45,7 @@ fn options(rng: &mut TestRng) -> SessionOptions {
     }
 }
 
-/// Returns the byte at position `at` in the data of a call or stream.
+/// Returns the expected byte at offset `at` in a call or stream.
 fn byte(of: u64, at: usize) -> u8 {
     (of as usize * 7 + at * 31 % 251) as u8
 }
@@ -54,7 +54,7 @@ fn bytes(of: u64, from: usize, len: usize) -> Bytes {
     (from..from + len).map(|at| byte(of, at)).collect()
 }
 
-/// Returns the payload of a call, which is its number, and bytes that depend on the number.
+/// Builds a call's payload: its number, followed by bytes derived from that number.
 fn payload(number: u64, len: usize) -> Bytes {
     let mut payload = number.to_be_bytes().to_vec();
     payload.extend_from_slice(&bytes(number, 0, len));
@@ -66,24 +66,24 @@ fn number(received: &CallReceived) -> u64 {
     u64::from_be_bytes(*number)
 }
 
-/// The calls and streams of one end, and their results.
+/// Tracks one side's calls and streams, and their outcomes.
 #[derive(Default)]
 struct EndpointModel {
-    /// The open calls, by id. Each has the number from which its payload and subject are made.
+    /// Calls in flight, each with the number that its payload and subject are derived from.
     pending: BTreeMap<CallId, (u64, bool, usize)>,
-    /// The numbers of the peer's calls that this end has received, accepted or answered
-    /// successfully.
+    /// The numbers of the inbound calls that this side has received, accepted or successfully
+    /// answered.
     received: BTreeSet<u64>,
     accepted_numbers: BTreeSet<u64>,
     unsent: BTreeSet<u64>,
     acknowledged: BTreeSet<u64>,
-    /// The peer's calls that wait for a response.
+    /// Inbound calls that are waiting for a response.
     unanswered: Vec<CallReceived>,
     accepted: Vec<InboundCallId>,
     streams: BTreeMap<StreamId, StreamModel>,
 }
 
-/// A stream from the point of view of one end.
+/// One side's view of a stream.
 #[derive(Default)]
 struct StreamModel {
     is_open: bool,
@@ -94,16 +94,17 @@ struct StreamModel {
     has_ended: bool,
 }
 
-/// One end of a transport with native streams. Its frames are independent of the session's bytes.
+/// One side of a transport with native streams, whose frames are delivered independently of the
+/// session's bytes.
 #[derive(Default)]
 struct FakeQuicTransport {
-    /// The streams of this end, and whether each still receives.
+    /// This side's streams, and whether each is still receiving.
     is_receiving: BTreeMap<StreamId, bool>,
     in_flight: VecDeque<(StreamId, SessionFrame)>,
 }
 
 impl FakeQuicTransport {
-    /// Takes the frames of the session. Returns their number.
+    /// Drains the session's native frames and returns how many there were.
     fn transmit(&mut self, now: Timestamp, session: &mut MessageSession) -> usize {
         let mut count = 0;
         while let Some((id, frame)) = session.poll_native_frame() {
@@ -146,12 +147,12 @@ struct RandomSessionRun {
     models: [EndpointModel; 2],
     transports: [FakeQuicTransport; 2],
     calls: u64,
-    /// All bytes that were delivered.
+    /// Every byte delivered so far.
     transcript: Vec<u8>,
     seed: u64,
-    /// True if no end drops a stream at random. In that case, everything must arrive.
+    /// Whether streams are never dropped at random, in which case all data must arrive.
     is_lossless: bool,
-    /// True if one end shuts the connection down at some time.
+    /// Whether one side starts a graceful shutdown at some point.
     has_shutdown: bool,
 }
 
@@ -171,7 +172,7 @@ impl RandomSessionRun {
         });
         let has_shutdown = rng.below(3) == 0;
         if has_shutdown {
-            // Each frame is sent alone, so that the test can interrupt between any two.
+            // Send one frame at a time, so that the test can interrupt between any two.
             ends[0].burst_len = 1;
         }
         Self {
@@ -264,7 +265,7 @@ impl RandomSessionRun {
         if open.is_finished || open.is_broken {
             return;
         }
-        // Each direction has different bytes.
+        // Use different data in each direction.
         let of = id.number() * 2 + side as u64;
         match session.write(id, bytes(of, open.sent, len)) {
             Ok(WriteOutcome::Written) => open.sent += len,
@@ -302,7 +303,7 @@ impl RandomSessionRun {
         }
     }
 
-    /// Answers, accepts or releases a call of the peer.
+    /// Answers, accepts or releases an inbound call.
     fn serve(&mut self, side: usize) {
         let model = &mut self.models[side];
         let session = &mut self.ends[side].session;
@@ -326,7 +327,8 @@ impl RandomSessionRun {
     }
 
     fn cancel(&mut self, side: usize) {
-        // Results that already exist are reported all the same.
+        // Drain events first, since results that are already queued are reported even after
+        // cancelling.
         self.handle_events(side);
         if self.rng.below(2) == 0 {
             if let Some((id, _)) = self.models[side].pending.pop_first() {
@@ -369,7 +371,7 @@ impl RandomSessionRun {
         bytes.len() + self.deliver_native(from, max / 4)
     }
 
-    /// Delivers at most `max` frames of native streams. Returns the number of frames that moved.
+    /// Delivers up to `max` native stream frames and returns how many moved.
     fn deliver_native(&mut self, from: usize, max: usize) -> usize {
         let to = 1 - from;
         let taken = self.transports[from].transmit(self.now, &mut self.ends[from].session);
@@ -385,7 +387,7 @@ impl RandomSessionRun {
         taken + delivered
     }
 
-    /// Handles the events of an end, and checks its limits.
+    /// Handles one side's events and checks that it stays within its limits.
     fn handle_events(&mut self, side: usize) {
         let session = &mut self.ends[side].session;
         let model = &mut self.models[side];
@@ -413,8 +415,8 @@ impl RandomSessionRun {
                     model.unanswered.push(received);
                 }
                 SessionEvent::IncomingStream { id, .. } => {
-                    // The opener may have dropped the stream. It may have been the last open one,
-                    // so the connection may have ended.
+                    // The opener may have dropped the stream, and if it was the last one open, the
+                    // connection may have closed too.
                     let is_open = session.accept_stream(id);
                     assert!(is_open || session.close_reason().is_some());
                     let open = StreamModel {
@@ -449,7 +451,7 @@ impl RandomSessionRun {
         assert!(memory <= bound, "seed {}: {memory} bytes", self.seed);
     }
 
-    /// Delivers all bytes, answers all calls and reads all streams, until nothing changes any more.
+    /// Delivers all data, answers all calls and reads all streams until nothing changes.
     fn run_to_quiescence(&mut self) {
         let mut quiet = 0;
         while quiet < 3 {
@@ -591,8 +593,8 @@ fn connection_loss_fails_all_pending_operations() {
     }
 }
 
-/// The bytes that two ends have sent are changed at random and given to a third one. It must end
-/// with a violation, or go on within its limits.
+/// Records the traffic between two sessions, corrupts it and replays it to a third, which must
+/// either report a violation or carry on within its limits.
 #[test]
 fn corrupted_session_bytes_never_panic() {
     let mut violations = 0;
@@ -635,7 +637,7 @@ fn corrupted_session_bytes_never_panic() {
         }
         violations += usize::from(victim.violation().is_some());
     }
-    // Most changes hit a payload, so a few runs may have no violation.
+    // Most corruption lands in a payload, so some runs won't produce a violation.
     assert!(
         runs < 100 || violations > runs / 10,
         "{violations} of {runs} noticed"

@@ -251,7 +251,7 @@ fn received_stream_data_is_readable_after_close() {
     assert_eq!(pair.listener.session.streams(), 0);
 }
 
-/// The sender's pings wait behind its data, so it depends on the keepalives of the receiver.
+/// The sender's pings are stuck behind its own data, so it relies on the receiver's keepalives.
 #[test]
 fn slow_transfer_outlasts_heartbeat_timeout() {
     let mut pair = SessionPair::new(SessionOptions::default());
