@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 type LocalFuture<T> = Pin<Box<dyn Future<Output = T>>>;
 
-/// Runs an example with the builder of member 1.
+/// Runs an example that takes a builder, configured as member 1.
 pub fn with_builder<R: Termination>(example: impl AsyncFnOnce(NodeBuilder) -> R + 'static) {
     run(Box::pin(async { example(builder("1")).await.report() }));
 }

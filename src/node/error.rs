@@ -1,4 +1,4 @@
-//! The reasons why a node does not start, does not join, or has stopped.
+//! Errors from starting a node or reloading its certificates, and the reasons a node can stop.
 
 use std::error::Error;
 use std::fmt;
@@ -16,54 +16,54 @@ use phalanx_protocol::membership::ConnectivityCheckError;
 use phalanx_time::ErrorChain;
 use phalanx_trust::CertLoadError;
 
-/// A field of [`super::NodeConfig`], with its name in errors.
+/// Identifies the [`super::NodeConfig`] field that an error refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ConfigField {
-    /// The host at which others reach the node.
+    /// The advertised host.
     AdvertisedHost,
-    /// The port at which others reach the node.
+    /// The advertised port.
     AdvertisedPort,
-    /// The host and port to bind.
+    /// The host and port to listen on.
     Bind,
-    /// The cluster's id.
+    /// The cluster id.
     ClusterId,
-    /// The cluster's name.
+    /// The cluster name.
     ClusterName,
     /// The contact points.
     ContactPoints,
     /// The handshake timeout.
     HandshakeTimeout,
-    /// The time without data after which a message connection is tested.
+    /// The heartbeat interval for message connections.
     HeartbeatInterval,
-    /// The time without data after which a message connection is closed.
+    /// The heartbeat timeout for message connections.
     HeartbeatTimeout,
-    /// The time after which an unused message connection is closed.
+    /// The idle timeout for message connections.
     IdleTimeout,
     /// The member id.
     MemberId,
-    /// The parameters of failure detection and gossip.
+    /// The failure detection and gossip settings.
     Membership,
-    /// The metadata with which the node starts.
+    /// The initial metadata.
     Metadata,
-    /// The longest message.
+    /// The maximum message size.
     MessageLenMax,
-    /// The timeout of requests.
+    /// The request timeout.
     RequestTimeout,
-    /// The port of QUIC.
+    /// The QUIC port.
     QuicPort,
     /// How often certificate and token files are checked for changes.
     ReloadInterval,
     /// The join token.
     Token,
-    /// The transport of messages.
+    /// The transport for messages.
     Transport,
-    /// The members that decide where the majority is.
+    /// The voter list.
     Voters,
 }
 
 impl ConfigField {
-    /// Returns the name in the builder.
+    /// Returns the field's name as it appears in error messages.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -104,60 +104,60 @@ impl fmt::Display for ConfigField {
     }
 }
 
-/// The reason why a configuration field is invalid.
+/// Describes what is wrong with a configuration field.
 #[derive(Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigFieldError {
-    /// The text is not a contact point.
+    /// The value is not a valid contact point.
     #[error(transparent)]
     ContactPoint(#[from] ContactPointError),
-    /// The text is empty.
+    /// The value is empty.
     #[error("must not be empty")]
     Empty,
-    /// The heartbeat timeout is not longer than the heartbeat interval.
+    /// The heartbeat timeout doesn't exceed the heartbeat interval.
     #[error("must be longer than the heartbeat interval")]
     HeartbeatTimeoutTooShort,
-    /// The text is not a member id.
+    /// The value is not a valid member id.
     #[error(transparent)]
     MemberId(#[from] MemberIdError),
-    /// A limit of metadata is exceeded.
+    /// The metadata exceeds a limit.
     #[error(transparent)]
     Metadata(#[from] MetadataError),
-    /// The setting is missing, and has no default.
+    /// A required setting is missing.
     #[error("a value is required")]
     Missing,
-    /// The text is neither `host:port` nor `[IPv6]:port`.
+    /// The value is not of the form `host:port` or `[IPv6]:port`.
     #[error(
         "expected host:port, got `{text}` (IPv6 addresses must be enclosed in brackets, as in \
          [::1]:26502)"
     )]
     NotHostAndPort {
-        /// The text as it was configured.
+        /// The configured value.
         text: String,
     },
-    /// The address is IPv4 and the node listens only on IPv6, or the reverse.
+    /// The address is IPv4 but the node only listens on IPv6, or vice versa.
     #[error(
         "other nodes cannot reach {ip} because this node listens on {bound}. Set host to `::` \
          (bind_host in Rust) to accept both IPv4 and IPv6"
     )]
     AddressFamilyMismatch {
-        /// The address on whose family the node does not listen.
+        /// The address that can't be reached.
         ip: IpAddr,
-        /// The address on which the node listens.
+        /// The address the node listens on.
         bound: IpAddr,
     },
-    /// Some parameters contradict each other.
+    /// The membership settings contradict each other.
     #[error(transparent)]
     Swim(#[from] SwimConfigError),
-    /// The node uses QUIC without TLS.
+    /// QUIC was selected without enabling TLS.
     #[error("QUIC requires TLS; configure certificates or use tcp")]
     QuicWithoutTls,
     /// The value is too long.
     #[error("must be at most {max} bytes, got {len}")]
     TooLong {
-        /// The number of bytes.
+        /// The actual length in bytes.
         len: usize,
-        /// The maximum number of bytes.
+        /// The maximum length in bytes.
         max: usize,
     },
     /// The value is too large.
@@ -165,52 +165,53 @@ pub enum ConfigFieldError {
     TooLarge {
         /// The configured number, or the length of the configured list.
         value: u64,
-        /// The largest value.
+        /// The maximum allowed.
         max: u64,
     },
-    /// The address is a wildcard, which means all addresses of the machine.
+    /// The address is a wildcard, which other nodes can't connect to.
     #[error("other nodes cannot connect to a wildcard address")]
     Wildcard,
-    /// The value is zero, which has no meaning here.
+    /// The value must not be zero.
     #[error("must not be zero")]
     Zero,
 }
 
-/// The reason why a node did not start. Nothing is open, and nothing was sent.
+/// Error returned when a node fails to start.
 ///
-/// The text names all causes, because it is often the only thing that a program prints.
+/// Nothing has been sent to other nodes, and no sockets are left open. The error message includes
+/// the whole chain of causes, since it is often all that an application prints.
 #[non_exhaustive]
 pub enum StartError {
-    /// A port is in use, or this machine does not have the address.
+    /// The port is in use, or the address doesn't belong to this machine.
     Bind(BindError),
-    /// The port of QUIC is in use, or not permitted.
+    /// The QUIC port is in use, or the process isn't allowed to bind it.
     BindQuic(BindError),
-    /// The system returns no random bytes.
+    /// The operating system failed to provide random bytes.
     Entropy(io::Error),
-    /// A setting is not valid.
+    /// A setting is invalid.
     #[non_exhaustive]
     Invalid {
-        /// The setting that must be corrected.
+        /// The invalid setting.
         #[doc(hidden)]
         field: ConfigField,
-        /// The problem with its value.
+        /// What is wrong with it.
         #[doc(hidden)]
         source: ConfigFieldError,
     },
-    /// A host name has no address.
+    /// A host name couldn't be resolved.
     #[non_exhaustive]
     Resolve {
-        /// The setting with the name.
+        /// The setting that contains the name.
         #[doc(hidden)]
         field: ConfigField,
         /// The host name that was looked up.
         host: String,
-        /// The error of the resolver.
+        /// The resolver's error.
         source: io::Error,
     },
-    /// The join token cannot be used.
+    /// The join token is unreadable or invalid.
     Token(TokenLoadError),
-    /// A certificate or key cannot be used.
+    /// A certificate or private key is unreadable or invalid.
     Tls(CertLoadError),
 }
 
@@ -241,7 +242,7 @@ impl fmt::Display for StartError {
     }
 }
 
-/// `source` returns nothing, because the text has all causes.
+/// `source` returns `None` because the message already includes every cause.
 impl Error for StartError {}
 
 impl From<BindError> for StartError {
@@ -263,8 +264,8 @@ impl From<CertLoadError> for StartError {
 }
 
 impl StartError {
-    /// Returns the invalid field if it is in [`super::NodeConfig`]. [`CertLoadError`] names the
-    /// settings of TLS.
+    /// Returns the [`super::NodeConfig`] field at fault, if any. For TLS errors, the
+    /// [`CertLoadError`] names the setting instead.
     #[doc(hidden)]
     #[must_use]
     pub const fn field(&self) -> Option<ConfigField> {
@@ -277,7 +278,7 @@ impl StartError {
         }
     }
 
-    /// Returns the remedy, unless the text of the error already has it.
+    /// Suggests how to fix the problem, unless the error message already does.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
@@ -303,58 +304,59 @@ impl StartError {
                 field: ConfigField::MemberId,
                 source: ConfigFieldError::Missing,
             } => Some("set a unique id with `NodeBuilder::member_id`"),
-            // The text of an error in the files has the remedy.
+            // Certificate errors include their own remedy.
             Self::Tls(_) | Self::Entropy(_) | Self::Invalid { .. } => None,
         }
     }
 }
 
-/// The reason why a node has stopped.
+/// Why a node stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StopReason {
-    /// The node was stopped without a message to others, or its runtime has ended.
+    /// The node was aborted without notifying other members, or its runtime shut down.
     Aborted,
-    /// The host name on which the node listens has another address now. Start a new node, which
-    /// binds it.
+    /// The host name the node listens on now resolves to a different address. Start a new node to
+    /// bind that address.
     #[non_exhaustive]
     BindAddrChanged {
         /// The new address.
         ip: IpAddr,
     },
-    /// The node has left the cluster, but the timeout of the leave has cut work off. Handlers,
-    /// messages or streams were still open, or a live member had not confirmed the last metadata.
-    /// The log says which.
+    /// The node left the cluster, but the leave timed out before all work was finished.
+    ///
+    /// Either handlers, messages or streams were still in flight, or a live member hadn't confirmed
+    /// the latest metadata. The log says which.
     #[non_exhaustive]
     LeaveTimedOut {
-        /// The number of members that acknowledged that it leaves.
+        /// How many members acknowledged the leave.
         acknowledged: usize,
     },
-    /// The node has finished its work, and has left the cluster.
+    /// The node finished its work and left the cluster.
     #[non_exhaustive]
     Left {
-        /// The number of members that acknowledged that it leaves.
+        /// How many members acknowledged the leave.
         acknowledged: usize,
     },
-    /// The cluster refused the node, the node does not trust the cluster, or a later generation of
-    /// its member id is running.
+    /// The node can't be a member, because the cluster refused it, it doesn't trust the cluster, or
+    /// a newer generation with the same member id is running.
     #[non_exhaustive]
     Refused {
-        /// Why the node cannot be a member.
+        /// The reason for the refusal.
         code: RefusalCode,
-        /// The other end of the last connection that was refused.
+        /// The peer's address on the last refused connection.
         addr: Option<SocketAddr>,
-        /// True if this node refused the other end.
+        /// Whether this node refused the peer, rather than the other way round.
         by_us: bool,
-        /// The exact error, if this node knows it.
+        /// The underlying error, if known.
         detail: Option<String>,
-        /// The id of that connection in the logs of both nodes, if it is known.
+        /// The id that identifies the connection in both nodes' logs, if known.
         correlation: Option<CorrelationId>,
     },
 }
 
-/// Prints one line. For [`StopReason::Refused`], it has both nodes, the code, the cause, the
-/// remedy, and the id of the connection in the log of the other node.
+/// Formats the reason as a single line. For [`StopReason::Refused`], this says who refused whom and
+/// gives the code, the cause, the remedy and the id to search for in the peer's log.
 impl fmt::Display for StopReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self::Refused {
@@ -394,26 +396,27 @@ impl fmt::Display for StopReason {
     }
 }
 
-/// Returns the explanation of an `UnknownIssuer` refusal by another node.
+/// Explains an `UnknownIssuer` refusal received from another node.
 pub(super) fn unknown_issuer_detail(authority: &str) -> String {
     format!("the other node does not trust {authority}, which signed this node's certificate")
 }
 
-/// The error of a wait on a node that has stopped.
+/// Error returned when waiting on a node that has stopped.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the node has stopped: {0}")]
 pub struct NodeStopped(pub StopReason);
 
-/// The reason why certificates were not loaded again. The node keeps its old ones.
+/// Error returned when certificates can't be reloaded. The node keeps its current ones.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum ReloadError {
-    /// The files cannot be used.
+    /// The files are unreadable or invalid.
     #[error("the new certificate files are unusable")]
     Load(#[from] CertLoadError),
-    /// The node would no longer trust any member, because of the new files or rules. They are
-    /// probably wrong, or the other nodes do not have theirs yet. To use them anyway, restart the
-    /// node.
+    /// The new files or identity rules would leave the node trusting no other member.
+    ///
+    /// They are probably wrong, or the other nodes haven't received their new files yet. To apply
+    /// them anyway, restart the node.
     #[error(
         "reload rejected because this node would no longer trust any of the {members} members. \
          Until all nodes have the new files, keep the old peerIdentity (peer_identity in Rust) \
@@ -421,10 +424,11 @@ pub enum ReloadError {
     )]
     #[non_exhaustive]
     WouldDistrustAllMembers {
-        /// The number of members.
+        /// How many members would no longer be trusted.
         members: usize,
     },
-    /// The node has no files to load. It uses plaintext, or received its certificates in memory.
+    /// There are no files to reload, because TLS is disabled or the node was given already loaded
+    /// certificates.
     #[error("this node has no certificate files")]
     NoFiles,
     /// The node has stopped.
@@ -432,17 +436,17 @@ pub enum ReloadError {
     NotRunning,
 }
 
-/// The reason why a certificate check did not start. No member was contacted.
+/// Error returned when a certificate check can't be started. No member has been contacted.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum CertCheckError {
-    /// A connectivity check cannot run now.
+    /// A connectivity check can't be run right now.
     #[error(transparent)]
     ConnectivityCheck(#[from] ConnectivityCheckError),
-    /// The certificates cannot be used.
+    /// The candidate certificates are invalid.
     #[error(transparent)]
     Load(#[from] CertLoadError),
-    /// The node uses plaintext.
+    /// The node has TLS disabled.
     #[error("this node has no certificates because TLS is disabled")]
     Plaintext,
 }
@@ -455,7 +459,6 @@ phalanx_time::debug_as_text! {
     CertCheckError;
 }
 
-/// One test starts real nodes, because it needs an error text of the operating system.
 pub(crate) fn not_zero(is_nonzero: bool) -> Result<(), ConfigFieldError> {
     if is_nonzero {
         Ok(())

@@ -1,8 +1,8 @@
-//! Lets a node play the next release, for tests of rolling updates. Only the feature
-//! `fault-injection` compiles this module, and only dev-dependencies enable that.
+//! Makes a node behave like a future release, for testing rolling updates.
 //!
-//! The state machine extends records, hellos and gossip. This module extends the identity claims,
-//! and all frames on their way into the secured stream.
+//! The state machine adds unknown fields to records, hellos and gossip, while this module does the
+//! same for identity claims and for every frame written to a secured stream. It is only compiled
+//! with the `fault-injection` feature, which only dev-dependencies enable.
 
 use std::io;
 use std::pin::Pin;
@@ -18,10 +18,10 @@ use phalanx_gossip::wire::next_release::{self, FIELD, FRAME_KIND, PROTOCOLS};
 use phalanx_messages::wire::{HEADER_LEN, RemoteFailure, SessionFrame, SessionFrameHeader};
 use phalanx_protocol::membership::Membership;
 
-/// A field of the settings of a message connection, with the reserved number.
+/// An extra field for a message connection's settings, using the reserved field number.
 const SETTING: [u8; 3] = [0xff, 1, 0xff];
 
-/// Turns a node into one of the next release. Pass this to [`Node::start_with`].
+/// Makes `node` behave like the next release. Pass this function to [`Node::start_with`].
 pub fn play(node: &Node) {
     node.shared.core().play_next_release();
 }
@@ -41,19 +41,19 @@ pub(crate) fn extend_stream(core: &Membership, stream: BoxedStream) -> BoxedStre
     })
 }
 
-/// Appends a field to each frame that may grow, and adds a reserved frame wherever it may be sent.
+/// Appends a field to every extensible frame and inserts a reserved frame wherever one is allowed.
 struct ExtendedStream {
     stream: BoxedStream,
-    /// The start of the next frame.
+    /// The part of the next frame that has been written so far.
     incomplete: BytesMut,
-    /// The bytes that the stream has not taken yet.
+    /// Rewritten bytes waiting to be passed to the inner stream.
     extended: BytesMut,
 }
 
 impl ExtendedStream {
-    /// Extends the next frame. Returns `None` if it is not complete.
+    /// Extends the next frame, or returns `None` if it is still incomplete.
     fn extend_next(&mut self) -> Option<()> {
-        // No frame of a message connection begins with this byte.
+        // Session frames never start with this byte.
         if *self.incomplete.first()? == FRAME_MAGIC[0] {
             self.extend_frame()
         } else {
@@ -72,7 +72,7 @@ impl ExtendedStream {
                 .expect("the frame is within the size limit");
             self.extended.extend(reserved);
         }
-        // A body ends with its updates, so it grows by new ones.
+        // A body ends with its list of updates, so it can only be extended with new updates.
         if !matches!(frame, Frame::Body(_)) {
             let len = (header.len + FIELD.len()) as u32;
             bytes[4..8].copy_from_slice(&len.to_be_bytes());
@@ -89,7 +89,7 @@ impl ExtendedStream {
         let frame = SessionFrame::decode(header.kind, payload).expect("a valid frame");
         let field: &[u8] = match &frame {
             SessionFrame::Settings(_) => &SETTING,
-            // These end with a text or with data.
+            // These frames end with a string or data, so nothing can be appended.
             SessionFrame::Open(_)
             | SessionFrame::Failed(RemoteFailure::HandlerFailed(_))
             | SessionFrame::Rejected(RemoteFailure::HandlerFailed(_)) => &[],

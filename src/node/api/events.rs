@@ -1,5 +1,4 @@
-//! [`EventStream`]: the events that a node reports to its application, and a snapshot for slow
-//! readers.
+//! Delivers a node's events to the application, resynchronising slow readers with a snapshot.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -17,24 +16,25 @@ use phalanx_gossip::swim::Member;
 use phalanx_protocol::membership::Event;
 use phalanx_time::Timestamp;
 
-/// An item of an [`EventStream`].
+/// An item yielded by an [`EventStream`].
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum StreamItem {
-    /// An event of the cluster.
+    /// Something happened in the cluster.
     Event(Event),
-    /// The reader was too slow, and missed this number of events. A snapshot follows.
+    /// The reader fell behind and missed this many events. The next item is a fresh snapshot.
     Lagged(u64),
-    /// All members that the node knows, like [`Node::members`](crate::Node::members). This is the
-    /// first event, and it follows each [`StreamItem::Lagged`].
+    /// Every known member, as returned by [`Node::members`](crate::Node::members).
+    ///
+    /// A snapshot is the first item in the stream, and also follows each [`StreamItem::Lagged`].
     Snapshot(Arc<[Member]>),
 }
 
-/// The events of a node, which begin with a snapshot. See [`Node::events`](crate::Node::events). An
-/// event stream does not keep the node running.
+/// A stream of cluster events, starting with a snapshot of the members.
 ///
-/// It is also a [`Stream`], for programs that combine streams.
+/// Created by [`Node::events`](crate::Node::events). It implements [`Stream`], so it can be used
+/// with stream combinators, and it doesn't keep the node running.
 ///
 /// # Examples
 ///
@@ -56,14 +56,14 @@ pub enum StreamItem {
 /// # phalanx_node::doctest::with_leaving_node(example);
 /// ```
 pub struct EventStream {
-    /// `None` while `next` has the reader.
+    /// `None` while the `next` future owns the reader.
     reader: Option<EventReceiver>,
     next: Option<NextItemFuture>,
     position: u64,
     at: Timestamp,
 }
 
-/// The next event, and the reader.
+/// Resolves to the next item and hands the reader back.
 type NextItemFuture =
     Pin<Box<dyn Future<Output = (Option<StreamItem>, EventReceiver)> + Send + Sync>>;
 
@@ -77,7 +77,6 @@ struct EventReceiver {
 }
 
 impl EventStream {
-    /// Returns a stream that begins with a snapshot, followed by all new events.
     pub(crate) fn new(shared: Arc<NodeState>) -> Self {
         let core = shared.core();
         let reader = EventReceiver {
@@ -96,21 +95,23 @@ impl EventStream {
         }
     }
 
-    /// Returns the next event, or `None` after the node has stopped and all events were read.
-    /// [`Node::stopped`](crate::Node::stopped) then returns the reason. This method is cancel-safe.
+    /// Waits for the next item.
+    ///
+    /// Returns `None` once the node has stopped and every event has been read, at which point
+    /// [`Node::stopped`](crate::Node::stopped) tells you why. This method is cancel-safe.
     pub async fn next(&mut self) -> Option<StreamItem> {
         poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
     }
 
-    /// Returns the number of events that the node had reported up to the last returned event, or up
-    /// to the last [`StreamItem::Snapshot`].
+    /// Returns how many events the node had published as of the last event or
+    /// [`StreamItem::Snapshot`] yielded.
     #[doc(hidden)]
     #[must_use]
     pub fn position(&self) -> u64 {
         self.position
     }
 
-    /// Returns the time of the last event returned.
+    /// Returns when the most recently yielded event occurred.
     #[doc(hidden)]
     #[must_use]
     pub fn at(&self) -> Timestamp {
@@ -167,7 +168,7 @@ impl EventReceiver {
             }
             Err(RecvError::Closed) => None,
             Err(RecvError::Lagged(count)) => {
-                // The remaining events are older than the snapshot, so they are missed too.
+                // The buffered events predate the new snapshot, so skip them too.
                 let core = self.shared.core();
                 let buffered = self.events.len() as u64;
                 self.events = self.events.resubscribe();

@@ -1,5 +1,5 @@
-//! The live view: the members that an application can give work to. Draining removes a node from
-//! the live views of all members.
+//! Access to the live view, which lists the members available for work, and draining, which takes
+//! this node out of it.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::state::shared::{LatestView, NodeStatus, wait_stopped};
 use phalanx_gossip::member::MemberId;
 use phalanx_protocol::membership::{LiveView, Membership, PropagationBarrier};
 
-/// The error of [`Node::wait_metadata_propagated`].
+/// Error returned when [`Node::wait_metadata_propagated`] times out.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "timed out waiting for these members to confirm the metadata: {}",
@@ -24,21 +24,22 @@ use phalanx_protocol::membership::{LiveView, Membership, PropagationBarrier};
 )]
 #[non_exhaustive]
 pub struct PropagationError {
-    /// The live members that did not confirm it, or the node itself, as in
-    /// [`DrainResult::unconfirmed`].
+    /// The live members that didn't confirm in time. As in [`DrainResult::unconfirmed`], this may
+    /// include the node itself.
     pub unconfirmed: Vec<MemberId>,
 }
 
 phalanx_time::debug_as_text! { PropagationError; }
 
 impl Node {
-    /// Returns the members that can be given work now, including this node. This is cheap, because
-    /// the view is computed only once for each change. After the node has stopped, the view is
-    /// empty.
+    /// Returns the members that are currently available for work, including this node.
     ///
-    /// After an event, the view has the effect of that event. A member with metadata enters the
-    /// view only at its first `MetadataChanged`, which follows `MemberJoined`. So follow the views
-    /// with [`Node::watch`] and [`LiveView::changes_since`], and not with events.
+    /// This is cheap to call, since the view is only recomputed when it changes. Once the node has
+    /// stopped, the view is empty.
+    ///
+    /// By the time you receive an event, the view already reflects it. However, a member that has
+    /// metadata only appears at its first `MetadataChanged`, which comes after `MemberJoined`. To
+    /// track the view, use [`Node::watch`] and [`LiveView::changes_since`] rather than events.
     ///
     /// # Examples
     ///
@@ -59,8 +60,9 @@ impl Node {
         self.shared.live.view()
     }
 
-    /// Returns a receiver for the current view and all later ones. It does not keep the node
-    /// running.
+    /// Returns a receiver that yields the current live view and is notified of every change.
+    ///
+    /// The receiver doesn't keep the node running.
     ///
     /// ```no_run
     /// # use phalanx_node as phalanx;
@@ -81,7 +83,7 @@ impl Node {
         LiveViewReceiver { latest, progress }
     }
 
-    /// Waits until the condition holds for the live members. Returns the view for which it holds.
+    /// Waits until the live view satisfies `condition`, and returns that view.
     ///
     /// ```
     /// # use phalanx_node as phalanx;
@@ -94,7 +96,8 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// [`NodeStopped`] if the node has stopped, or stops first.
+    /// Returns [`NodeStopped`] if the node has already stopped, or stops before the condition is
+    /// met.
     #[track_caller]
     pub fn wait_until(
         &self,
@@ -115,19 +118,22 @@ impl Node {
         })
     }
 
-    /// Removes this node from the [`LiveView`] of all members and of itself, and waits until each
-    /// live member has confirmed that, and has this node's current metadata. Then transfer the
-    /// node's data to other members, and call [`Node::leave`]. Only a restart can undo this.
+    /// Stops attracting new work, in preparation for leaving.
     ///
-    /// A draining node still sends and handles messages. For the time of a request, a
-    /// member may still use an old view. Therefore forward requests for a key to its new owner.
-    /// `live().owner` returns it, because this node is in no view any more.
+    /// This removes the node from every [`LiveView`], including its own, and waits until each live
+    /// member has confirmed the removal and received the node's current metadata. You can then hand
+    /// the node's data over to other members and call [`Node::leave`]. Draining can only be undone
+    /// by restarting.
     ///
-    /// Members that die or leave meanwhile do not count. If some members do not confirm within
-    /// `timeout`, they are in [`DrainResult::unconfirmed`]. You can then call this again to keep
-    /// waiting. If you drop the future, the node drains all the same.
+    /// A draining node still sends and handles messages. Requests that are already under way may
+    /// have been routed using an older view, so forward requests for a key to its new owner.
+    /// `live().owner` returns that owner, since this node is no longer in the view.
     ///
-    /// If the node has not joined yet, it joins first. See [`Node::joined`].
+    /// Members that die or leave in the meantime are ignored, and those that don't confirm within
+    /// `timeout` are listed in [`DrainResult::unconfirmed`]. Call this method again to keep waiting
+    /// for them. Dropping the future doesn't cancel the drain.
+    ///
+    /// If the node hasn't joined yet, this waits for [`Node::joined`] first.
     ///
     /// # Examples
     ///
@@ -144,19 +150,20 @@ impl Node {
     /// ```
     #[doc(alias = "decommission")]
     pub async fn drain(&self, timeout: Duration) -> DrainResult {
-        // There is nothing to do if the node has stopped.
+        // A stopped node has nothing to drain.
         let _ = self.run_on_driver(Membership::drain).await;
         let barrier = PropagationBarrier::Draining(self.shared.metadata_version());
         self.wait_propagated(barrier, timeout).await
     }
 
-    /// Waits until all live members have this version of this node's metadata, or a later one.
-    /// [`Node::set_metadata`] returns the version. If the node has not joined yet, it joins first.
-    /// See [`Node::joined`].
+    /// Waits until every live member has received at least `version` of this node's metadata.
+    ///
+    /// The version is the one returned by [`Node::set_metadata`]. If the node hasn't joined yet,
+    /// this waits for [`Node::joined`] first.
     ///
     /// # Errors
     ///
-    /// [`PropagationError`] if a live member has not confirmed it within `timeout`.
+    /// Returns [`PropagationError`] if any live member fails to confirm within `timeout`.
     ///
     /// # Examples
     ///
@@ -185,10 +192,10 @@ impl Node {
         }
     }
 
-    /// Waits until the node has joined, and all live members have passed the barrier.
+    /// Waits for the node to join, and then for all live members to pass `barrier`.
     async fn wait_propagated(&self, barrier: PropagationBarrier, timeout: Duration) -> DrainResult {
         let mut expiry = pin!(sleep(timeout));
-        // Before it has joined, the node has no member to ask.
+        // There are no members to ask until the node has joined.
         let has_joined = tokio::select! {
             biased;
             joined = self.joined() => joined.is_ok(),
@@ -206,9 +213,10 @@ impl Node {
     }
 }
 
-/// Receives the newest view of the live members after each change. [`Node::watch`] returns it.
+/// Watches the live view for changes. Created by [`Node::watch`].
 ///
-/// A slow reader may miss earlier views, but never the newest one.
+/// Only the latest view is retained, so a slow reader may skip intermediate views but will always
+/// see the most recent one.
 ///
 /// # Examples
 ///
@@ -230,32 +238,32 @@ pub struct LiveViewReceiver {
 }
 
 impl LiveViewReceiver {
-    /// Waits until there is a view that was not read yet. The first call returns at once. This
-    /// method is cancel-safe.
+    /// Waits for a view that hasn't been seen yet.
+    ///
+    /// The first call returns immediately. This method is cancel-safe.
     ///
     /// # Errors
     ///
-    /// [`NodeStopped`] has the reason why the node has stopped. Before that error, the reader gets
-    /// the last view, which is empty.
+    /// Returns [`NodeStopped`] once the node has stopped and its final, empty view has been seen.
     pub async fn changed(&mut self) -> Result<(), NodeStopped> {
         tokio::select! {
             biased;
             Ok(()) = self.latest.changed() => Ok(()),
             ended = wait_stopped(&mut self.progress) => {
-                // The driver may have published its last value since the first branch was polled.
+                // The driver may have published its final view after the first branch was polled.
                 let is_unread = self.latest.borrow_and_update().has_changed();
                 is_unread.then_some(()).ok_or(NodeStopped(ended))
             }
         }
     }
 
-    /// Returns the newest view.
+    /// Returns the latest view without marking it as seen.
     #[must_use]
     pub fn borrow(&self) -> Arc<LiveView> {
         Arc::clone(&self.latest.borrow().view)
     }
 
-    /// Returns the newest view, and marks it as read.
+    /// Returns the latest view and marks it as seen.
     #[must_use]
     pub fn borrow_and_update(&mut self) -> Arc<LiveView> {
         Arc::clone(&self.latest.borrow_and_update().view)

@@ -1,4 +1,4 @@
-//! [`MemberChanges`]: reports members one by one as they enter and leave the live view.
+//! Turns successive live views into a stream of individual members coming and going.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -13,8 +13,9 @@ use std::panic::Location;
 
 use tracing::Instrument;
 
-/// Runs a future that may wait for ever in the span `wait`, which names the caller. A simulation
-/// that reaches its time limit lists the open spans.
+/// Wraps a future that might never complete in a `wait` span naming its caller.
+///
+/// When a simulation hits its time limit, it lists the open spans to show what was stuck.
 #[track_caller]
 fn traced_wait<F: Future>(method: &str, future: F) -> impl Future<Output = F::Output> + use<F> {
     let caller = Location::caller();

@@ -1,4 +1,4 @@
-//! [`Node`]: the handle for applications.
+//! The application's handle to a running node.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
@@ -25,21 +25,24 @@ use phalanx_protocol::membership::{MemberMetadata, Membership};
 use phalanx_time::Timestamp;
 use phalanx_trust::TlsConfig;
 
-/// The delay before a reload that would distrust all members is retried. The new certificates of
-/// other members may still be propagating.
+/// How long to wait before retrying a reload that would distrust every member, since their new
+/// certificates may still be propagating.
 const NO_OVERLAP_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// The number of such pauses.
 const NO_OVERLAP_RETRIES: u32 = 3;
 
-/// A running node. Clones are cheap, and all of them are the same node.
+/// A handle to a running node.
 ///
-/// Call [`Node::leave`] at the end of `main`. It waits until the other members know that the node
-/// leaves. If a program forgets it, two things happen instead:
+/// Cloning a `Node` is cheap, and every clone refers to the same node.
 ///
-/// * When the last clone is dropped, the node leaves in the background, as long as the runtime
-///   runs.
-/// * When the runtime ends, the node sends datagrams to say that it leaves. They may get lost. If
-///   none arrives, the others declare the node dead.
+/// # Shutting down
+///
+/// Call [`Node::leave`] at the end of `main`, so that the other members learn of the departure
+/// before the process exits. If you don't, the node falls back on two best-effort mechanisms:
+///
+/// * Dropping the last handle starts a leave in the background, which only makes progress while the
+///   runtime keeps running.
+/// * When the runtime shuts down, the node announces its departure in datagrams. If they are all
+///   lost, the other members will declare it dead.
 ///
 /// # Examples
 ///
@@ -64,7 +67,7 @@ pub struct Node {
     pub(crate) commands: mpsc::Sender<DriverCommand>,
 }
 
-/// A reference to a node that does not keep it from leaving when its last [`Node`] is dropped.
+/// A weak handle, which doesn't stop the node from leaving when the last [`Node`] is dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct WeakNode {
     shared: Weak<NodeState>,
@@ -72,7 +75,6 @@ pub(crate) struct WeakNode {
 }
 
 impl WeakNode {
-    /// Returns the node, unless its last clone was dropped.
     pub(crate) fn upgrade(&self) -> Option<Node> {
         Some(Node::new(self.shared.upgrade()?, self.commands.upgrade()?))
     }
@@ -101,23 +103,26 @@ impl Node {
         }
     }
 
-    /// Waits until the node is ready, which it is once it knows another member or has no contact
-    /// point but itself.
+    /// Waits until the node is ready.
+    ///
+    /// A node becomes ready once it knows another member, or immediately if it has no contact point
+    /// other than itself.
     ///
     /// **Success doesn't prove that a cluster was found.** The node also becomes ready if none of
-    /// its contact points responds, because the first node of a cluster can't tell that from a
-    /// wrong address and must be able to start. It then logs each address with the cause and keeps
-    /// retrying. If your application must not run alone, set
+    /// its contact points responds, because the first node of a cluster must be able to start and
+    /// can't tell that situation from a wrong address. It then logs why each address failed and
+    /// keeps retrying. If your application must not run alone, set
     /// [`NodeConfig::ready_members`](crate::NodeConfig::ready_members).
     ///
-    /// If the node knows members that take work, one of them is in [`Node::live`] by then.
-    /// The node learns about further members a moment later. Therefore a request to one of them may
-    /// still fail with [`MessageError::NotAMember`](crate::MessageError::NotAMember). Use
-    /// [`Node::wait_until`] to wait for the members that you need.
+    /// If any known members are available for work, at least one of them is in [`Node::live`] when
+    /// this returns. Discovering the rest takes a moment, so requests to them may still fail with
+    /// [`MessageError::NotAMember`](crate::MessageError::NotAMember). Use [`Node::wait_until`] to
+    /// wait for specific members.
     ///
     /// # Errors
     ///
-    /// [`NodeStopped`] if the node has stopped first, mostly because it was refused permanently.
+    /// Returns [`NodeStopped`] if the node stops before becoming ready, usually because the cluster
+    /// refused it permanently.
     ///
     /// # Examples
     ///
@@ -145,9 +150,11 @@ impl Node {
         })
     }
 
-    /// Returns whether the node is ready. See [`Node::joined`]. It is not ready while its
-    /// certificate is expired, while the machine has lost the advertised address, or while it is
-    /// alone and every contact point that responds refuses it.
+    /// Returns whether the node is currently ready.
+    ///
+    /// See [`Node::joined`] for how a node becomes ready. It stops being ready while its
+    /// certificate is expired, while the machine no longer has the advertised address, or while it
+    /// is alone and refused by every contact point that responds.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         let is_member = self.shared.core().joining().is_ready();
@@ -160,7 +167,7 @@ impl Node {
         &self.shared.id
     }
 
-    /// Returns the node itself, as others see it.
+    /// Returns this node's own membership entry, as other members see it.
     ///
     /// # Examples
     ///
@@ -177,7 +184,7 @@ impl Node {
         self.shared.core().local().clone()
     }
 
-    /// Returns the address at which others reach the node.
+    /// Returns the advertised address, which other nodes use to reach this one.
     ///
     /// # Examples
     ///
@@ -195,21 +202,22 @@ impl Node {
         self.shared.core().local().record().addr
     }
 
-    /// Returns the UDP port for QUIC connections, if QUIC is configured.
+    /// Returns the UDP port used for QUIC, or `None` if QUIC isn't configured.
     #[must_use]
     pub fn quic_port(&self) -> Option<u16> {
         self.shared.quic.as_ref().map(|quic| quic.port)
     }
 
-    /// Returns the number of message connections over TCP, although QUIC is configured.
+    /// Returns how many message connections have fallen back from QUIC to TCP.
     #[must_use]
     pub fn quic_fallbacks(&self) -> u64 {
         self.shared.quic.as_ref().map_or(0, |quic| quic.fallbacks())
     }
 
-    /// Returns all members that the node remembers. The node itself is the first one, and the
-    /// others are ordered by id. By default, the list has dead members and members that have left
-    /// for an hour. To choose members for work, use [`Node::live`].
+    /// Returns every member this node knows about, starting with itself and then sorted by id.
+    ///
+    /// Dead and departed members remain listed for an hour by default, so use [`Node::live`] when
+    /// choosing members for work.
     ///
     /// # Examples
     ///
@@ -229,7 +237,7 @@ impl Node {
         self.shared.snapshot(&self.shared.core())
     }
 
-    /// Returns a member with this id.
+    /// Looks up a member by id.
     ///
     /// # Examples
     ///
@@ -248,11 +256,12 @@ impl Node {
         self.shared.core().member(id).cloned()
     }
 
-    /// Returns the last round-trip time to another member, or `None` before it was measured.
+    /// Returns the latest round-trip time to another member, or `None` if it hasn't been measured
+    /// yet.
     ///
-    /// Each probe of the member measures it, and a node probes one member in each probe interval.
-    /// Without UDP, there is a value only while this node uses a connection for messages to the
-    /// member. It is a single sample, so smooth it before you compare members.
+    /// The value is updated whenever this node probes the member, and a node probes one member per
+    /// probe interval. With UDP disabled, it is only available while a message connection to the
+    /// member is in use. It is a single sample, so smooth it before comparing members.
     ///
     /// # Examples
     ///
@@ -273,9 +282,12 @@ impl Node {
         self.shared.round_trip(id)
     }
 
-    /// Returns a snapshot, and then all new events. No event is missing between them.
-    /// Unauthenticated peers can cause [`Event::Refused`], so there are at most ten with the same
-    /// code in a minute. The metrics count all of them.
+    /// Subscribes to cluster events.
+    ///
+    /// The stream starts with a snapshot of the members and continues with every later event,
+    /// leaving no gap between the two. Because unauthenticated peers can trigger
+    /// [`Event::Refused`], those events are limited to ten per minute for each refusal code. The
+    /// metrics still count them all.
     ///
     /// [`Event::Refused`]: phalanx_gossip::event::Event::Refused
     ///
@@ -302,7 +314,8 @@ impl Node {
         EventStream::new(Arc::clone(&self.shared))
     }
 
-    /// Returns the authenticated connections to other members and their encryption, by member.
+    /// Lists the authenticated connections to other members and how they are encrypted, sorted by
+    /// member id.
     #[must_use]
     pub fn connections(&self) -> Vec<ConnectionInfo> {
         let core = self.shared.core();
@@ -330,8 +343,9 @@ impl Node {
         connections
     }
 
-    /// Returns the messenger, which sends messages to members, opens streams to them, and registers
-    /// handlers. It does not keep the node running.
+    /// Returns a handle for sending messages, opening streams and registering handlers.
+    ///
+    /// The messenger doesn't keep the node running.
     ///
     /// # Examples
     ///
@@ -349,8 +363,9 @@ impl Node {
         Messenger(MessagingState::of(&self.shared))
     }
 
-    /// Returns the metadata of a member or of this node. `None` means that it has none, or that
-    /// they have not arrived yet.
+    /// Returns the metadata published by a member, which may be this node.
+    ///
+    /// Returns `None` if the member has no metadata, or if it hasn't arrived yet.
     ///
     /// # Examples
     ///
@@ -371,18 +386,22 @@ impl Node {
         self.shared.core().metadata(id).cloned()
     }
 
-    /// Sets one value of this node's metadata. All members see it, and report
-    /// [`Event::MetadataChanged`]. Returns the version of the metadata.
+    /// Sets a key in this node's metadata and returns the metadata's new version.
     ///
-    /// A node can have 256 keys of 1 to 128 bytes, and 64 KiB of keys and values in total. It may
-    /// change them at any rate. It publishes at most one version in a gossip interval, so members
-    /// may skip values. Use messages if each value must arrive.
+    /// The change is replicated to all members, which report it as [`Event::MetadataChanged`]. A
+    /// node can publish up to 256 keys of 1 to 128 bytes each, and its keys and values must fit in
+    /// 64 KiB altogether.
+    ///
+    /// You can update metadata as often as you like, but at most one version is published per
+    /// gossip interval, so members may never see intermediate values. Use messages if every value
+    /// must arrive.
     ///
     /// [`Event::MetadataChanged`]: phalanx_gossip::event::Event::MetadataChanged
     ///
     /// # Errors
     ///
-    /// [`MetadataError`]. Nothing has changed.
+    /// Returns [`MetadataError`] if the change would violate these limits or the node is no longer
+    /// running. The metadata is left unchanged.
     ///
     /// # Examples
     ///
@@ -406,12 +425,13 @@ impl Node {
         self.update_metadata([(key, Some(value.as_ref()))]).await
     }
 
-    /// Removes one value of this node's metadata at all members. Returns the version of the
-    /// metadata.
+    /// Removes a key from this node's metadata and returns the metadata's new version.
+    ///
+    /// The removal is replicated to all members.
     ///
     /// # Errors
     ///
-    /// [`MetadataError::NotRunning`].
+    /// Returns [`MetadataError::NotRunning`] if the node is no longer running.
     ///
     /// # Examples
     ///
@@ -427,8 +447,9 @@ impl Node {
         self.update_metadata([(key, None::<&[u8]>)]).await
     }
 
-    /// Changes several keys of this node's metadata atomically, so that members see all of the
-    /// changes or none. `None` removes a key. Returns the version of the metadata.
+    /// Updates several metadata keys atomically and returns the metadata's new version.
+    ///
+    /// Members see either all of the changes or none of them. A value of `None` removes the key.
     ///
     /// ```
     /// # use phalanx_node as phalanx;
@@ -442,7 +463,8 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// [`MetadataError`], with the limits of [`Node::set_metadata`]. Nothing has changed.
+    /// Returns [`MetadataError`] under the same conditions as [`Node::set_metadata`], in which case
+    /// none of the changes are applied.
     pub async fn update_metadata(
         &self,
         changes: impl IntoIterator<Item = (impl AsRef<str>, Option<impl AsRef<[u8]>>)>,
@@ -454,7 +476,7 @@ impl Node {
                 (key.as_ref().to_owned(), value)
             })
             .collect();
-        // A leave waits for every change that it has admitted.
+        // Holding the guard makes a leave wait for this change.
         let work = self.shared.work.begin().ok_or(MetadataError::NotRunning)?;
         let change = move |core: &mut Membership, now| {
             let _work = work;
@@ -464,18 +486,20 @@ impl Node {
         changed.unwrap_or(Err(MetadataError::NotRunning))
     }
 
-    /// Replaces the contact points, each given as `host:port`. Use it for addresses from your own
-    /// source of discovery. The node joins through them like through those at its start, and no
-    /// longer dials the previous ones. It keeps all its members. Spaces around a contact point and
-    /// empty ones are ignored.
+    /// Replaces the node's contact points, for example with addresses from your own service
+    /// discovery.
     ///
-    /// It does not wait for the join. An unchanged list has no effect, nor has a call after the
-    /// node has stopped. A node that has never known a member may stop if several contact points
-    /// refuse it permanently, as at its start.
+    /// Each contact point is given as `host:port`, and surrounding whitespace and empty entries are
+    /// ignored. The node stops dialing the previous contact points and joins through the new ones,
+    /// just as it does at startup, without forgetting any members it already knows.
     ///
-    /// A contact point in another cluster merges the two, unless their names, ids, tokens or CAs
-    /// differ. This call does not change which certificates the node trusts. So certificates of a
-    /// public CA for new hosts need an identity rule.
+    /// This method doesn't wait for the join, and does nothing if the list is unchanged or the node
+    /// has stopped. As at startup, a node that has never known another member may stop if several
+    /// contact points refuse it permanently.
+    ///
+    /// Adding a contact point from another cluster merges the two clusters, unless their names,
+    /// ids, join tokens or CAs differ. The set of trusted certificates isn't affected, so new hosts
+    /// whose certificates come from a public CA need an identity rule.
     ///
     /// ```no_run
     /// # use phalanx_node as phalanx;
@@ -487,7 +511,8 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// [`ContactPointError`] if one of them is not `host:port`. Nothing has changed.
+    /// Returns [`ContactPointError`] if any entry is not a valid `host:port`, in which case the
+    /// previous contact points stay in effect.
     #[doc(alias = "seed")]
     #[doc(alias = "join")]
     #[doc(alias = "discovery")]
@@ -502,14 +527,17 @@ impl Node {
         Ok(())
     }
 
-    /// Loads the join token and the certificate files at once, without waiting for the next check.
-    /// If a certificate file has an error, nothing changes. The node trusts new certificates at
-    /// once, and the old ones for some time. It presents its own new certificate as soon as the
-    /// members trust it. This method returns after the first round of verification by the members.
+    /// Reloads the certificate files and the join token now, instead of at the next periodic check.
+    ///
+    /// The node trusts the new certificates immediately and keeps trusting the old ones for an
+    /// overlap period. It starts presenting its own new certificate as soon as the other members
+    /// would accept it. This method returns once the members have checked that certificate for the
+    /// first time.
     ///
     /// # Errors
     ///
-    /// [`ReloadError`]. Nothing has changed.
+    /// Returns [`ReloadError`] if the reload fails, for example because a file is invalid. The node
+    /// keeps its current certificates.
     ///
     /// # Examples
     ///
@@ -525,15 +553,19 @@ impl Node {
         self.reload(None, TrustOverlap::Keep).await
     }
 
-    /// Like [`Node::reload_tls`], but the node at once trusts only the certificates in its files,
-    /// and presents its new one. Call this if the key of a CA has leaked.
+    /// Reloads the certificate files and stops trusting the old certificates immediately.
+    ///
+    /// Unlike [`Node::reload_tls`], this allows no overlap period: the node trusts only what its
+    /// files now contain and presents its new certificate straight away. Use it when a CA key has
+    /// leaked.
     ///
     /// # Errors
     ///
-    /// [`ReloadError`]. Nothing has changed.
+    /// Returns [`ReloadError`] if the reload fails, in which case the old certificates remain
+    /// trusted.
     pub async fn reload_tls_without_overlap(&self) -> Result<ReloadOutcome, ReloadError> {
-        // The members are asked first, because a member with such files will soon present another
-        // certificate.
+        // Start with a normal reload to find out whether other members have the new files too, in
+        // which case they are about to switch certificates.
         self.reload(None, TrustOverlap::Keep).await?;
         for _ in 0..NO_OVERLAP_RETRIES {
             match self.reload(None, TrustOverlap::Skip).await {
@@ -546,12 +578,15 @@ impl Node {
         self.reload(None, TrustOverlap::Skip).await
     }
 
-    /// Like [`Node::reload_tls`], but with new settings, such as other paths or other identity
-    /// rules. The new rules apply at once to all members and new connections.
+    /// Like [`Node::reload_tls`], but also replaces the TLS settings, such as file paths or
+    /// identity rules.
+    ///
+    /// New rules take effect immediately, for existing members as well as new connections.
     ///
     /// # Errors
     ///
-    /// [`ReloadError`]. The node keeps its settings and certificates.
+    /// Returns [`ReloadError`] if the reload fails. The node keeps its current settings and
+    /// certificates.
     pub async fn reload_tls_with(&self, options: TlsConfig) -> Result<ReloadOutcome, ReloadError> {
         self.reload(Some(Box::new(options)), TrustOverlap::Keep)
             .await
@@ -574,40 +609,46 @@ impl Node {
         outcome.await.unwrap_or(Err(ReloadError::NotRunning))
     }
 
-    /// Waits until the event loop has run once. Returns `false` if the node has stopped. This is
-    /// for watchdogs, because it does not return while the loop is blocked.
+    /// Checks that the node's event loop is responsive, returning `false` if the node has stopped.
+    ///
+    /// This is intended for watchdogs: it waits for the loop to run once, so it won't return while
+    /// the loop is blocked.
     pub async fn health_check(&self) -> bool {
         self.run_on_driver(|_, _| ()).await.is_some()
     }
 
-    /// Finishes open work, leaves the cluster and stops. It always takes these steps:
+    /// Finishes in-flight work, leaves the cluster and stops the node.
     ///
-    /// 1. The node gets out of the live views, as with [`Node::drain`]. It accepts work until all
-    ///    members that respond have confirmed that, for half of `timeout` at most.
-    /// 2. It refuses new work, and finishes its handlers and its own requests and broadcasts.
-    ///    While a handler runs, the program can still send messages, open streams and change
-    ///    metadata. After that, they fail with
+    /// A leave always goes through the same steps:
+    ///
+    /// 1. The node withdraws from every live view, as with [`Node::drain`]. It keeps accepting work
+    ///    until all responsive members have confirmed this, for at most half of `timeout`.
+    /// 2. It refuses new work and waits for its handlers and its own requests and broadcasts to
+    ///    finish. As long as a handler is running, your application can still send messages, open
+    ///    streams and update metadata. After that, these calls fail with
     ///    [`MessageError::NodeStopped`](crate::MessageError::NodeStopped) or
     ///    [`MetadataError::NotRunning`].
-    /// 3. If it has changed its metadata in the last five seconds, it waits until all live members
-    ///    have the latest version.
-    /// 4. It waits until its streams have ended, and its replies have arrived.
-    /// 5. It tells the members that it leaves. This takes a round trip, or five probe timeouts if
-    ///    too few acknowledge it, which is half a second by default.
+    /// 3. If its metadata changed in the last five seconds, it waits for all live members to
+    ///    receive the latest version.
+    /// 4. It waits for its streams to close and its replies to be delivered.
+    /// 5. It announces its departure. This takes one round trip or, if too few members acknowledge
+    ///    it, five probe timeouts (half a second by default).
     ///
-    /// `timeout` limits the first four steps together. A silent member only delays steps 2 to 4 if
-    /// there are messages, streams or recently changed metadata for it, or if it was sent a reply in
-    /// the last second. The wait ends when the member is declared dead. An idle node therefore
-    /// leaves within about two seconds, whether or not all members respond.
+    /// `timeout` covers the first four steps together. An unresponsive member only holds up steps 2
+    /// to 4 if messages, streams or recent metadata changes are pending for it, or if it was sent a
+    /// reply in the last second, and then only until it is declared dead. An idle node therefore
+    /// leaves within about two seconds, whether or not every member responds.
     ///
-    /// Returns [`StopReason::Left`], or [`StopReason::LeaveTimedOut`] if the timeout has cut work
-    /// off, which is also logged. A node that was already stopping returns the reason for that.
+    /// Returns [`StopReason::Left`] on success. If the timeout cuts work short, the node logs a
+    /// warning and returns [`StopReason::LeaveTimedOut`]. If the node was already stopping for
+    /// another reason, that reason is returned instead.
     ///
     /// A reply counts as finished once it has been written to the socket. If the timeout expires
-    /// before it has arrived, `leave` can still return `Left`, and the caller gets an error.
+    /// while the reply is still in transit, the requester gets an error even though `leave` may
+    /// return `Left`.
     ///
-    /// Do not wait for `leave` in a handler, because `leave` waits for the handler. Spawn a task
-    /// instead.
+    /// Don't await `leave` inside a handler, since `leave` would be waiting for that same handler.
+    /// Spawn a task instead.
     ///
     /// # Examples
     ///
@@ -625,14 +666,17 @@ impl Node {
         self.stopped().await
     }
 
-    /// Stops without a message to other members, like a crash. The others will declare the node
-    /// dead. This is for tests and emergencies.
+    /// Stops the node without telling the other members, as if it had crashed.
+    ///
+    /// They will declare it dead, so this is only meant for tests and emergencies.
     pub async fn abort(&self) -> StopReason {
         let _ = self.commands.send(DriverCommand::Abort).await;
         self.stopped().await
     }
 
-    /// Waits until the node has stopped, and returns the reason. Its ports are then free.
+    /// Waits for the node to stop and returns the reason.
+    ///
+    /// The node's ports have been released by the time this returns.
     ///
     /// # Examples
     ///
@@ -648,9 +692,10 @@ impl Node {
         wait_stopped(&mut self.shared.status.subscribe()).await
     }
 
-    /// Runs a command on the state machine in the driver, and waits until all its outputs are
-    /// handled. The caller then sees the effect in every view. Returns `None` if the node has
-    /// stopped.
+    /// Runs `command` on the driver's state machine, returning `None` if the node has stopped.
+    ///
+    /// This waits until all resulting outputs have been handled, so the effect is visible in every
+    /// view afterwards.
     pub(crate) async fn run_on_driver<T: Send + 'static>(
         &self,
         command: impl FnOnce(&mut Membership, Timestamp) -> T + Send + 'static,

@@ -1,4 +1,4 @@
-//! [`Node::quorum`]: reports whether the node is in contact with a majority of the voters.
+//! Tells the application whether this node can reach a majority of the voters.
 
 use tokio::sync::{oneshot, watch};
 
@@ -10,16 +10,16 @@ use crate::state::shared::{NodeStatus, wait_stopped};
 use phalanx_protocol::membership::{EnvironmentChange, Membership, QuorumStatus};
 
 impl Node {
-    /// Returns whether this node has quorum, which is contact with a majority of the voters. Call
-    /// it before each step that only the majority may take. The result is correct even directly
-    /// after a process pause.
+    /// Returns whether this node has quorum, meaning that it is in contact with a majority of the
+    /// voters.
     ///
-    /// Set the voters with [`NodeBuilder::voters`](crate::NodeBuilder::voters). Without them, the
-    /// result is always [`QuorumStatus::Unknown`]. After the node has stopped, it is
-    /// [`QuorumStatus::Minority`].
+    /// Check this before each action that only the majority side of a partition may take. The
+    /// result is accurate even immediately after the process has been paused.
     ///
-    /// A node that is not a voter starts to poll the voters at the first call. Its first result is
-    /// therefore [`QuorumStatus::Unknown`].
+    /// Voters are configured with [`NodeBuilder::voters`](crate::NodeBuilder::voters), and without
+    /// them the status is always [`QuorumStatus::Unknown`]. A node that isn't a voter only starts
+    /// polling the voters when first asked, so its first result is [`QuorumStatus::Unknown`] too. A
+    /// stopped node reports [`QuorumStatus::Minority`].
     ///
     /// # Examples
     ///
@@ -45,8 +45,9 @@ impl Node {
         }
     }
 
-    /// Returns a receiver for the current quorum status and all later ones, for programs that start
-    /// and stop work with it.
+    /// Returns a receiver that yields the current quorum status and is notified of every change.
+    ///
+    /// Use this to start and stop work as quorum is gained and lost.
     ///
     /// ```no_run
     /// # mod phalanx { pub use phalanx_node::*; pub use phalanx_protocol::membership::QuorumStatus; }
@@ -70,7 +71,7 @@ impl Node {
         QuorumReceiver { latest, progress }
     }
 
-    /// Starts to poll the voters. Logs a warning if none are configured.
+    /// Starts polling the voters, or warns if there are none.
     fn start_quorum_tracking(&self) {
         let mut core = self.shared.core();
         let is_tracking = |core: &Membership| core.quorum().next_probe().is_some();
@@ -79,8 +80,8 @@ impl Node {
         }
         core.handle_environment_change(self.shared.clock.now(), EnvironmentChange::QuorumNeeded);
         if is_tracking(&core) {
-            // Wake the loop, because its next deadline is now earlier. If the queue is full, the
-            // commands in it wake the loop anyway.
+            // The loop's next deadline has moved up, so wake it. If the queue is full, it is about
+            // to wake anyway.
             let wakeup = DriverCommand::Run(Box::new(|_, _| ()), oneshot::channel().0);
             let _ = self.commands.try_send(wakeup);
         } else {
@@ -89,10 +90,11 @@ impl Node {
     }
 }
 
-/// Receives the quorum status of a node. See [`Node::watch_quorum`].
+/// Watches a node's quorum status for changes. Created by [`Node::watch_quorum`].
 ///
-/// All methods return copies, so a program cannot block the node by keeping a result. A slow reader
-/// may miss a status, but never the newest one. The receiver does not keep the node running.
+/// A slow reader may skip intermediate values but will always see the latest. Every method returns
+/// a copy, so holding on to a result can't block the node. The receiver doesn't keep the node
+/// running.
 ///
 /// # Examples
 ///
@@ -113,32 +115,34 @@ pub struct QuorumReceiver {
 }
 
 impl QuorumReceiver {
-    /// Waits until there is a status that was not read yet. The first call returns at once. This
-    /// method is cancel-safe.
+    /// Waits for a status that hasn't been seen yet.
+    ///
+    /// The first call returns immediately. This method is cancel-safe.
     ///
     /// # Errors
     ///
-    /// [`NodeStopped`] has the reason why the node has stopped. Before that error, the reader gets
-    /// the last status, which is [`QuorumStatus::Minority`].
+    /// Returns [`NodeStopped`] once the node has stopped and its final status,
+    /// [`QuorumStatus::Minority`], has been seen.
     pub async fn changed(&mut self) -> Result<(), NodeStopped> {
         tokio::select! {
             biased;
             Ok(()) = self.latest.changed() => Ok(()),
             reason = wait_stopped(&mut self.progress) => {
-                // The driver may have published its last value since the first branch was polled.
+                // The driver may have published its final status after the first branch was polled.
                 let is_unread = self.latest.borrow_and_update().has_changed();
                 is_unread.then_some(()).ok_or(NodeStopped(reason))
             }
         }
     }
 
-    /// Waits until the condition holds for the newest status, and returns that status. This method
-    /// is cancel-safe.
+    /// Waits until the status satisfies `condition`, and returns that status.
+    ///
+    /// This method is cancel-safe.
     ///
     /// # Errors
     ///
-    /// [`NodeStopped`] if the node has stopped, and the condition does not hold for
-    /// [`QuorumStatus::Minority`].
+    /// Returns [`NodeStopped`] if the node stops and its final status, [`QuorumStatus::Minority`],
+    /// doesn't satisfy the condition.
     #[track_caller]
     pub fn wait_for(
         &mut self,
@@ -155,13 +159,13 @@ impl QuorumReceiver {
         })
     }
 
-    /// Returns the newest status.
+    /// Returns the latest status without marking it as seen.
     #[must_use]
     pub fn borrow(&self) -> QuorumStatus {
         *self.latest.borrow()
     }
 
-    /// Returns the newest status, and marks it as read.
+    /// Returns the latest status and marks it as seen.
     #[must_use]
     pub fn borrow_and_update(&mut self) -> QuorumStatus {
         *self.latest.borrow_and_update()

@@ -1,15 +1,14 @@
-//! [`CertReloader`]: loads certificate files again when they change while the node runs.
+//! Reloads the certificate files when they change.
 //!
-//! The reloader owns the TLS configuration. It serializes all changes of certificates and settings,
-//! so an older read never replaces a newer one. [`CertRotation`] decides when the node uses the new
-//! files.
+//! [`CertReloader`] owns the TLS settings and applies all certificate and settings changes one at a
+//! time, so an older read can never overwrite a newer one. [`CertRotation`] then decides when the
+//! new certificates take effect.
 //!
-//! It compares the contents of the files, and does not watch their names. If an orchestrator mounts
-//! secrets, the file is a link through a directory that is replaced as a whole. A program that
-//! watches the file does not notice that. Files are replaced one by one. Therefore a change counts
-//! only after the files have stayed the same for a moment, and if key, certificate and trusted
-//! certificates belong together. Otherwise nothing changes, and the files are read again until they
-//! are valid.
+//! The reloader polls the files' contents instead of watching their paths. Orchestrators mount
+//! secrets as symlinks through a directory that is swapped as a whole, which a file watcher would
+//! miss. Since files may also be replaced one at a time, a change is only applied once they have
+//! been stable for a moment and the key, certificate and trusted certificates are consistent. Until
+//! then, the node keeps its current certificates and goes on polling.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,27 +28,27 @@ use phalanx_protocol::membership::VerifiedIdentity;
 use phalanx_time::{ErrorChain, Timestamp, UtcDateTime};
 use phalanx_trust::{CertLoadError, TlsConfig, TlsContext, TlsWarning};
 
-/// The time without a change after which files are loaded.
+/// How long the files must stay unchanged before they are loaded.
 pub(crate) const DEBOUNCE_DELAY: Duration = Duration::from_secs(1);
-/// The maximum number of requests that wait for the reloader.
 pub(crate) const REQUESTS_MAX: usize = 8;
-/// Minimum delay between reviews of the previous anchors, per member, since a review verifies
-/// them all. Scaling the measured duration instead would let one stall keep an old CA trusted for
-/// a hundred times as long.
+/// The minimum delay between reviews of the previous anchors, per member, since a review verifies
+/// every member.
+///
+/// Deriving the delay from a review's measured duration would let a single stall keep an old CA
+/// trusted for a hundred times as long.
 const REVIEW_DELAY_PER_MEMBER: Duration = Duration::from_millis(10);
 
-/// The interval between warnings about members that still need previous anchors.
+/// How often to repeat the warning about members that still depend on previous anchors.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(86_400);
 
-/// Loads changed certificates while the node runs. See the [module documentation](self).
+/// The background task that reloads certificates. See the [module documentation](self).
 pub(crate) struct CertReloader {
-    /// The current settings, which are the paths of the files and the identity rules.
+    /// The current file paths and identity rules.
     pub(crate) options: TlsConfig,
-    /// The SHA-256 of the contents of the files, read before they were last loaded.
+    /// A SHA-256 hash of the files' contents, taken just before they were last loaded.
     pub(crate) loaded: Option<[u8; 32]>,
-    /// The interval at which the files are polled.
     pub(crate) interval: Duration,
-    /// The maximum time for which previous anchors stay trusted.
+    /// How long previous anchors may remain trusted.
     pub(crate) overlap: Duration,
     pub(crate) clock: NodeClock,
     pub(crate) requests: mpsc::Receiver<ReloadRequest>,
@@ -57,7 +56,7 @@ pub(crate) struct CertReloader {
 }
 
 impl CertReloader {
-    /// Loads the files whenever their contents change, and on request.
+    /// Reloads the files whenever they change or a reload is requested.
     pub(crate) async fn run(mut self, results: mpsc::Sender<TaskResult>) {
         let mut changing = None;
         let mut last_error = String::new();
@@ -113,8 +112,8 @@ impl CertReloader {
                     last_error.clear();
                 }
                 Err(error) => {
-                    // Files with an error are read again at every check, because they may become
-                    // valid without a change.
+                    // Invalid files are retried at every check, since they can become valid without
+                    // changing. Avoid logging the same error each time.
                     let error = ErrorChain(error).to_string();
                     if reply.is_some() || error != last_error {
                         tracing::error!(
@@ -122,7 +121,7 @@ impl CertReloader {
                             "failed to reload certificates; keeping the current ones"
                         );
                     }
-                    // If the current files are refused, the cause is not in these files.
+                    // If the files already in use were rejected, the problem lies elsewhere.
                     if hash != self.loaded {
                         last_error = error;
                     }
@@ -132,7 +131,7 @@ impl CertReloader {
         }
     }
 
-    /// Reads the files and begins to use them. Returns `None` if the runtime ends.
+    /// Loads the files and starts using them. Returns `None` if the runtime is shutting down.
     async fn load(
         &self,
         options: &TlsConfig,
@@ -182,8 +181,10 @@ impl CertReloader {
         self.clock.runtime.run_blocking(load).await
     }
 
-    /// Drops previous anchors that no member needs any more. Logs a warning for each member that
-    /// needs them. A reminder names all of them again.
+    /// Drops any previous anchors that are no longer needed, and warns about the members that still
+    /// depend on them.
+    ///
+    /// The warning is only logged when a new member is affected, or if `is_reminder` is set.
     async fn review(&self, results: &mpsc::Sender<TaskResult>, is_reminder: bool) {
         let shared = Arc::clone(&self.shared);
         let file = self.options.ca_file().display().to_string();
@@ -221,7 +222,8 @@ impl CertReloader {
         };
         let dropped: Option<Option<Vec<String>>> = self.clock.runtime.run_blocking(review).await;
         if let Some(subjects) = dropped.flatten() {
-            // After an ordinary renewal, only the node's own previous certificate is dropped.
+            // After an ordinary renewal, only the node's own old certificate is dropped, which
+            // isn't worth logging.
             if !subjects.is_empty() {
                 let subjects = subjects.join("; ");
                 tracing::info!("stopped trusting old CAs: {subjects}");
@@ -230,7 +232,6 @@ impl CertReloader {
         }
     }
 
-    /// Returns the SHA-256 of the contents of the files.
     async fn hash_files(&self, options: &TlsConfig) -> Option<[u8; 32]> {
         let options = options.clone();
         let contents = move || options.contents_sha256();
@@ -240,8 +241,8 @@ impl CertReloader {
 
 /// Loads the certificate files, tolerating an expired certificate if the node already uses it.
 ///
-/// Certificates that were issued together also expire together, and a node that is kept despite
-/// its own must still be able to revoke others.
+/// Certificates that were issued together also expire together, and a node that remains a member
+/// despite its expired certificate must still be able to revoke other certificates.
 fn load_files(
     options: &TlsConfig,
     current: &TlsContext,
@@ -260,14 +261,13 @@ fn load_files(
     })
 }
 
-/// How the certificate that the node presents compares with the one it presented before.
+/// Whether the presented certificate has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Presented {
     Unchanged,
     Renewed,
 }
 
-/// Logs the certificate that the node now presents.
 pub(crate) fn log_presented(tls: &TlsContext, presented: Presented) {
     let is_renewed = presented == Presented::Renewed;
     let subject = tls.subject();
@@ -276,14 +276,13 @@ pub(crate) fn log_presented(tls: &TlsContext, presented: Presented) {
     tracing::info!(is_renewed, %subject, %until, anchors, previous, "the certificate files are loaded");
 }
 
-/// Returns the number of trusted certificates, and the number of them that are no longer in the
-/// files.
+/// Returns how many certificates are trusted, and how many of those are no longer in the files.
 fn anchor_counts(tls: &TlsContext) -> (usize, usize) {
     (tls.anchor_count(), tls.previous_anchors().count())
 }
 
-/// Returns whether another member has such files too. That member would trust this node's new
-/// certificate, and will soon present a new one itself.
+/// Returns whether some other member already has the new files. If so, it accepts our new
+/// certificate and is about to present a new one itself.
 fn has_peer_with_same_files(shared: &NodeState, files: &TlsContext) -> bool {
     let core = shared.core();
     let waiting = core.certificates().pending();
@@ -292,8 +291,8 @@ fn has_peer_with_same_files(shared: &NodeState, files: &TlsContext) -> bool {
     })
 }
 
-/// Rejects a reload after which the node would trust no member. This can happen without an overlap,
-/// or with new identity rules.
+/// Rejects a reload that would leave the node trusting no other member, as can happen with new
+/// identity rules or without an overlap.
 fn ensure_some_member_trusted(
     shared: &NodeState,
     next: &TlsContext,
@@ -310,7 +309,7 @@ fn ensure_some_member_trusted(
     if members.iter().any(|member| is_trusted(next, member)) {
         return Ok(());
     }
-    // The operator wants to exclude members whose certificates are revoked.
+    // Revoked members don't count, since the operator means to exclude them.
     let is_revoked = |member: &Arc<VerifiedIdentity>| {
         let verdict = signed_identity::verify(next, member.signed(), now);
         verdict.is_err_and(|rejected| rejected.code == RefusalCode::CertificateRevoked)

@@ -1,7 +1,8 @@
-//! Certificates that change while the node runs. The
-//! [`CertReloader`](crate::driver::cert_reload::CertReloader) loads them. The state machine finds
-//! out when the members would trust a new one. The driver then lets TLS present it, as soon as the
-//! node's signed identity names it.
+//! Switches a running node over to a new certificate.
+//!
+//! After [`CertReloader`](crate::driver::cert_reload::CertReloader) has loaded the certificate, the
+//! state machine works out when the other members would accept it. The driver starts presenting it
+//! in TLS handshakes as soon as the node's signed identity refers to it.
 
 use std::time::Duration;
 
@@ -16,20 +17,20 @@ use phalanx_protocol::membership::{EnvironmentChange, Membership, PendingCertifi
 use phalanx_time::{UtcDateTime, WallClock};
 use phalanx_trust::TlsContext;
 
-/// The smallest change of the wall clock after which certificates are verified again.
+/// Wall clock jumps of at least this size cause all certificates to be reverified.
 const CLOCK_STEP: Duration = Duration::from_secs(5);
 
-/// The steps of a renewal that were already logged.
+/// Tracks how much of a renewal's progress has been reported to the log and to callers.
 #[derive(Debug)]
 pub(super) struct RenewalLogState {
-    /// The interval at which members verify the new certificate again.
+    /// How often members are asked to recheck the new certificate.
     retry_interval: Duration,
-    /// The callers that wait for the first round of verification, each with the certificate that
-    /// the node presented before.
+    /// Callers waiting for the first round of verification, each with the hash of the certificate
+    /// that was presented before its reload.
     callers: Vec<(ReloadReplySender, [u8; 32])>,
-    /// The pending certificate, and the number of completed verification rounds.
+    /// The pending certificate and its number of completed verification rounds, as last reported.
     reported: Option<([u8; 32], u32)>,
-    /// The last text in the log.
+    /// The most recent warning, to avoid repeating it.
     last_warning: String,
 }
 
@@ -45,8 +46,10 @@ impl RenewalLogState {
 }
 
 impl Driver {
-    /// Tells the state machine if the wall clock was set. If this node's own certificate is not
-    /// valid at the new time, the new time is probably wrong.
+    /// Notifies the state machine if the wall clock has jumped.
+    ///
+    /// If the node's own certificate isn't valid at the new time, the clock is probably wrong, so
+    /// this also warns.
     pub(super) fn check_wall_clock(&mut self) {
         let wall_time = self.clock.wall();
         let wall_clock = WallClock::new(self.clock.now(), wall_time);
@@ -70,8 +73,10 @@ impl Driver {
         });
     }
 
-    /// Handles the node's own signed identity. If it names a new certificate, TLS presents that
-    /// from now on. Earlier, another node would see a certificate that no signed identity names
+    /// Passes on the node's newly signed identity, and starts presenting the certificate it refers
+    /// to.
+    ///
+    /// Switching any earlier would show peers a certificate that no signed identity vouches for
     /// yet.
     pub(super) fn handle_signed_identity(&mut self, identity: SignedIdentity) {
         let claims = IdentityClaims::decode(&identity.claims);
@@ -95,8 +100,8 @@ impl Driver {
         }
     }
 
-    /// Handles the result of a reload. The node may trust other certificates, or its files may have
-    /// another certificate to present. After an error, nothing has changed.
+    /// Applies the result of a reload, which may have changed the trusted certificates or provided
+    /// a new certificate to present. A failed reload changes nothing.
     pub(super) fn handle_reload(
         &mut self,
         result: Result<(), ReloadError>,
@@ -131,7 +136,7 @@ impl Driver {
         self.feed(|core, now| core.offer_certificate(now, offer));
     }
 
-    /// Reports the progress of a new certificate to the log and to callers.
+    /// Logs the progress of a pending certificate and replies to any waiting callers.
     pub(super) fn report_renewal(&mut self) {
         let core = self.shared.core();
         let waiting = core.certificates().pending();
@@ -179,7 +184,8 @@ impl Driver {
     }
 }
 
-/// Returns why a new certificate is still pending. The text is empty before the first round.
+/// Explains why a new certificate is still pending. Returns an empty string until the first round
+/// has completed.
 fn waiting_reason(waiting: &PendingCertificate) -> String {
     if waiting.rounds == 0 {
         return String::new();

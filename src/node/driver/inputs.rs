@@ -15,8 +15,10 @@ use crate::transport::link::LinkEvent;
 use crate::transport::udp::GossipSocket;
 use phalanx_protocol::admission::LinkId;
 
-/// The order in which sources are polled. Taking turns keeps a flood from starving the rest, and
-/// unlike the random order of `tokio::select!`, it is the same in every run of a seed.
+/// The order in which input sources are polled.
+///
+/// Taking turns keeps a flood on one source from starving the rest. Unlike the random order used by
+/// `tokio::select!`, it is also the same every time a seed is replayed.
 const SOURCES: [Source; 7] = [
     Source::Datagrams,
     Source::Links,
@@ -150,7 +152,7 @@ impl Inputs {
         self.link_events.try_recv().ok()
     }
 
-    /// Releases the tasks that are waiting for room in a queue.
+    /// Closes the queues, waking any tasks that are waiting to send.
     pub(super) fn close(&mut self) {
         self.link_events.close();
         self.results.close();

@@ -1,17 +1,19 @@
-//! The graceful leave. It has the same steps whether the program calls `leave` or drops its node,
-//! and whether or not the node has work.
+//! Leaving the cluster gracefully.
 //!
-//! | step | the node waits until | new work |
+//! A leave goes through the same steps whether the application calls `leave` or drops its node, and
+//! whether or not any work is in flight.
+//!
+//! | step | waits until | new work |
 //! |---|---|---|
-//! | 1. drain | the members that reply have confirmed it | is accepted |
-//! | 2. close | its handlers and its own calls have ended | only while a handler runs |
-//! | 3. metadata | all live members have any recent change | is refused |
-//! | 4. shutdown | its streams have ended, and its replies have arrived | is refused |
-//! | 5. announce | enough members have acked its `left` record | is refused |
+//! | 1. drain | all responsive members have confirmed the drain | accepted |
+//! | 2. close | handlers and outgoing calls have finished | only while a handler is running |
+//! | 3. metadata | all live members have received any recent change | refused |
+//! | 4. shutdown | streams have closed and replies have been delivered | refused |
+//! | 5. announce | enough members have acked the `left` record | refused |
 //!
-//! The metadata follows the work because handlers may change it, and precedes the announcement
-//! because nobody fetches the metadata of a member that has left. At the deadline, the driver skips
-//! straight to the announcement.
+//! The metadata step comes after the work because handlers may change metadata, and before the
+//! announcement because nobody fetches metadata from a departed member. The driver owns the
+//! deadline, and skips straight to the announcement when it expires.
 //!
 //! A silent member may only be paused, so steps 3 and 4 wait for it if it could still be missing
 //! something recent. Older metadata and replies are assumed to have arrived, which lets an idle
@@ -36,7 +38,7 @@ use phalanx_time::Timestamp;
 /// How long members get to acknowledge the announcement, on top of the leave's timeout.
 const ANNOUNCE_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 
-/// The facts about a leave that decide its result.
+/// Tracks a leave in progress, and whether it timed out.
 #[derive(Default)]
 pub(super) struct LeaveProgress {
     has_begun: bool,
@@ -62,7 +64,7 @@ impl LeaveProgress {
 }
 
 impl Driver {
-    /// Begins to leave. A further call can only shorten the timeout.
+    /// Starts leaving the cluster. Calling this again can only bring the deadline forward.
     pub(super) fn leave(&mut self, timeout: Duration) {
         self.leave.limit_deadline(self.clock.now() + timeout);
         self.announce_after(sleep(timeout));
@@ -85,7 +87,7 @@ impl Driver {
         });
     }
 
-    /// Tells the members that this node leaves, because it has finished or its time is over.
+    /// Announces the leave, once the work is finished or the deadline has passed.
     pub(super) fn announce_leave(&mut self) {
         let Some(deadline) = self.leave.take_announcement(self.clock.now()) else {
             return;
@@ -109,13 +111,13 @@ impl Driver {
                 unconfirmed_metadata,
                 "leave timed out; abandoning unfinished work"
             );
-            // Work that went on during the announcement would make the warning inaccurate.
+            // Cancel the work now, or it could finish during the announcement and contradict the
+            // warning.
             shared.messaging.notify(LayerEvent::LeaveTimedOut);
         }
         self.feed(|core, now| core.leave(now, deadline));
     }
 
-    /// Returns the result of a leave that this many members have acknowledged.
     pub(super) fn leave_result(&self, acknowledged: usize) -> StopReason {
         if self.leave.has_timed_out {
             StopReason::LeaveTimedOut { acknowledged }
@@ -125,12 +127,12 @@ impl Driver {
     }
 }
 
-/// Runs the steps before the announcement.
+/// Runs steps 1 to 4, up to the announcement.
 async fn prepare(shared: Arc<NodeState>, timeout: Duration, propagated_version: Arc<AtomicU64>) {
     let began = Instant::now();
     let settled_version = propagated_version.load(Ordering::Relaxed);
-    // A silent member sends no work, and at worst gets a refusal that it can retry. Half of the
-    // time is kept for the work that the node accepts in this step.
+    // Silent members can be skipped: they aren't sending work, and at worst get a retryable
+    // refusal. Save half the timeout for finishing the work accepted during this step.
     let draining = PropagationBarrier::Draining(settled_version);
     let expiry = pin!(sleep(timeout / 2));
     let drained = poll_members(&shared, draining, SilentMembers::Skip, expiry).await;
@@ -138,7 +140,8 @@ async fn prepare(shared: Arc<NodeState>, timeout: Duration, propagated_version: 
     shared.work.close();
     shared.work.finish().await;
 
-    // A silent member may only be paused, and could never fetch the metadata later.
+    // Do wait for silent members here, since a paused member couldn't fetch the metadata after
+    // we've left.
     let version = shared.metadata_version();
     if version > settled_version {
         let metadata = PropagationBarrier::Metadata(version);
@@ -148,7 +151,7 @@ async fn prepare(shared: Arc<NodeState>, timeout: Duration, propagated_version: 
     propagated_version.store(version, Ordering::Relaxed);
 
     shared.messaging.shutdown(&drained.unconfirmed, began).await;
-    // Another thread may have started a handler just as the node was closed.
+    // Another thread may have started a handler just as the node closed.
     shared.work.finish().await;
 }
 

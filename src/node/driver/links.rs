@@ -1,5 +1,4 @@
-//! Links that carry frames. This module opens them, handles their events, sends on them, and closes
-//! them.
+//! Manages the driver's links, the connections that carry protocol frames.
 
 use std::io;
 use std::net::SocketAddr;
@@ -23,30 +22,27 @@ use phalanx_protocol::admission::{LinkChange, LinkId, LinkInfo, OpenedLink};
 use phalanx_protocol::membership::Membership;
 use phalanx_time::ErrorChain;
 
-/// A connection that is being dialed.
 pub(super) struct PendingDial {
     pub(super) addr: SocketAddr,
     pub(super) task: AbortHandle,
     pub(super) spans: ConnectionSpans,
 }
 
-/// One open link.
 pub(super) struct OpenLink {
     pub(super) handle: LinkHandle,
     peer: SocketAddr,
-    /// The handshake permit of an accepted connection, until the peer is authenticated.
+    /// For an accepted connection, the handshake permit it holds until the peer authenticates.
     permit: Option<Arc<HandshakePermit>>,
-    /// The QUIC connection to which this link belongs as a stream.
+    /// The QUIC connection, if this link is a QUIC stream.
     pub(super) quic: Option<quic::QuicConnection>,
-    /// The SHA-256 of the certificate that this node presented in the TLS handshake.
+    /// The SHA-256 hash of the certificate that this node presented in the TLS handshake.
     pub(super) certificate: Option<[u8; 32]>,
-    /// The common fields of its log lines.
     spans: ConnectionSpans,
 }
 
 impl Driver {
     pub(super) fn handle_link_event(&mut self, id: LinkId, event: LinkEvent) {
-        // A link that this node has closed may still have sent something before its task knew that.
+        // A link's task may have queued events before noticing that we closed the link.
         let Some(link) = self.links.get_mut(&id) else {
             return;
         };
@@ -72,8 +68,8 @@ impl Driver {
         }
     }
 
-    /// Reports an alert on an established connection as the refusal that it is. In TLS 1.3, that is
-    /// the only way for a client to learn that its certificate was refused.
+    /// Treats an alert on an established connection as a refusal. In TLS 1.3, this is the only way
+    /// a client learns that its certificate was rejected.
     fn handle_late_alert(&mut self, id: LinkId, error: &LinkError) {
         if let (Some(dry_run), Some(link)) = (&mut self.dry_run, self.links.get(&id)) {
             dry_run.record_late_alert(link.peer);
@@ -95,7 +91,7 @@ impl Driver {
             quic.close(RefusalCode::ProtocolViolation);
             return self.close_link(id, LinkChange::Closed(RefusalCode::ProtocolViolation));
         }
-        // The state machine accepts these frames only from an authenticated peer.
+        // The state machine only accepts these frames from an authenticated peer.
         let is_authenticated = matches!(frame, Frame::Ready) || !frame.is_handshake();
         let mut result = Ok(());
         self.feed(|core, now| result = core.handle_frame(now, id, frame));
@@ -155,8 +151,8 @@ impl Driver {
         let permit = permit.map(Arc::new);
         match permit.clone() {
             None => self.tasks.spawn(task),
-            // A refused node may still read the refusal, so the connection keeps its permit until
-            // the task ends.
+            // A refused connection stays open while the peer reads the refusal, so hold the permit
+            // until the task exits.
             Some(permit) => {
                 let events = self.link_event_sender.clone();
                 self.tasks.spawn(async move {
@@ -198,8 +194,8 @@ impl Driver {
         }
     }
 
-    /// Returns the spans of a dial that the state machine asks for. A dial-back belongs to the join
-    /// that caused it.
+    /// Creates the tracing spans for a dial. A dial-back is nested under the join that triggered
+    /// it.
     pub(super) fn dial_spans(
         &self,
         core: &Membership,
@@ -234,8 +230,8 @@ impl Driver {
         core.joining().contact_points().iter().any(is_literal) || !self.host_names(addr).is_empty()
     }
 
-    /// Returns the hosts of the contact points that resolve to an address. The list is empty if the
-    /// address came from a member.
+    /// Returns the host names of the contact points that resolved to `addr`. The list is empty if
+    /// the address was learned from a member.
     pub(super) fn host_names(&self, addr: SocketAddr) -> Vec<String> {
         let resolves_to_addr = |addrs: &Vec<SocketAddr>| addrs.contains(&addr);
         self.resolved
@@ -245,7 +241,8 @@ impl Driver {
             .collect()
     }
 
-    /// Closes a link, unless the state machine has already done that, and reports the reason to it.
+    /// Closes a link and tells the state machine why, unless the state machine has already closed
+    /// it.
     pub(super) fn close_link(&mut self, id: LinkId, change: LinkChange) {
         if self.remove_link(id).is_some() {
             self.feed(|core, now| core.handle_link(now, id, change));

@@ -1,14 +1,15 @@
-//! [`ConnectionSpans`]: the common fields of all log lines about one connection, and of those about
-//! one join.
+//! Tracing spans that tie together the log lines for a connection or a join.
 //!
-//! The fields of a connection are `link`, `peer`, `role`, `purpose`, `member` and `correlation`.
-//! `role` is `dialer` or `listener`, for this node. `member` is the id that the other end claims.
-//! The last three are set as soon as they are known. If a join happens on the connection, its span
-//! `join` is within the span of the connection. Its role is `joiner` or `contact`. The dial-back of
-//! that join is again within it. Therefore the first connection leads to all lines about a join.
+//! A connection's span has the fields `link`, `peer`, `role`, `purpose`, `member` and
+//! `correlation`, the last three of which are filled in as they become known. `role` says whether
+//! this node is the `dialer` or the `listener`, and `member` is the id that the peer claims.
 //!
-//! The spans have the level debug. The driver also logs unrelated lines while it handles a
-//! connection, and an operator would take the peer of the span for the subject of such a line.
+//! A join gets a nested `join` span whose role is `joiner` or `contact`, and its dial-back is
+//! nested inside that. You can therefore find every line about a join by starting from its first
+//! connection.
+//!
+//! The spans are at debug level because the driver also logs unrelated lines while handling a
+//! connection, and operators would wrongly assume that those lines were about the span's peer.
 
 use std::net::SocketAddr;
 
@@ -19,7 +20,7 @@ use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::hello::{Hello, LinkPurpose};
 use phalanx_protocol::admission::{LinkId, LinkInfo};
 
-/// The spans of one connection, from the dial on.
+/// The spans for one connection, created as soon as it is dialed or accepted.
 #[derive(Debug)]
 pub(super) struct ConnectionSpans {
     is_dialed: bool,
@@ -29,8 +30,8 @@ pub(super) struct ConnectionSpans {
 }
 
 impl ConnectionSpans {
-    /// Creates the span of a connection whose other end is still unknown. The span of a dial-back
-    /// is within the span of its join.
+    /// Creates the span for a connection whose peer isn't known yet. For a dial-back, pass the
+    /// join's span as the parent.
     pub(super) fn new(link: LinkId, peer: SocketAddr, join: Option<&Span>) -> Self {
         let is_dialed = link.is_dialed();
         let role = if is_dialed { "dialer" } else { "listener" };
@@ -52,7 +53,7 @@ impl ConnectionSpans {
         }
     }
 
-    /// Records facts that were unknown before.
+    /// Fills in any fields that weren't known before.
     pub(super) fn record(&mut self, info: LinkInfo) {
         let recorded = &mut self.recorded;
         if let (None, Some(purpose)) = (recorded.purpose, info.purpose) {
@@ -73,7 +74,8 @@ impl ConnectionSpans {
         }
     }
 
-    /// Records the facts in the other end's hello, before the state machine handles the hello.
+    /// Fills in fields from the peer's hello, so that they are set before the state machine handles
+    /// it.
     pub(super) fn record_hello(&mut self, hello: &[u8]) {
         let Ok(hello) = Hello::decode(hello) else {
             return;
@@ -86,7 +88,6 @@ impl ConnectionSpans {
         });
     }
 
-    /// Returns the innermost span.
     pub(super) fn innermost(&self) -> &Span {
         self.join.as_ref().unwrap_or(&self.connection)
     }

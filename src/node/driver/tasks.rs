@@ -1,5 +1,7 @@
-//! Slow work, such as accepting, connecting, resolving, signing and verifying. Each is a task that
-//! reports one [`TaskResult`].
+//! Tasks for work that is too slow for the event loop, such as accepting, dialing, resolving,
+//! signing and verifying.
+//!
+//! Each piece of work reports back to the driver with a single [`TaskResult`].
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
@@ -33,54 +35,47 @@ use phalanx_protocol::membership::{
 use phalanx_time::ErrorChain;
 use phalanx_trust::{IdentitySignature, TlsContext, VerifiedIdentitySignature};
 
-/// The delay after a failed `accept`, because the cause usually lasts for a while.
+/// How long to back off after `accept` fails, since the cause usually persists for a while.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
-/// The delay before a failed signature is retried.
 const SIGN_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// The result of a task.
 pub(crate) enum TaskResult {
-    /// The system could not accept a connection. The node keeps accepting.
+    /// `accept` failed. The listener will keep trying.
     AcceptFailed(io::Error),
-    /// A connection was accepted and secured.
     Accepted {
         peer: SocketAddr,
         secured: SecuredStream,
         permit: HandshakePermit,
     },
-    /// The advertised address or its status has changed.
     AddressChanged(SocketAddr, AddressStatus),
-    /// The name on which the node listens has this address now.
+    /// The name the node listens on now resolves to this address.
     BindAddrChanged(IpAddr),
-    /// A dial has ended.
     Dialed(LinkId, Result<SecuredStream, LinkError>),
     /// A leave has finished its work or reached its deadline, and should now be announced.
     LeaveDue,
     MessagesClosed(LinkId, LinkEnd),
-    /// The error in certificates that a member would use, if there is one.
+    /// A member's proposed certificate chain was checked. Carries the failure, if any.
     ChainVerified(ChainVerificationId, Option<PeerCheckFailure>),
-    /// The result of a port check.
     PortChecked(u64, PortState),
-    /// A connection was refused before it was secured.
+    /// An incoming connection was refused before it could be secured.
     Refused {
         peer: SocketAddr,
         error: LinkError,
     },
-    /// The addresses of a contact point.
     Resolved(ContactPoint, io::Result<Vec<SocketAddr>>),
-    /// The node trusts or presents other certificates, or could not load them. A caller may wait
-    /// for the result.
+    /// The trusted or presented certificates changed, or a reload failed. Includes the reply
+    /// channel if a caller is waiting.
     TlsReloaded(Result<(), ReloadError>, Option<ReloadReplySender>),
-    /// The node's own signed identity.
+    /// The node's own identity was signed.
     Signed(SignedIdentity),
-    /// The result of verifying a signed identity.
+    /// A peer's signed identity was checked.
     Verified(
         VerificationId,
         Result<VerifiedIdentitySignature, IdentityVerifyError>,
     ),
 }
 
-/// Tests whether a process listens at the address of a member.
+/// Checks whether any process is listening at a member's address.
 pub(crate) async fn check_port(
     check: u64,
     addr: SocketAddr,
@@ -92,9 +87,11 @@ pub(crate) async fn check_port(
     let _ = results.send(TaskResult::PortChecked(check, state)).await;
 }
 
-/// Returns the state of a port. The system closes the files of a killed process one by one.
-/// Therefore the port may still accept a connection after another one was closed, and end it within
-/// `wait`. In that case, this tests the port again.
+/// Probes a port by connecting to it.
+///
+/// The kernel closes a killed process's sockets one at a time, so the listener may still accept a
+/// connection after an earlier one was closed. If the new connection is then closed within `wait`,
+/// the port is probed a second time.
 async fn port_state(addr: SocketAddr, wait: Duration, config: &DialConfig) -> PortState {
     for _ in 0..2 {
         let connect = config.runtime.connect(addr, config.source);
@@ -113,7 +110,8 @@ async fn port_state(addr: SocketAddr, wait: Duration, config: &DialConfig) -> Po
     PortState::Open
 }
 
-/// Accepts connections forever, and secures each in a task that ends with this one.
+/// Accepts TCP connections forever, running each handshake in a child task that is aborted along
+/// with this one.
 pub(crate) async fn accept(
     listener: ClusterListener,
     security: watch::Receiver<TransportSecurity>,
@@ -164,7 +162,8 @@ pub(crate) async fn accept(
     }
 }
 
-/// Accepts QUIC connections while the endpoint exists, in tasks that end with this one.
+/// Accepts QUIC connections until the endpoint closes, running each handshake in a child task that
+/// is aborted along with this one.
 pub(crate) async fn accept_quic(
     endpoint: quic::QuicEndpoint,
     security: watch::Receiver<TransportSecurity>,
@@ -203,26 +202,26 @@ pub(crate) async fn accept_quic(
     }
 }
 
-/// Reports a refusal, unless the loop is busy. A flood of connections must not delay members.
+/// Reports a refusal unless the driver is busy, so that a connection flood can't delay members'
+/// traffic.
 fn report_refusal(results: &mpsc::Sender<TaskResult>, peer: SocketAddr, error: LinkError) {
     if results.capacity() > results.max_capacity() / 2 {
         let _ = results.try_send(TaskResult::Refused { peer, error });
     }
 }
 
-/// The settings for connecting.
 #[derive(Clone)]
 pub(crate) struct DialConfig {
-    /// The QUIC endpoint for messages, if QUIC is configured.
+    /// The QUIC endpoint for message connections, if configured.
     pub(crate) quic: Option<Arc<QuicDialer>>,
     pub(crate) source: IpAddr,
     pub(crate) runtime: Arc<dyn NodeRuntime>,
-    /// The current security settings. Each connection uses those that it finds here.
+    /// The current security settings, which are read afresh for each new connection.
     pub(crate) security: watch::Sender<TransportSecurity>,
     pub(crate) handshake_timeout: Duration,
 }
 
-/// Dials once. `hosts` are the names that resolve to the address.
+/// Makes a single attempt to connect to `addr`. `hosts` lists the names that resolved to it.
 pub(crate) async fn dial(
     link: LinkId,
     addr: SocketAddr,
@@ -255,7 +254,7 @@ pub(crate) async fn dial(
     let _ = results.send(TaskResult::Dialed(link, result)).await;
 }
 
-/// Resolves a contact point. Each call resolves it again.
+/// Resolves a contact point, without caching.
 pub(crate) async fn resolve(
     runtime: Arc<dyn NodeRuntime>,
     contact: ContactPoint,
@@ -265,8 +264,8 @@ pub(crate) async fn resolve(
     let _ = results.send(TaskResult::Resolved(contact, addrs)).await;
 }
 
-/// Signs the node's identity claims with the certificate's key. If that fails, tries again, because
-/// the node cannot continue without it.
+/// Signs the node's identity claims with its certificate key, retrying until it succeeds because
+/// the node can't make progress otherwise.
 pub(crate) async fn sign(
     runtime: Arc<dyn NodeRuntime>,
     tls: TlsContext,
@@ -295,14 +294,14 @@ pub(crate) async fn sign(
                 );
                 sleep(SIGN_RETRY_DELAY).await;
             }
-            // The panic has already reported itself.
+            // The panic has already been reported.
             None => sleep(SIGN_RETRY_DELAY).await,
         }
     }
 }
 
-/// Verifies another node's signed identity. A malicious chain keeps one worker busy, but never the
-/// loop.
+/// Verifies a peer's signed identity on a blocking thread, so that a malicious chain can tie up a
+/// worker but never the event loop.
 pub(crate) async fn verify(
     runtime: Arc<dyn NodeRuntime>,
     tls: TlsContext,
@@ -318,12 +317,12 @@ pub(crate) async fn verify(
             source: None,
         })
     };
-    // The state machine has reserved a slot for this verification, so it always needs a result.
+    // The state machine has reserved a slot for this verification, so it must always get a result.
     let verified = runtime.run_blocking(verify).await.unwrap_or_else(refused);
     let _ = results.send(TaskResult::Verified(id, verified)).await;
 }
 
-/// Verifies certificates that a member would present, as in a handshake.
+/// Verifies a chain that a member intends to present, applying the same checks as a handshake.
 pub(crate) async fn verify_chain(
     runtime: Arc<dyn NodeRuntime>,
     tls: TlsContext,

@@ -1,4 +1,4 @@
-//! Reports handlers that block their thread.
+//! Detects handlers that block their thread.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The longest poll of a handler that causes no warning.
+/// A single poll that takes longer than this triggers a warning.
 const POLL_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Runs a handler, and logs a warning after each poll that took too long.
+/// Runs a handler, warning whenever a poll takes too long.
 ///
-/// One blocked worker can stop all timers and sockets of a tokio runtime, even if other workers are
-/// idle. The node then acks no probes, and only this warning shows the cause.
+/// One blocked worker can stall every timer and socket in a tokio runtime, even while other workers
+/// are idle. The node then stops acking probes, and this warning is the only clue as to why.
 pub(super) async fn warn_if_blocking<T>(subject: &str, handler: impl Future<Output = T>) -> T {
     let mut handler = pin!(handler);
     poll_fn(|cx| {

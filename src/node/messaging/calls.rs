@@ -1,4 +1,4 @@
-//! Requests of this node: their connections, and their retries.
+//! Sends outgoing calls, finding a connection for each and retrying when that is safe.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ impl MessagingState {
         }
     }
 
-    /// Calls one member, unless this node is closed.
+    /// Calls a single member, unless this node has stopped taking on work.
     pub(super) async fn call_one(
         &self,
         to: &MemberId,
@@ -41,8 +41,10 @@ impl MessagingState {
             .await
     }
 
-    /// Calls a member's handler. If the connection closes before the request is sent, another one
-    /// is used. Counts the result, unless the caller gives up.
+    /// Calls a member's handler, moving to another connection if the current one closes before the
+    /// request is sent.
+    ///
+    /// The outcome is recorded in the statistics unless the caller cancels.
     pub(super) async fn call(
         &self,
         mut attempts: CallAttempts<'_>,
@@ -66,19 +68,19 @@ impl MessagingState {
     }
 }
 
-/// Attempts to call one member, or to open one stream to it.
+/// Tracks the deadline and retries while calling a member or opening a stream to it.
 pub(super) struct CallAttempts<'a> {
     pool: &'a ChannelPool,
     to: &'a MemberId,
     started: Timestamp,
     deadline: Timestamp,
-    /// Limits how many members are dialed at a time.
+    /// Limits concurrent dials when calling many members.
     pub(super) dials: Option<&'a DialLimit>,
     retries: u32,
 }
 
 impl CallAttempts<'_> {
-    /// Returns a channel for the next attempt, and the time for it.
+    /// Returns a channel for the next attempt, along with the time remaining.
     pub(super) async fn next(&self) -> Result<(MessageChannel, Duration), MessageError> {
         let channel = self
             .pool
@@ -87,7 +89,7 @@ impl CallAttempts<'_> {
         Ok((channel, self.deadline.saturating_since(self.pool.now())))
     }
 
-    /// Returns the result, or `None` if another attempt should follow.
+    /// Returns `result` if it is final, or `None` if the call should be retried.
     pub(super) fn final_result<T>(
         &mut self,
         result: Result<T, MessageError>,

@@ -1,4 +1,4 @@
-//! [`MessagingConfig`]: the settings for messages and streams.
+//! Limits and timeouts for messages and streams.
 
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::time::Duration;
@@ -7,12 +7,12 @@ use super::handler_queue::HandlerLimits;
 use crate::error::{ConfigField, ConfigFieldError, StartError, not_zero};
 use phalanx_messages::{Compression, SessionOptions};
 
-/// The longest message that may be configured, in bytes: 512 MiB.
+/// The upper limit for the configurable message size: 512 MiB.
 pub const MESSAGE_LEN_MAX: u64 = 512 << 20;
 
-/// The settings for messages and streams.
+/// Settings for messages and streams.
 ///
-/// Build it with `..MessagingConfig::default()`, because later versions add fields.
+/// Future versions may add fields, so end struct literals with `..MessagingConfig::default()`.
 ///
 /// # Memory
 ///
@@ -38,8 +38,9 @@ pub const MESSAGE_LEN_MAX: u64 = 512 << 20;
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MessagingConfig {
-    /// The longest request or reply, in bytes before compression: 1 to [`MESSAGE_LEN_MAX`]. Streams
-    /// have no such limit.
+    /// The maximum size of a request or reply in bytes, before compression.
+    ///
+    /// Must be between 1 and [`MESSAGE_LEN_MAX`]. The limit doesn't apply to streams.
     pub message_len_max: u64,
     /// The maximum number of unread bytes per stream, up to 1 GiB. This also limits how much an
     /// incoming stream can transfer per round trip.
@@ -51,30 +52,35 @@ pub struct MessagingConfig {
     /// Opening another one waits for a free slot. Every HTTP connection is a stream, even while
     /// idle, so raise this limit or use HTTP/2 if you need many slow requests in parallel.
     pub streams_max: NonZeroU32,
-    /// The compression of messages from 1 KiB on, if the other end supports it. Streams are never
-    /// compressed.
+    /// How to compress messages of 1 KiB or more, provided the peer supports the algorithm. Streams
+    /// are never compressed.
     pub compression: Compression,
-    /// The time without data after which a connection is tested. Not zero.
+    /// How long a connection can be silent before a heartbeat is sent. Must not be zero.
     pub heartbeat_interval: Duration,
-    /// The time without data after which a connection counts as lost. Longer than the interval.
-    /// Halfway between the two, new requests and streams change to another connection.
+    /// How long a connection can be silent before it is considered lost.
+    ///
+    /// Must be longer than `heartbeat_interval`. Halfway between the two, new requests and streams
+    /// move to another connection.
     pub heartbeat_timeout: Duration,
-    /// The timeout of requests, messages and the opening of streams, if the call sets none. Not
-    /// zero.
+    /// The default timeout for requests, one-way messages and opening streams. Must not be zero.
     pub request_timeout: Duration,
-    /// The time after which an unused connection is closed. Not zero.
+    /// How long to keep an unused connection open. Must not be zero.
     pub idle_timeout: Duration,
-    /// The maximum number of messages that one subject handles at the same time. The others wait.
+    /// The maximum number of messages handled concurrently per subject. Further messages are
+    /// queued.
     pub handlers_max: NonZeroUsize,
-    /// The maximum number of one-way messages that wait for the handlers of one subject and are
-    /// accepted. Together they have at most 8 MiB, or twice the longest message if that is more.
-    /// The senders of further messages wait.
+    /// The maximum number of one-way messages to accept per subject while its handlers are busy.
+    ///
+    /// Their total size is also limited to 8 MiB, or twice `message_len_max` if that is larger.
+    /// Once the queue is full, senders have to wait.
     pub queue_len_max: NonZeroUsize,
 }
 
 impl Default for MessagingConfig {
-    /// Returns Zeebe's defaults, as far as Zeebe has these settings. These are 4 MiB, no
-    /// compression, a heartbeat every 5 s, a lost connection after 15 s, and requests of 15 s.
+    /// Returns the default settings, which match Zeebe's wherever it has an equivalent.
+    ///
+    /// Messages are limited to 4 MiB and aren't compressed. Heartbeats are sent every 5 s, and both
+    /// requests and silent connections time out after 15 s.
     fn default() -> Self {
         let session = SessionOptions::default();
         Self {
@@ -123,7 +129,6 @@ impl MessagingConfig {
         }
     }
 
-    /// Returns the limits of each subject.
     pub(super) fn limits(&self) -> HandlerLimits {
         HandlerLimits {
             running: self.handlers_max,
@@ -134,7 +139,7 @@ impl MessagingConfig {
 }
 
 impl From<&MessagingConfig> for SessionOptions {
-    /// Returns the options of each connection.
+    /// Extracts the settings that apply to each connection.
     fn from(options: &MessagingConfig) -> Self {
         let message_len_max = options.message_len_max.min(MESSAGE_LEN_MAX);
         Self {

@@ -1,5 +1,4 @@
-//! [`FailureLog`]: reports one-way messages whose handler failed, since their senders never find
-//! out.
+//! Reports handler failures for one-way messages, since their senders never find out.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,7 +9,7 @@ use crate::runtime::clock::NodeClock;
 use crate::telemetry::log_limiter::LogLimiter;
 use phalanx_gossip::member::MemberId;
 
-/// Counts and logs the failures of one handler.
+/// Counts and logs one handler's failures.
 pub(super) struct FailureLog {
     subject: String,
     clock: NodeClock,

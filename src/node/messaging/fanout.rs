@@ -1,4 +1,4 @@
-//! Calls to many members at once, and their [`MemberResults`].
+//! Sends a request or broadcast to many members concurrently and collects the results.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -16,34 +16,37 @@ use crate::state::dial_limit::DialLimit;
 use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 
-/// The most broadcasts of one subject that wait for one member.
+/// The maximum number of pending broadcasts per member and subject.
 const BACKLOG_MESSAGES_MAX: usize = 1_024;
-/// The most bytes of these broadcasts, unless there is only one.
+/// The maximum total size of those broadcasts in bytes. A single broadcast may exceed it.
 const BACKLOG_LEN_MAX: usize = 16 << 20;
 
-/// The position of a member in the caller's list, the member, and its result.
+/// A member's index in the caller's list, its id and its result.
 type MemberResult<T> = (usize, MemberId, Result<T, MessageError>);
 
-/// The result for each member of [`Messenger::broadcast`](super::Messenger::broadcast) or
-/// [`Messenger::request_each`](super::Messenger::request_each), in the order of completion. It is
-/// also a [`Stream`].
+/// The per-member results of [`Messenger::broadcast`](super::Messenger::broadcast) or
+/// [`Messenger::request_each`](super::Messenger::request_each).
+///
+/// Results are yielded in the order they complete. This type also implements [`Stream`].
 #[derive(Debug)]
 pub struct MemberResults<T: 'static> {
     calls: JoinSet<MemberResult<T>>,
-    /// The calls that have failed without a task, because their member's backlog was full or this
-    /// node is closed.
+    /// Calls that failed before being spawned, because the member's backlog was full or this node
+    /// is shutting down.
     rejected: Vec<MemberResult<T>>,
-    /// True if the calls continue after a drop.
+    /// Whether the calls keep running after this is dropped.
     is_detached: bool,
 }
 
 impl<T: 'static> MemberResults<T> {
-    /// Waits for the next result. Returns `None` after the last one. This method is cancel-safe.
+    /// Waits for the next result, or returns `None` if there are no more.
+    ///
+    /// This method is cancel-safe.
     pub async fn next(&mut self) -> Option<(MemberId, Result<T, MessageError>)> {
         std::future::poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
     }
 
-    /// Waits for all remaining results. Returns them in the order in which the members were given.
+    /// Waits for all remaining results and returns them in the order the members were listed.
     pub async fn join_all(mut self) -> Vec<(MemberId, Result<T, MessageError>)> {
         let mut all = Vec::with_capacity(self.calls.len());
         while let Some(outcome) = std::future::poll_fn(|cx| self.poll_outcome(cx)).await {
@@ -77,7 +80,7 @@ impl<T: 'static> Stream for MemberResults<T> {
     }
 }
 
-// No result is ever pinned.
+// Results are never pinned.
 impl<T: 'static> Unpin for MemberResults<T> {}
 
 impl<T: 'static> Drop for MemberResults<T> {
@@ -88,15 +91,16 @@ impl<T: 'static> Drop for MemberResults<T> {
     }
 }
 
-/// The number and the bytes of the broadcasts that are not accepted yet. Each subject of a member
-/// has its own limits, so that a slow handler does not make other broadcasts fail.
+/// Tracks the count and total size of broadcasts that haven't been accepted yet.
+///
+/// The limits apply per member and subject, so that one slow handler can't cause unrelated
+/// broadcasts to fail.
 #[derive(Default)]
 pub(super) struct BroadcastBacklog(Mutex<BTreeMap<Recipient, (usize, usize)>>);
 
-/// A member, and a subject there.
 type Recipient = (MemberId, Arc<str>);
 
-/// One message in the backlog of a recipient.
+/// Holds one message's place in the backlog until dropped.
 struct BacklogGuard {
     backlog: Arc<BroadcastBacklog>,
     to: Recipient,
@@ -139,8 +143,8 @@ impl Drop for BacklogGuard {
 }
 
 impl MessagingState {
-    /// Starts a call to each member. One-way messages count against the backlog and outlive the
-    /// result.
+    /// Starts a call to each member. One-way messages count against the backlog, and keep running
+    /// if the result is dropped.
     pub(super) fn call_each<T: Send + 'static>(
         self: &Arc<Self>,
         to: Vec<MemberId>,
@@ -159,7 +163,8 @@ impl MessagingState {
             is_detached: is_one_way,
         };
         for (index, member) in to.into_iter().enumerate() {
-            // The task may start only after the caller has begun to leave.
+            // Admit the work here, since the caller might start leaving before the spawned task
+            // runs.
             let admitted = self.begin_work().and_then(|work| {
                 let reserved = is_one_way.then(|| {
                     let to = (member.clone(), Arc::clone(&subject));
@@ -197,7 +202,7 @@ impl MessagingState {
         outcomes
     }
 
-    /// Logs that a broadcast has failed for a member, because most senders read no outcomes.
+    /// Logs a failed broadcast, since most senders never look at the outcomes.
     fn warn_of_broadcast(&self, member: &MemberId, subject: &str, error: &MessageError) {
         let now = self.pool.now();
         let is_first = self.warnings.lock().is_first(now, error.name());

@@ -1,13 +1,12 @@
-//! [`HandlerQueue`]: one handler, its current work, and the messages that wait for it.
+//! Runs a subject's handler with bounded concurrency, queueing any excess messages.
 //!
-//! * A handler works on a limited number of messages at a time. Further ones wait, and count
-//!   against their senders' credit. Therefore a slow handler slows its senders down, and no message
-//!   is dropped while its caller waits.
-//! * A one-way message is accepted as soon as it is running or queued within the limits. Its sender
-//!   then gets an acknowledgement and its credit, which other subjects may need.
-//! * A handler is first polled on the task that received the message. It gets its own task only if
-//!   it does not finish at once.
-//! * A handler that panics has failed. A handler whose caller has gone is dropped.
+//! * Queued messages count against their senders' credit, so a slow handler applies backpressure,
+//!   and a message is never dropped while its caller is still waiting.
+//! * A one-way message is accepted as soon as it starts running or fits within the queue's limits.
+//!   Its sender then gets an acknowledgement, and gets the credit back for use by other subjects.
+//! * A handler is first polled on the task that received the message, and only gets a task of its
+//!   own if it doesn't finish immediately.
+//! * A panicking handler counts as a failure, and a handler whose caller has given up is cancelled.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -25,42 +24,37 @@ use super::failures::FailureLog;
 use super::request::{HandlerError, Request, VerifiedSender};
 use crate::messaging::connection::{IncomingCall, RemoteFailure, Responder};
 
-/// The number of waiting messages at which messages without a caller are removed.
+/// The queue must be at least this long before abandoned messages are pruned.
 const PRUNE_LEN_MIN: usize = 64;
 
-/// A handler of messages.
 pub(super) type MessageHandler = dyn Fn(Request) -> HandlerFuture + Send + Sync;
-/// One message being handled.
 pub(super) type HandlerFuture = Pin<Box<dyn Future<Output = Result<Bytes, HandlerError>> + Send>>;
 
-/// A message that waits for its handler.
 pub(super) struct QueuedCall {
     call: IncomingCall,
     sender: Arc<VerifiedSender>,
-    /// Set once the sender knows that the message is accepted. From then on it counts as an active
-    /// handler, because stopping would lose it.
+    /// Set once the message has been acknowledged. From then on it counts as a running handler,
+    /// because stopping the node would lose it.
     accepted: Option<watch::Receiver<bool>>,
 }
 
-/// A message that is being handled.
 struct RunningCall {
     future: HandlerFuture,
     responder: Responder,
     sender: Arc<VerifiedSender>,
 }
 
-/// The limits on running and queued messages of one subject.
+/// Per-subject limits on running and queued messages.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct HandlerLimits {
-    /// Messages that are handled at a time.
+    /// The maximum number of messages handled concurrently.
     pub(super) running: NonZeroUsize,
-    /// The maximum number of queued one-way messages that are accepted.
+    /// The maximum number of accepted one-way messages in the queue.
     pub(super) accepted: NonZeroUsize,
-    /// The maximum total size of these messages. A single message may exceed it.
+    /// The maximum total size of those messages. A single message may exceed it.
     pub(super) accepted_len: usize,
 }
 
-/// A handler with its queue and its concurrency limit.
 pub(super) struct HandlerQueue {
     handler: Box<MessageHandler>,
     limits: HandlerLimits,
@@ -69,17 +63,16 @@ pub(super) struct HandlerQueue {
     state: Mutex<HandlerQueueState>,
 }
 
-/// The current work of a handler, and the messages that wait.
 #[derive(Default)]
 struct HandlerQueueState {
     running: usize,
     waiting: VecDeque<QueuedCall>,
-    /// The number of queued one-way messages that are accepted, and their total size.
+    /// The count and total size of accepted one-way messages in the queue.
     accepted: usize,
     accepted_len: usize,
-    /// The number of queued one-way messages that are not accepted yet.
+    /// How many queued one-way messages haven't been accepted yet.
     unaccepted: usize,
-    /// The length of the queue at which messages without a caller are removed.
+    /// The queue length that triggers the next prune.
     prune_at: usize,
     is_closed: bool,
 }
@@ -100,7 +93,7 @@ impl HandlerQueue {
         }
     }
 
-    /// Handles a message now, or queues it.
+    /// Runs the handler for a message, or queues the message if the handler is at capacity.
     pub(super) fn submit(self: Arc<Self>, call: IncomingCall, sender: Arc<VerifiedSender>) {
         let mut job = QueuedCall {
             call,
@@ -133,8 +126,8 @@ impl HandlerQueue {
         state.waiting.push_back(job);
     }
 
-    /// Refuses the queued messages, because the handler is unregistered. Accepted messages are
-    /// still handled.
+    /// Refuses queued messages after the handler is unregistered. Messages that were already
+    /// accepted will still be handled.
     pub(super) fn close(&self) {
         let mut state = self.lock();
         state.is_closed = true;
@@ -149,10 +142,10 @@ impl HandlerQueue {
         }
     }
 
-    /// Polls the handler once on the task that received the message. If it does not finish, a new
-    /// task continues.
+    /// Polls the handler once on the current task, and spawns a task to continue if it doesn't
+    /// finish.
     fn run(self: Arc<Self>, job: QueuedCall) {
-        // From here on, the handler counts as active.
+        // Subscribing marks the handler as running.
         let stop = self.stop.subscribe();
         let next = if job.call.is_long() {
             Some(job)
@@ -172,7 +165,7 @@ impl HandlerQueue {
         }
     }
 
-    /// Finishes a message that was begun, and then handles the queue until the node stops.
+    /// Finishes `begun`, then works through the queue until it is empty or the node stops.
     async fn run_queue(
         self: Arc<Self>,
         mut begun: Option<RunningCall>,
@@ -196,14 +189,14 @@ impl HandlerQueue {
         }
     }
 
-    /// Begins to handle a message. Returns `None` if its caller has gone.
+    /// Starts handling a message, or returns `None` if its caller has given up.
     fn begin(&self, job: QueuedCall) -> Option<RunningCall> {
         let (request, call) = job.open();
         let (payload, responder) = call.begin()?;
         Some(self.handle(request, payload, responder))
     }
 
-    /// Like `begin`, but in a separate task, where it may take time.
+    /// Like `begin`, but for use in a spawned task, where it can wait for a slow decompression.
     async fn begin_async(&self, job: QueuedCall) -> Option<RunningCall> {
         let (request, call) = job.open();
         let (payload, responder) = call.begin_long().await?;
@@ -219,7 +212,7 @@ impl HandlerQueue {
         }
     }
 
-    /// Dequeues the next message. If there is none, the caller's concurrency slot is released.
+    /// Dequeues the next message, or releases the concurrency slot if the queue is empty.
     fn next(&self) -> Option<QueuedCall> {
         let mut state = self.lock();
         let next = state.waiting.pop_front();
@@ -242,7 +235,7 @@ impl HandlerQueue {
 }
 
 impl QueuedCall {
-    /// Returns the request without its payload, which is still packed in the call.
+    /// Builds the request, leaving out the payload because it is still encoded in the call.
     fn open(self) -> (Request, IncomingCall) {
         let request = Request {
             sender: self.sender,
@@ -254,7 +247,7 @@ impl QueuedCall {
         (request, self.call)
     }
 
-    /// Acknowledges a one-way message, unless its sender has gone.
+    /// Acknowledges a one-way message, unless its sender has given up.
     fn accept(&mut self, stop: &watch::Sender<bool>) {
         self.accepted = self.call.accept_queued().then(|| stop.subscribe());
     }
@@ -269,14 +262,14 @@ impl QueuedCall {
 }
 
 impl HandlerQueueState {
-    /// Returns whether one more one-way message of this length can be accepted.
+    /// Returns whether there is room to accept another one-way message of `len` bytes.
     const fn can_accept(&self, len: usize, limits: &HandlerLimits) -> bool {
         let has_capacity = self.accepted == 0 || self.accepted_len + len <= limits.accepted_len;
         self.accepted < limits.accepted.get() && has_capacity
     }
 
-    /// Accepts the first one-way message that awaits acceptance, or removes it if its sender has
-    /// gone. Returns `false` if the limits do not allow it.
+    /// Accepts the oldest unaccepted one-way message, or removes it if its sender has given up.
+    /// Returns `false` if there is no room.
     fn accept_next(&mut self, limits: &HandlerLimits, stop: &watch::Sender<bool>) -> bool {
         let first = self
             .waiting
@@ -299,8 +292,8 @@ impl HandlerQueueState {
         true
     }
 
-    /// Removes messages whose callers have gone, before they are more than the others. Their
-    /// payloads are already dropped.
+    /// Removes abandoned messages whenever the queue has doubled in length. Their payloads have
+    /// already been freed.
     fn prune(&mut self) {
         if self.waiting.len() >= self.prune_at {
             self.waiting.retain(|job| job.call.is_wanted());
@@ -315,9 +308,10 @@ impl HandlerQueueState {
 }
 
 impl RunningCall {
-    /// Polls the handler once. Returns the rest of the work, or `None` if the handler has ended.
+    /// Polls the handler once, returning `Some` if it hasn't finished.
     fn start(mut self, failures: &FailureLog) -> Option<Self> {
-        // This waker wakes nothing. Therefore the task that continues must first poll the handler.
+        // This waker does nothing, so whichever task takes over must start by polling the handler
+        // again.
         let mut cx = Context::from_waker(Waker::noop());
         match poll_guarded(&mut self.future, &mut cx) {
             Poll::Ready(reply) => {
@@ -328,7 +322,7 @@ impl RunningCall {
         }
     }
 
-    /// Polls the handler until it replies, or until its caller has gone.
+    /// Runs the handler until it replies or its caller gives up.
     async fn finish(mut self, failures: &FailureLog) {
         let reply = tokio::select! {
             biased;
@@ -350,7 +344,7 @@ impl RunningCall {
     }
 }
 
-/// Polls a handler. A panic counts as a failure.
+/// Polls a handler, turning a panic into a failure.
 fn poll_guarded(
     future: &mut HandlerFuture,
     cx: &mut Context<'_>,
@@ -358,7 +352,7 @@ fn poll_guarded(
     let poll = AssertUnwindSafe(|| future.as_mut().poll(cx));
     match catch_unwind(poll) {
         Ok(poll) => poll.map_err(RemoteFailure::from),
-        // This node's log already has the text of the panic. The sender does not need it.
+        // The panic message is already in this node's log, and the sender doesn't need it.
         Err(_) => {
             let text = "the handler panicked".to_owned();
             Poll::Ready(Err(RemoteFailure::HandlerFailed(text)))

@@ -1,13 +1,13 @@
-//! HTTP and gRPC by member id, over the connections between members. Servers and clients need no
-//! port and no certificate of their own.
+//! HTTP and gRPC between members, addressed by member id.
 //!
-//! [`Messenger::listener`] serves an [axum](axum::serve()) router or a
-//! [tonic](tonic::transport::Server) service, and [`Messenger::connector`] reaches it from another
-//! member. Each HTTP connection is a stream, so it has the authentication, the flow control and the
-//! transport of all streams.
+//! Use [`Messenger::listener`] to serve an [axum](axum::serve()) router or a
+//! [tonic](tonic::transport::Server) service, and [`Messenger::connector`] to call it from another
+//! member. Each HTTP connection is a byte stream over the cluster's existing connections, and
+//! inherits their authentication, flow control and transport. Servers and clients therefore need no
+//! port or certificate of their own.
 //!
-//! The host of a URI is a member id, as in `http://broker-1/orders`. [`host`] writes ids that a URI
-//! cannot have as they are.
+//! The host part of a URI is the member id, as in `http://broker-1/orders`. Use [`host`] to escape
+//! ids that aren't valid in a URI.
 
 use std::convert::Infallible;
 use std::fmt::{self, Write as _};
@@ -35,20 +35,22 @@ use crate::messaging::connection::ByteStream;
 use phalanx_gossip::member::MemberId;
 use phalanx_messages::MessageError;
 
-/// The time after which a [`HttpClient`] closes an unused connection. A new one costs one round
+/// How long an [`HttpClient`] keeps an idle connection open. Opening a new one only costs a round
 /// trip.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The maximum number of idle connections that a [`HttpClient`] keeps per member. Each occupies one
-/// of that member's stream slots, so keeping them all after a burst would block other streams.
+/// The maximum number of idle connections that an [`HttpClient`] keeps per member. Each occupies
+/// one of that member's stream slots, so keeping them all after a burst would block other streams.
 const IDLE_CONNECTIONS_MAX: usize = 8;
 
-/// A client for the HTTP servers of other members. See [`Messenger::http_client`]. Clones are
-/// cheap, and use the same connections.
+/// A client for other members' HTTP servers, created by [`Messenger::http_client`].
+///
+/// Clones are cheap and share a connection pool.
 pub type HttpClient = legacy::Client<HttpConnector, Body>;
 
 impl Messenger {
-    /// Accepts HTTP connections for a subject, until the listener is dropped. It replaces a handler
-    /// of streams with the same subject.
+    /// Returns a listener that accepts HTTP connections on `subject` until it is dropped.
+    ///
+    /// This replaces any existing stream handler for the subject.
     ///
     /// ```
     /// # use phalanx_node as phalanx;
@@ -62,15 +64,16 @@ impl Messenger {
     /// # phalanx_node::doctest::with_node(async |node| example(node.messenger()).await);
     /// ```
     ///
-    /// With tonic, pass it to
+    /// With tonic, pass the listener to
     /// [`serve_with_incoming`](tonic::transport::server::Router::serve_with_incoming).
     ///
-    /// A client waits until its connection is accepted, for
-    /// [`MessagingConfig::request_timeout`](crate::MessagingConfig::request_timeout) at most.
+    /// Clients wait up to
+    /// [`MessagingConfig::request_timeout`](crate::MessagingConfig::request_timeout) for their
+    /// connection to be accepted.
     ///
     /// # Panics
     ///
-    /// If the subject is empty or longer than 255 bytes.
+    /// Panics if `subject` is empty or longer than 255 bytes.
     #[must_use]
     pub fn listener(&self, subject: &str) -> HttpListener {
         let (sender, incoming) = mpsc::channel(1);
@@ -78,7 +81,7 @@ impl Messenger {
             let (open, closed) = oneshot::channel();
             let sent = sender.send((stream, open)).await;
             sent.map_err(|_| HandlerError::new("the server is no longer accepting connections"))?;
-            // The handler counts as active while the connection is open.
+            // Keep the handler running for as long as the connection is open.
             let _ = closed.await;
             Ok(())
         });
@@ -94,7 +97,7 @@ impl Messenger {
         }
     }
 
-    /// Returns an HTTP client, which reaches the listeners of a subject by member id.
+    /// Returns an HTTP client for calling other members' listeners on `subject`.
     ///
     /// ```no_run
     /// # use phalanx_node as phalanx;
@@ -113,14 +116,16 @@ impl Messenger {
             .build(self.connector(subject))
     }
 
-    /// Returns a connector for other HTTP clients, which reaches the listeners of a subject by
-    /// member id. With tonic, pass it to
+    /// Returns a connector that lets your own HTTP client call other members' listeners on
+    /// `subject`.
+    ///
+    /// With tonic, pass it to
     /// [`connect_with_connector`](tonic::transport::Endpoint::connect_with_connector).
     ///
-    /// [`Node::leave`](crate::Node::leave) waits for the connections of the client, even for idle
-    /// ones. Therefore drop the client first, or let it close idle connections, like
+    /// [`Node::leave`](crate::Node::leave) waits for the client's connections to close, even idle
+    /// ones. Either drop the client before leaving, or have it close idle connections as
     /// [`Messenger::http_client`] does. Idle connections also count against the server's
-    /// [`streams_max`](crate::MessagingConfig::streams_max), so the client should keep only a few.
+    /// [`streams_max`](crate::MessagingConfig::streams_max), so the client should only keep a few.
     #[must_use]
     pub fn connector(&self, subject: &str) -> HttpConnector {
         HttpConnector {
@@ -130,11 +135,11 @@ impl Messenger {
     }
 }
 
-/// Returns a member id as the host of a URI: `format!("http://{}/orders", host(id))`.
+/// Escapes a member id for use as a URI host, as in `format!("http://{}/orders", host(id))`.
 ///
-/// Lower-case letters, digits, `-` and `.` stay as they are. Every other character becomes `~` and
-/// two hexadecimal digits. A URI cannot have all characters, and HTTP clients ignore the case of
-/// hosts. You need this function only for ids with such other characters.
+/// URIs don't allow every character, and HTTP clients treat hosts as case-insensitive. Lowercase
+/// letters, digits, `-` and `.` are left alone, while anything else becomes `~` followed by two hex
+/// digits. If your ids only use those characters, you don't need this function.
 #[must_use]
 pub fn host(member: &MemberId) -> String {
     let mut host = String::new();
@@ -147,8 +152,8 @@ pub fn host(member: &MemberId) -> String {
     host
 }
 
-/// Returns the member whose [`host`] is in a URI. A port has no meaning, because the subject of the
-/// listener replaces it.
+/// Extracts the member id from a URI, reversing [`host`]. Any port is ignored, since the subject
+/// takes its place.
 fn member(uri: &Uri) -> Option<MemberId> {
     let mut parts = uri.host()?.split('~');
     let mut id = parts.next()?.to_owned();
@@ -168,11 +173,13 @@ fn member(uri: &Uri) -> Option<MemberId> {
     MemberId::new(&id).ok()
 }
 
-/// Accepts HTTP connections of other members, for [`axum::serve()`] and for tonic's
+/// Accepts HTTP connections from other members.
+///
+/// Pass it to [`axum::serve()`] or to tonic's
 /// [`serve_with_incoming`](tonic::transport::server::Router::serve_with_incoming).
 ///
-/// This stream ends when the node has stopped. `axum::serve` ends only with
-/// [`with_graceful_shutdown`](axum::serve::Serve::with_graceful_shutdown): see
+/// The stream of connections ends when the node stops, but `axum::serve` will only return if you
+/// use [`with_graceful_shutdown`](axum::serve::Serve::with_graceful_shutdown). See
 /// [`HttpListener::leaving`].
 pub struct HttpListener {
     incoming: mpsc::Receiver<(IncomingStream, oneshot::Sender<()>)>,
@@ -182,10 +189,12 @@ pub struct HttpListener {
 }
 
 impl HttpListener {
-    /// Waits until the node takes no more work, because it leaves or has stopped. Pass it to the
-    /// server as the signal for its graceful shutdown. The server then finishes its open requests
-    /// and closes idle connections. Otherwise [`Node::leave`](crate::Node::leave) would wait for
-    /// these connections.
+    /// Returns a future that completes when the node stops accepting work, because it is leaving or
+    /// has stopped.
+    ///
+    /// Use it as the server's graceful shutdown signal, so that the server finishes in-flight
+    /// requests and closes idle connections. Otherwise, [`Node::leave`](crate::Node::leave) will
+    /// keep waiting for those connections.
     pub fn leaving(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut leaving = self.leaving.clone();
         async move {
@@ -194,7 +203,7 @@ impl HttpListener {
         }
     }
 
-    /// Accepts the next connection, or returns `None` after the node has stopped.
+    /// Accepts the next connection, or returns `None` once the node has stopped.
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<Option<HttpStream>> {
         let incoming = self.incoming.poll_recv(cx);
         incoming.map(|stream| {
@@ -242,22 +251,22 @@ impl fmt::Debug for HttpListener {
     }
 }
 
-/// The authenticated member at the other end of an HTTP connection.
+/// The member on the other side of an HTTP connection.
 ///
-/// Handlers of axum get it as `ConnectInfo<HttpPeer>`, if the router is served with
-/// `router.into_make_service_with_connect_info::<HttpPeer>()`. Services of tonic find it with
-/// `request.extensions().get::<HttpPeer>()`.
+/// With TLS enabled, its identity has been authenticated. In axum, serve the router with
+/// `router.into_make_service_with_connect_info::<HttpPeer>()` and extract `ConnectInfo<HttpPeer>`.
+/// In tonic, use `request.extensions().get::<HttpPeer>()`.
 #[derive(Clone, Debug)]
 pub struct HttpPeer(Arc<VerifiedSender>);
 
 impl HttpPeer {
-    /// Returns its member id.
+    /// Returns the peer's member id.
     #[must_use]
     pub fn id(&self) -> &MemberId {
         &self.0.id
     }
 
-    /// Returns the SHA-256 of its end-entity certificate, or `None` without TLS.
+    /// Returns the SHA-256 hash of the peer's end-entity certificate, or `None` without TLS.
     #[must_use]
     pub fn certificate(&self) -> Option<&[u8; 32]> {
         self.0.certificate.as_ref()
@@ -276,16 +285,16 @@ impl connect_info::Connected<axum::serve::IncomingStream<'_, HttpListener>> for 
     }
 }
 
-/// An HTTP connection that a [`HttpListener`] has accepted.
+/// An HTTP connection accepted by an [`HttpListener`].
 pub struct HttpStream {
     stream: ByteStream,
     peer: HttpPeer,
-    /// This is dropped with the connection.
+    /// Dropping this lets the stream's handler finish.
     _open: oneshot::Sender<()>,
 }
 
 impl HttpStream {
-    /// Returns the member at the other end.
+    /// Returns the member that opened the connection.
     #[must_use]
     pub fn peer(&self) -> &HttpPeer {
         &self.peer
@@ -336,12 +345,14 @@ impl fmt::Debug for HttpStream {
     }
 }
 
-/// Connects HTTP clients to members, for `hyper_util::client::legacy::Client` and for tonic's
+/// Connects HTTP clients to members.
+///
+/// It works with `hyper_util::client::legacy::Client` and with tonic's
 /// [`connect_with_connector`](tonic::transport::Endpoint::connect_with_connector).
 ///
-/// The host of the URI is the member id. See [`host`]. The scheme has no effect, because the
-/// connection is as secure as all others of the cluster. If the connection fails, the client's
-/// error has a [`MessageError`] among its sources.
+/// The URI's host is taken as a member id (see [`host`]). Its scheme is ignored, since the
+/// connection is secured in the same way as all cluster traffic. If connecting fails, you can find
+/// a [`MessageError`] in the source chain of the client's error.
 #[derive(Clone, Debug)]
 pub struct HttpConnector {
     messenger: Messenger,
@@ -401,11 +412,11 @@ mod tests {
                 .unwrap();
             assert_eq!(member(&uri), Some(id(text)), "{uri}");
             assert_eq!(uri.path(), "/path");
-            // Some clients change the case of the host.
+            // Some clients lowercase the host.
             let lower = uri.to_string().to_lowercase().parse().unwrap();
             assert_eq!(member(&lower), Some(id(text)), "{lower}");
         }
-        // Usual ids do not need `host`.
+        // Typical ids work without escaping.
         for text in ["1", "node_1", "Broker-1", "10.0.0.1", "a~b"] {
             for port in ["", ":", ":80", ":8080"] {
                 let uri = format!("http://{text}{port}/").parse().unwrap();

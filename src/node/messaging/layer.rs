@@ -234,7 +234,7 @@ fn log_closed(link: LinkId, closed: &ChannelClosed) {
     }
 }
 
-/// Removes a connection from the pool when its task ends.
+/// Removes a connection from the pool when its task exits.
 struct PoolGuard {
     messaging: Arc<MessagingState>,
     to: MemberId,
@@ -247,19 +247,18 @@ impl Drop for PoolGuard {
     }
 }
 
-/// Passes the messages of one connection to the handlers, in the name of the member at the other
-/// end.
+/// Routes one connection's incoming calls and streams to their handlers, tagged with the sender's
+/// identity.
 struct MessageDispatcher {
     messaging: Arc<MessagingState>,
     id: PoolConnectionId,
     sender: Arc<VerifiedSender>,
-    /// Whether the node refuses new work. This is `None` if the node itself is at the other end,
-    /// because its handlers may need each other to finish.
+    /// Whether the node is refusing new work. `None` for the node's connection to itself, since its
+    /// handlers may need to call each other in order to finish.
     is_closed: Option<watch::Receiver<bool>>,
 }
 
 impl MessageDispatcher {
-    /// Returns whether this node refuses new work from the sender.
     fn is_closed(&self) -> bool {
         self.is_closed.as_ref().is_some_and(|it| *it.borrow())
     }
@@ -283,7 +282,7 @@ impl IncomingHandler for MessageDispatcher {
     }
 
     fn set_stalled(&self, is_stalled: bool) {
-        // No firewall lies between a node and itself.
+        // There's no firewall to stall a node's connection to itself.
         if let PoolConnectionId::Remote(_) = self.id {
             let pool = &self.messaging.pool;
             pool.set_stalled(&self.sender.id, self.id, is_stalled);

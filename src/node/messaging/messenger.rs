@@ -18,16 +18,18 @@ use super::{
 };
 use phalanx_gossip::member::MemberId;
 
-/// The text of the panic if a handler is registered for a subject that cannot have one.
+/// The panic message for an invalid subject.
 const NOT_A_SUBJECT: &str = "subject must be 1 to 255 bytes";
 
-/// Sends messages to members, opens streams to them, and registers handlers for their messages and
-/// streams. Clones are cheap. A messenger does not keep the node running. After the node has
-/// stopped, all calls fail with [`MessageError::NodeStopped`].
+/// A handle for exchanging messages and byte streams with other members.
 ///
-/// Messages are independent of each other. They may be handled at the same time, and in another
-/// order than they were sent. Use a stream if the order matters. A message that may have arrived is
-/// never sent again.
+/// Every message is addressed to a member and a *subject*, which selects the handler on that
+/// member. Messages are independent of each other, so they may be handled concurrently and out of
+/// order. Use a stream when order matters. Delivery is at most once: a message that might have
+/// arrived is never resent.
+///
+/// Cloning a messenger is cheap. It doesn't keep the node running, and once the node has stopped,
+/// every call fails with [`MessageError::NodeStopped`].
 ///
 /// # Examples
 ///
@@ -46,9 +48,10 @@ const NOT_A_SUBJECT: &str = "subject must be 1 to 255 bytes";
 pub struct Messenger(pub(crate) Arc<MessagingState>);
 
 impl Messenger {
-    /// Registers a handler for the requests and one-way messages of a subject, until the guard is
-    /// dropped. Keep it, or call [`HandlerGuard::forever`]. It replaces a handler of the same
-    /// subject.
+    /// Registers a handler for requests and one-way messages sent to `subject`.
+    ///
+    /// This replaces any existing handler for the subject. The handler is unregistered when the
+    /// returned guard is dropped, so either hold on to the guard or call [`HandlerGuard::forever`].
     ///
     /// ```
     /// # use phalanx_node as phalanx;
@@ -68,26 +71,27 @@ impl Messenger {
     /// # phalanx_node::doctest::with_node(async |node| example(&node.messenger()));
     /// ```
     ///
-    /// [`IntoReply`] lists the types that a handler may return, and [`HandlerError`] the errors
-    /// that `?` converts. A handler that captures variables needs [`Messenger::handle_with`].
+    /// See [`IntoReply`] for what a handler can return, and [`HandlerError`] for the errors it can
+    /// propagate with `?`. To give a handler access to state, use [`Messenger::handle_with`] rather
+    /// than capturing variables. A handler that holds a [`Node`](crate::Node) keeps the node
+    /// running.
     ///
-    /// The handler runs on the task of the connection, so it may await but must not block. If it
-    /// blocks for more than a second, the node logs a warning with the subject. It is dropped when
-    /// its caller has gone. A panic counts as a failure. A handler with a [`Node`](crate::Node)
-    /// keeps the node running.
+    /// Handlers run on the connection's task, so they may await but must not block. If a handler
+    /// blocks for more than a second, the node logs a warning naming the subject. A handler is
+    /// cancelled when its caller stops waiting, and a panic is treated as a failure.
     ///
     /// The sender of a one-way message never learns that its handler failed, so this node counts
-    /// the failure in [`MessagingStats::one_way_failures`] and logs a warning, at most once a minute
-    /// per subject.
+    /// the failure in [`MessagingStats::one_way_failures`] and logs a warning, at most once a
+    /// minute per subject.
     ///
     /// # Panics
     ///
-    /// If the subject is empty or longer than 255 bytes.
+    /// Panics if `subject` is empty or longer than 255 bytes.
     #[doc(alias = "rpc")]
     #[doc(alias = "serve")]
     pub fn handle<H, F>(&self, subject: &str, handler: H) -> HandlerGuard
     where
-        // The compiler shows the next line if a handler captures a variable.
+        // The compiler quotes the next line when a handler captures a variable, hence the hint.
         H: Fn(Request) -> F + Send + Sync + 'static, // `handle_with` takes state
         F: Future<Output: IntoReply> + Send + 'static,
     {
@@ -104,9 +108,10 @@ impl Messenger {
         self.0.registry.handle(subject, boxed)
     }
 
-    /// Registers a handler with state, such as an [`Arc`] or a pool of database connections. Each
-    /// call of the handler gets a clone of the state. Everything else is as in
-    /// [`Messenger::handle`].
+    /// Like [`Messenger::handle`], but passes a clone of `state` to every invocation of the
+    /// handler.
+    ///
+    /// The state is typically an [`Arc`] or a database connection pool.
     ///
     /// ```
     /// # use phalanx_node as phalanx;
@@ -122,7 +127,7 @@ impl Messenger {
     ///
     /// # Panics
     ///
-    /// If the subject is empty or longer than 255 bytes.
+    /// Panics if `subject` is empty or longer than 255 bytes.
     pub fn handle_with<S, H, F>(&self, subject: &str, state: S, handler: H) -> HandlerGuard
     where
         S: Clone + Send + Sync + 'static,
@@ -132,16 +137,18 @@ impl Messenger {
         self.handle(subject, move |request| handler(state.clone(), request))
     }
 
-    /// Registers a handler for the streams of a subject, until the guard is dropped. Each stream
-    /// has its own task. The handler replaces an earlier one of the same subject.
+    /// Registers a handler for streams opened to `subject`.
     ///
-    /// The handler returns `()` or a `Result`, and only the error counts. If it fails before it has
-    /// accepted the stream, the member that opens the stream reads the error. Later errors are
-    /// logged at the level `debug`.
+    /// This replaces any existing stream handler for the subject, and lasts until the returned
+    /// guard is dropped. Each stream is handled in its own task.
+    ///
+    /// The handler can return `()` or a `Result`, whose success value is ignored. If it fails
+    /// before accepting the stream, the error is sent to the member that opened it. Later errors
+    /// are logged at `debug` level.
     ///
     /// # Panics
     ///
-    /// If the subject is empty or longer than 255 bytes.
+    /// Panics if `subject` is empty or longer than 255 bytes.
     ///
     /// # Examples
     ///
@@ -177,12 +184,12 @@ impl Messenger {
         self.0.registry.handle_streams(subject, boxed)
     }
 
-    /// Registers a handler of streams with state. Each call of the handler gets a clone of the
-    /// state. Everything else is as in [`Messenger::handle_streams`].
+    /// Like [`Messenger::handle_streams`], but passes a clone of `state` to every invocation of the
+    /// handler.
     ///
     /// # Panics
     ///
-    /// If the subject is empty or longer than 255 bytes.
+    /// Panics if `subject` is empty or longer than 255 bytes.
     pub fn handle_streams_with<S, H, F>(&self, subject: &str, state: S, handler: H) -> HandlerGuard
     where
         S: Clone + Send + Sync + 'static,
@@ -192,13 +199,15 @@ impl Messenger {
         self.handle_streams(subject, move |stream| handler(state.clone(), stream))
     }
 
-    /// Sends a request to a member, and waits for the reply, for
-    /// [`MessagingConfig::request_timeout`] at most. Dropping the future cancels the request and
-    /// its handler.
+    /// Sends a request to a member and waits for the reply.
+    ///
+    /// The request times out after [`MessagingConfig::request_timeout`]. Dropping the future
+    /// cancels both the request and the remote handler.
     ///
     /// # Errors
     ///
-    /// [`MessageError`]. [`MessageError::delivery`] says whether a handler may have seen it.
+    /// Returns [`MessageError`] if the request fails. Before retrying, use
+    /// [`MessageError::delivery`] to check whether a handler may have seen it.
     ///
     /// # Examples
     ///
@@ -224,11 +233,11 @@ impl Messenger {
             .await
     }
 
-    /// Like [`Messenger::request`], but with another timeout.
+    /// Like [`Messenger::request`], but with a custom timeout.
     ///
     /// # Errors
     ///
-    /// As [`Messenger::request`].
+    /// Returns the same errors as [`Messenger::request`].
     pub async fn request_with_timeout(
         &self,
         timeout: Duration,
@@ -241,12 +250,14 @@ impl Messenger {
             .await
     }
 
-    /// Sends a request to many members at the same time, and waits for all replies, for
-    /// [`MessagingConfig::request_timeout`] at most. Returns them in the order of the members. A
-    /// member that is in the list twice gets two requests.
+    /// Sends a request to several members concurrently and waits for all of their replies.
     ///
-    /// `to` may have ids, references to ids, or members of a [live view](crate::Node::live).
-    /// Dropping the future cancels the requests.
+    /// `to` can yield ids, references to ids or members of a [live view](crate::Node::live), and
+    /// the results are returned in the same order. A member that is listed twice receives two
+    /// requests.
+    ///
+    /// The requests time out after [`MessagingConfig::request_timeout`], and dropping the future
+    /// cancels them.
     ///
     /// ```
     /// # use phalanx_node as phalanx;
@@ -270,8 +281,10 @@ impl Messenger {
         replies.join_all().await
     }
 
-    /// Like [`Messenger::request_all`], but yields each reply as soon as it arrives. The requests
-    /// start immediately. Dropping the result cancels those that are still open.
+    /// Like [`Messenger::request_all`], but yields each reply as soon as it arrives.
+    ///
+    /// The requests are sent immediately. Dropping the returned value cancels any that are still in
+    /// flight.
     ///
     /// ```
     /// # use phalanx_node as phalanx;
@@ -289,7 +302,7 @@ impl Messenger {
     ///
     /// # Panics
     ///
-    /// If it is called outside of a tokio runtime.
+    /// Panics if called outside a tokio runtime.
     #[must_use = "dropping this cancels the requests"]
     pub fn request_each(
         &self,
@@ -308,13 +321,14 @@ impl Messenger {
         )
     }
 
-    /// Sends a one-way message to many members, and returns immediately. `to` is usually a
-    /// [live view](crate::Node::live), which includes this node, or a part of one.
+    /// Sends a one-way message to several members without waiting.
     ///
-    /// Each member gets the message as with [`Messenger::send`], on the connection that other
-    /// messages use too. A slow member delays no other. The result yields the outcome for each
-    /// member. If you drop it, the messages are still sent, and
-    /// [`Node::leave`](crate::Node::leave) waits for them.
+    /// `to` is usually a [live view](crate::Node::live), which includes this node, or a subset of
+    /// one. Each member is sent the message as if by [`Messenger::send`], over the usual message
+    /// connection, and a slow member doesn't delay the rest.
+    ///
+    /// The returned value yields the outcome for each member. You can drop it: the messages are
+    /// still sent, and [`Node::leave`](crate::Node::leave) waits for them.
     ///
     /// ```
     /// # use phalanx_node as phalanx;
@@ -330,20 +344,21 @@ impl Messenger {
     /// # phalanx_node::doctest::with_node(example);
     /// ```
     ///
-    /// A broadcast is not atomic, not ordered and not repeated. Some members may get it and others
-    /// not, two broadcasts may arrive in either order, and a member that joins later never gets it.
+    /// Broadcasts are not atomic, ordered or retried. A message may reach some members but not
+    /// others, two broadcasts may arrive in either order, and members that join later won't receive
+    /// it.
     ///
-    /// At most 1,024 broadcasts of a subject, with 16 MiB in total, wait for one member, each for
-    /// [`MessagingConfig::request_timeout`] at most. Above that, the outcome for this member is
-    /// [`MessageError::Refused`] with the code `Busy`, and it does not get the message. So a
-    /// sender of large bursts must wait for outcomes in between.
+    /// For each member and subject, up to 1,024 broadcasts totalling 16 MiB can be pending, each
+    /// for at most [`MessagingConfig::request_timeout`]. Beyond that, the member is skipped and its
+    /// outcome is [`MessageError::Refused`] with the code `Busy`. When sending large bursts, pause
+    /// from time to time to await the outcomes.
     ///
-    /// [`Messenger::stats`] counts each failed message. The node also logs a warning, once a minute
-    /// for each kind of error.
+    /// Every failed message is counted in [`Messenger::stats`]. The node also logs a warning, at
+    /// most once a minute for each kind of error.
     ///
     /// # Panics
     ///
-    /// If it is called outside of a tokio runtime.
+    /// Panics if called outside a tokio runtime.
     #[doc(alias = "publish")]
     #[doc(alias = "multicast")]
     pub fn broadcast(
@@ -358,12 +373,15 @@ impl Messenger {
             .call_each(to.collect(), subject, &payload, CallKind::OneWay, drop)
     }
 
-    /// Sends a one-way message to a member, and waits until it is accepted. The message is then
-    /// running or queued at its handler.
+    /// Sends a one-way message to a member and waits for it to be accepted.
+    ///
+    /// Success means that the message is being handled or is queued for its handler, not that the
+    /// handler has finished.
     ///
     /// # Errors
     ///
-    /// [`MessageError`]. [`MessageError::delivery`] says whether a handler may have seen it.
+    /// Returns [`MessageError`] if the message wasn't acknowledged. Before retrying, use
+    /// [`MessageError::delivery`] to check whether a handler may have seen it.
     ///
     /// # Examples
     ///
@@ -386,11 +404,11 @@ impl Messenger {
         self.send_with_timeout(timeout, to, subject, payload).await
     }
 
-    /// Like [`Messenger::send`], but with another timeout.
+    /// Like [`Messenger::send`], but with a custom timeout.
     ///
     /// # Errors
     ///
-    /// As [`Messenger::send`].
+    /// Returns the same errors as [`Messenger::send`].
     pub async fn send_with_timeout(
         &self,
         timeout: Duration,
@@ -404,13 +422,15 @@ impl Messenger {
         accepted.await.map(drop)
     }
 
-    /// Opens a stream to a member. It carries bytes in order and in both directions, until the ends
-    /// close it. Many streams share a connection. A stream whose reader stops does not delay the
-    /// others.
+    /// Opens an ordered, bidirectional byte stream to a member.
+    ///
+    /// The stream stays open until both sides close it. Streams share a connection but are
+    /// flow-controlled separately, so a stalled reader doesn't hold up any other stream.
     ///
     /// # Errors
     ///
-    /// [`MessageError`]. [`MessageError::delivery`] says whether a handler may have seen it.
+    /// Returns [`MessageError`] if the stream couldn't be opened. Use [`MessageError::delivery`] to
+    /// check whether a handler may have seen it.
     ///
     /// # Examples
     ///
@@ -435,12 +455,13 @@ impl Messenger {
         self.open_stream_with_timeout(timeout, to, subject).await
     }
 
-    /// Like [`Messenger::open_stream`], but with another timeout. The timeout does not affect an
-    /// open stream.
+    /// Like [`Messenger::open_stream`], but with a custom timeout.
+    ///
+    /// The timeout only applies to opening the stream.
     ///
     /// # Errors
     ///
-    /// As [`Messenger::open_stream`].
+    /// Returns the same errors as [`Messenger::open_stream`].
     pub async fn open_stream_with_timeout(
         &self,
         timeout: Duration,
@@ -458,7 +479,7 @@ impl Messenger {
         }
     }
 
-    /// Returns the statistics of the node's messages and streams.
+    /// Returns this node's messaging statistics.
     #[must_use]
     pub fn stats(&self) -> MessagingStats {
         self.0.stats()

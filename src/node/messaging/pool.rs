@@ -1,8 +1,9 @@
-//! [`ChannelPool`]: the node's open connections for messages. [`ConnectionPool`] makes the
-//! decisions. This module keeps the channels, the clock, and the callers that wait.
+//! Manages the node's open message connections.
 //!
-//! A request asks the [`ConnectionPool`] only if there is no known open channel to its member.
-//! Otherwise it costs one look-up.
+//! The decisions are made by the sans-I/O [`ConnectionPool`], while [`ChannelPool`] holds the
+//! actual channels, the clock and the waiting callers. A request only consults the
+//! [`ConnectionPool`] if no open channel to the member is cached, so the common case is a single
+//! map lookup.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,34 +23,33 @@ use phalanx_messages::{
 };
 use phalanx_time::Timestamp;
 
-/// How long a reply or the end of a stream is assumed to need to reach its member.
+/// How long we assume it takes for a reply, or the end of a stream, to reach the peer.
 const DELIVERY_TIME: Duration = Duration::from_secs(1);
 
-/// The node's connections for messages.
 pub(super) struct ChannelPool {
     pub(super) clock: NodeClock,
-    /// Requests to the driver.
+    /// Asks the messaging layer's task to open connections.
     tasks: mpsc::UnboundedSender<PoolNodeTask>,
     state: Mutex<PoolState>,
-    /// Notifies [`ChannelPool::run_timers`] that something is due earlier than it expects.
+    /// Wakes [`ChannelPool::run_timers`] when the next deadline moves earlier.
     deadline_moved: Notify,
-    /// Notifies [`ChannelPool::flush`] that a connection has opened.
+    /// Wakes [`ChannelPool::flush`] when a connection opens.
     channel_opened: Notify,
-    /// Notifies [`ChannelPool::shutdown`] that a connection has ended.
+    /// Wakes [`ChannelPool::shutdown`] when a connection closes.
     channel_closed: Notify,
 }
 
 struct PoolState {
     pool: ConnectionPool,
     channels: BTreeMap<PoolConnectionId, MessageChannel>,
-    /// The channel for new requests to a member, until it closes or is replaced.
+    /// The channel to use for new calls to each member, cached until it closes or is replaced.
     routes: BTreeMap<MemberId, ChannelRoute>,
     callers: BTreeMap<PoolWaiter, ChannelWaiter>,
-    /// The number of callers that had to wait.
+    /// How many callers have ever had to wait, used to assign waiter ids.
     waiter_count: u64,
-    /// The time of the next call of [`ChannelPool::run_timers`].
+    /// When [`ChannelPool::run_timers`] will next wake up.
     wakes_at: Timestamp,
-    /// The bytes on connections that have ended.
+    /// Byte totals carried over from closed connections.
     bytes_in: u64,
     bytes_out: u64,
 }
@@ -60,38 +60,37 @@ struct ChannelRoute {
     channel: MessageChannel,
 }
 
-/// A caller that waits for a connection.
 struct ChannelWaiter {
     to: MemberId,
     reply: oneshot::Sender<Result<ChannelRoute, MessageError>>,
 }
 
-/// The current use of all message connections.
+/// Statistics for a node's messages and streams.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MessagingStats {
-    /// The connections for messages to other members.
+    /// The number of message connections to other members.
     pub connections: usize,
-    /// The open requests and one-way messages, in both directions.
+    /// The number of requests and one-way messages in flight, in both directions.
     pub calls: usize,
-    /// The open streams, in both directions.
+    /// The number of open streams, in both directions.
     pub streams: usize,
-    /// The callers that wait for a connection.
+    /// The number of callers waiting for a connection.
     pub waiting: usize,
-    /// Bytes received since the start, including the frames around messages and streams.
+    /// Total bytes received, including framing overhead.
     pub bytes_in: u64,
-    /// Bytes sent since the start.
+    /// Total bytes sent, including framing overhead.
     pub bytes_out: u64,
-    /// The subjects that have a handler here.
+    /// The number of subjects that have a handler on this node.
     pub subjects: usize,
-    /// The one-way messages whose handler on this node returned an error or panicked.
+    /// The number of one-way messages whose handler on this node returned an error or panicked.
     pub one_way_failures: u64,
-    /// The results of this node's requests and one-way messages.
+    /// Outcomes of the requests and one-way messages that this node has sent.
     #[doc(hidden)]
     pub requests: RequestStats,
 }
 
-// Called on behalf of callers.
+// Methods used by outgoing calls.
 impl ChannelPool {
     pub(super) fn new(
         pool: ConnectionPool,
@@ -118,8 +117,10 @@ impl ChannelPool {
         }
     }
 
-    /// Returns an open channel to a member. If there is none, acquires a permit of `dials` and
-    /// waits for a connection until `deadline`.
+    /// Returns an open channel to a member.
+    ///
+    /// If there isn't one, this takes a permit from `dials` and waits until `deadline` for a
+    /// connection.
     pub(super) async fn channel(
         &self,
         to: &MemberId,
@@ -130,7 +131,7 @@ impl ChannelPool {
             let known = self.lock().routes.get(to).cloned();
             let route = match (known, dials) {
                 (Some(route), _) => route,
-                // The box keeps the future of each single request small.
+                // Boxing this branch keeps the future small for ordinary requests.
                 (None, Some(dials)) => Box::pin(dials.run(self.route(to, deadline))).await?,
                 (None, None) => self.route(to, deadline).await?,
             };
@@ -168,8 +169,8 @@ impl ChannelPool {
         reply.await.unwrap_or(Err(STOPPED))
     }
 
-    /// Returns `Ok` if a failed request may be tried on another channel. Otherwise returns the
-    /// error for the caller.
+    /// Returns `Ok` if a failed call can be retried on another channel, or else the error to
+    /// report.
     pub(super) fn check_retry(
         &self,
         error: MessageError,
@@ -182,19 +183,18 @@ impl ChannelPool {
         self.clock.now()
     }
 
-    /// Returns the last round trip on the connection that this node uses for a member.
+    /// Returns the latest round-trip time on the connection currently used for a member.
     pub(super) fn round_trip(&self, to: &MemberId) -> Option<Duration> {
         self.lock().routes.get(to)?.channel.usage().rtt
     }
 
-    /// Returns the number of calls of other members whose response is not sent yet.
+    /// Returns how many incoming calls haven't been answered yet.
     pub(super) fn inbound_calls(&self) -> usize {
         let state = self.lock();
         let channels = state.channels.values();
         channels.map(|channel| channel.usage().inbound_calls).sum()
     }
 
-    /// Returns the current statistics of the connections.
     pub(super) fn stats(&self) -> MessagingStats {
         let state = self.lock();
         let mut stats = MessagingStats {
@@ -215,14 +215,15 @@ impl ChannelPool {
     }
 }
 
-// Called on behalf of the node.
+// Methods used by the node.
 impl ChannelPool {
-    /// Gives the [`ConnectionPool`] one input, and handles its outputs.
+    /// Feeds one input to the [`ConnectionPool`] and handles its outputs.
     pub(super) fn feed<T>(&self, input: impl FnOnce(&mut ConnectionPool, Timestamp) -> T) -> T {
         self.with(|state, now| input(&mut state.pool, now))
     }
 
-    /// Begins to use a connection on which the node has presented this certificate.
+    /// Adds a newly opened connection. `leaf` identifies the certificate that this node presented
+    /// on it.
     pub(super) fn add(
         &self,
         to: &MemberId,
@@ -232,7 +233,7 @@ impl ChannelPool {
     ) {
         self.with(|state, _| {
             state.channels.insert(id, channel);
-            // The new channel may be better.
+            // Clear the cached route, since the new channel may be a better choice.
             state.routes.remove(to);
             state.pool.handle_opened(to, id, leaf);
         });
@@ -255,7 +256,6 @@ impl ChannelPool {
         }
     }
 
-    /// Records that a connection has stalled, or has resumed.
     pub(super) fn set_stalled(&self, to: &MemberId, id: PoolConnectionId, is_stalled: bool) {
         tracing::debug!(
             member = %to, connection = ?id, is_stalled,
@@ -267,7 +267,6 @@ impl ChannelPool {
         });
     }
 
-    /// Forgets a connection that has ended.
     pub(super) fn remove(&self, to: &MemberId, id: PoolConnectionId) {
         self.with(|state, _| {
             if let Some(channel) = state.channels.remove(&id) {
@@ -281,11 +280,10 @@ impl ChannelPool {
         self.channel_closed.notify_one();
     }
 
-    /// Refuses new requests, and waits until the requests and streams of all connections have
-    /// ended.
+    /// Refuses new calls and waits for all calls and streams to finish.
     ///
-    /// A `silent` member won't confirm that, so its connections are only waited for if they carried
-    /// a reply or stream shortly before `since`, or later.
+    /// A `silent` member will never confirm the shutdown, so its connections are only waited for if
+    /// they carried a reply or stream around `since` or later.
     pub(super) async fn shutdown(&self, silent: &[MemberId], since: Instant) {
         self.feed(|pool, _| pool.shutdown());
         let is_recent = |at| since.saturating_duration_since(at) < DELIVERY_TIME;
@@ -299,7 +297,7 @@ impl ChannelPool {
         }
     }
 
-    /// Handles the work that is due, until it is dropped.
+    /// Fires the pool's timers until the future is dropped.
     pub(super) async fn run_timers(&self) {
         loop {
             let next = {
@@ -333,7 +331,7 @@ impl ChannelPool {
                         channel.shutdown();
                     }
                 }
-                // If the driver is gone, the pool is stopped, or will be soon.
+                // If the receiver is gone, the pool has been stopped or is about to be.
                 PoolOutput::Node(task) => drop(self.tasks.send(task)),
             }
         }
@@ -383,7 +381,7 @@ impl PoolState {
     }
 }
 
-/// Removes a caller from the pool's waiters when it is dropped.
+/// Unregisters a waiting caller when its future is dropped.
 struct WaiterGuard<'a> {
     pool: &'a ChannelPool,
     caller: PoolWaiter,

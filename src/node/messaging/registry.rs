@@ -1,4 +1,4 @@
-//! [`HandlerRegistry`]: the handler of each subject. [`HandlerGuard`]: keeps a handler registered.
+//! Maps subjects to their handlers, and provides the guard that keeps a handler registered.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,26 +17,23 @@ use crate::messaging::connection::{self, IncomingCall, RemoteFailure};
 use crate::runtime::clock::NodeClock;
 use phalanx_messages::wire::SUBJECT_LEN_MAX;
 
-/// A handler of streams.
 pub(super) type StreamHandler = dyn Fn(IncomingStream) -> StreamHandlerFuture + Send + Sync;
-/// One stream being handled.
 pub(super) type StreamHandlerFuture =
     Pin<Box<dyn Future<Output = Result<(), HandlerError>> + Send>>;
 
-/// The handlers by subject.
 pub(super) struct HandlerRegistry {
     options: MessagingConfig,
     clock: NodeClock,
     one_way_failures: Arc<AtomicU64>,
-    /// One table for each [`HandlerKind`].
+    /// One table per [`HandlerKind`].
     tables: RwLock<[HandlerTable; 2]>,
     next_id: AtomicU64,
-    /// True after the node has stopped, which ends all handlers. Each running handler and each
-    /// accepted message in a queue holds a receiver.
+    /// Set when the node stops, to cancel all handlers. Every running handler and every accepted
+    /// message in a queue holds a receiver.
     stop: watch::Sender<bool>,
 }
 
-/// The handlers of one kind by subject, each with the number of its registration.
+/// Maps each subject to its handler and registration id.
 type HandlerTable = BTreeMap<String, (u64, RegisteredHandler)>;
 
 #[derive(Clone)]
@@ -46,7 +43,7 @@ enum RegisteredHandler {
 }
 
 impl RegisteredHandler {
-    /// Refuses the messages that wait for the handler, because it is no longer registered.
+    /// Refuses the messages queued for a handler that has been unregistered.
     fn close(&self) {
         if let Self::Messages(queue) = self {
             queue.close();
@@ -54,24 +51,27 @@ impl RegisteredHandler {
     }
 }
 
-/// The kind of a registration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum HandlerKind {
     Messages,
     Streams,
 }
 
-/// Keeps a handler registered until this is dropped. After that, the handler finishes its current
-/// work. Messages that still wait are refused with
-/// [`MessageError::NoHandler`](phalanx_messages::MessageError::NoHandler). `let _ = …` drops it at
-/// once, and `let _name = …` keeps it until the end of the block.
+/// A guard that keeps a handler registered.
+///
+/// Dropping the guard unregisters the handler. Work that is already running or accepted will
+/// finish, but other queued messages are refused with
+/// [`MessageError::NoHandler`](phalanx_messages::MessageError::NoHandler).
+///
+/// Beware that `let _ = …` drops the guard immediately. Use `let _name = …` to keep it until the
+/// end of the block.
 #[must_use = "dropping the guard removes the handler; keep it or call `forever`"]
 pub struct HandlerGuard {
     registry: Weak<HandlerRegistry>,
     kind: HandlerKind,
     subject: String,
     id: u64,
-    /// Closes after the handler is dropped. Its current work delays that.
+    /// Closes when the handler is dropped, which only happens once its running work has finished.
     handler: watch::Receiver<()>,
 }
 
@@ -91,7 +91,7 @@ impl HandlerRegistry {
         }
     }
 
-    /// Registers a handler of messages. It replaces an earlier one of the same subject.
+    /// Registers a message handler, replacing any existing one for the subject.
     pub(super) fn handle(
         self: &Arc<Self>,
         subject: &str,
@@ -110,7 +110,7 @@ impl HandlerRegistry {
         self.insert(HandlerKind::Messages, subject, registered, dropped)
     }
 
-    /// Registers a handler of streams. It replaces an earlier one of the same subject.
+    /// Registers a stream handler, replacing any existing one for the subject.
     pub(super) fn handle_streams(
         self: &Arc<Self>,
         subject: &str,
@@ -125,7 +125,6 @@ impl HandlerRegistry {
         self.insert(HandlerKind::Streams, subject, registered, dropped)
     }
 
-    /// Registers a handler, which may replace another one.
     fn insert(
         self: &Arc<Self>,
         kind: HandlerKind,
@@ -151,7 +150,6 @@ impl HandlerRegistry {
         }
     }
 
-    /// Passes a member's request or message to its handler.
     pub(super) fn call(&self, sender: &Arc<VerifiedSender>, call: IncomingCall) {
         match self.find(HandlerKind::Messages, call.subject()) {
             Some(RegisteredHandler::Messages(queue)) => queue.submit(call, Arc::clone(sender)),
@@ -159,7 +157,6 @@ impl HandlerRegistry {
         }
     }
 
-    /// Passes a member's stream to its handler.
     pub(super) fn stream(&self, sender: &Arc<VerifiedSender>, stream: connection::OfferedStream) {
         let found = self.find(HandlerKind::Streams, stream.subject());
         let Some(RegisteredHandler::Streams(handler)) = found else {
@@ -192,7 +189,7 @@ impl HandlerRegistry {
         self.one_way_failures.load(Ordering::Relaxed)
     }
 
-    /// Drops all handlers and their work, because the node has stopped.
+    /// Unregisters all handlers and cancels their work when the node stops.
     pub(super) fn stop(&self) {
         self.stop.send_replace(true);
         let tables = std::mem::take(&mut *self.write());
@@ -234,7 +231,7 @@ pub(super) const fn is_valid_subject(subject: &str) -> bool {
 }
 
 impl HandlerGuard {
-    /// Returns the subject.
+    /// Returns the subject that the handler is registered for.
     #[must_use]
     pub fn subject(&self) -> &str {
         &self.subject
@@ -245,16 +242,16 @@ impl HandlerGuard {
         self.registry = Weak::new();
     }
 
-    /// Unregisters the handler, and waits until its current work has ended.
+    /// Unregisters the handler and waits for its in-flight work to finish.
     ///
     /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(node: phalanx::Node) {
     /// # let jobs = node.messenger().handle("jobs", async |_| ());
     /// # let timeout = std::time::Duration::from_secs(20);
-    /// node.drain(timeout).await; // The others give it no more jobs.
+    /// node.drain(timeout).await; // Other members stop sending it jobs.
     /// jobs.finish().await;
-    /// // Here no job is running, and the node can still call others.
+    /// // No jobs are running now, but the node can still call other members.
     /// node.leave(timeout).await;
     /// # }
     /// # phalanx_node::doctest::with_node(example);
@@ -262,7 +259,7 @@ impl HandlerGuard {
     pub async fn finish(self) {
         let mut handler = self.handler.clone();
         drop(self);
-        // This returns an error after the handler is dropped.
+        // This fails once the handler has been dropped, which is what we're waiting for.
         let _ = handler.changed().await;
     }
 }

@@ -1,4 +1,4 @@
-//! The input of a handler, and the values that it can return.
+//! The types that handlers receive and return.
 
 use std::error::Error;
 use std::fmt;
@@ -13,15 +13,15 @@ use crate::messaging::connection::{self, ByteStream, RemoteFailure};
 use phalanx_gossip::member::MemberId;
 use phalanx_time::ErrorChain;
 
-/// The authenticated peer of a connection.
+/// The peer's identity, as established by the connection's handshake.
 #[derive(Clone, Debug)]
 pub(crate) struct VerifiedSender {
     pub(crate) id: MemberId,
-    /// The SHA-256 of its end-entity certificate, or `None` without TLS.
+    /// The SHA-256 hash of the peer's end-entity certificate, or `None` without TLS.
     pub(crate) certificate: Option<[u8; 32]>,
 }
 
-/// A request, or a one-way message, on its way to its handler.
+/// An incoming request or one-way message, as passed to a handler.
 ///
 /// # Examples
 ///
@@ -45,19 +45,19 @@ pub struct Request {
 }
 
 impl Request {
-    /// Returns the sender, which is authenticated on this connection.
+    /// Returns the member that sent the message. With TLS enabled, this id has been authenticated.
     #[must_use]
     pub fn sender(&self) -> &MemberId {
         &self.sender.id
     }
 
-    /// Returns the SHA-256 of the sender's end-entity certificate, or `None` without TLS.
+    /// Returns the SHA-256 hash of the sender's end-entity certificate, or `None` without TLS.
     #[must_use]
     pub fn sender_certificate(&self) -> Option<&[u8; 32]> {
         self.sender.certificate.as_ref()
     }
 
-    /// Returns the subject.
+    /// Returns the subject that the message was sent to.
     #[must_use]
     pub fn subject(&self) -> &str {
         &self.subject
@@ -69,37 +69,39 @@ impl Request {
         &self.payload
     }
 
-    /// Returns the payload without a copy.
+    /// Consumes the request and returns its payload, without copying.
     #[must_use]
     pub fn into_payload(self) -> Bytes {
         self.payload
     }
 
-    /// Returns whether the sender waits for a reply. If not, the handler's reply is dropped.
+    /// Returns whether the sender is waiting for a reply. If it isn't, the handler's reply is
+    /// discarded.
     #[must_use]
     pub fn wants_reply(&self) -> bool {
         self.wants_reply
     }
 
-    /// Returns how long the sender still waits. The handler of a request is dropped after that.
+    /// Returns how much longer the sender will wait. A request's handler is cancelled when this
+    /// reaches zero.
     #[must_use]
     pub fn remaining(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
     }
 }
 
-/// The reason why a handler fails. The sender gets up to 1 KiB of the text.
+/// An error returned by a handler. Up to 1 KiB of its message is sent back to the caller.
 ///
-/// `?` converts all usual errors into this one. These include the errors of the standard library
-/// and of other crates, `Box<dyn Error + Send + Sync>`, `anyhow::Error`, `String` and `&str`. The
-/// text then has the whole chain of causes, for example
-/// `cannot read the order: invalid digit found in string`. An error that cannot go to another
-/// thread, such as `Box<dyn Error>`, needs `.map_err(|error| error.to_string())?`.
+/// Most errors convert to this type with `?`, including those from the standard library and other
+/// crates, `Box<dyn Error + Send + Sync>`, `anyhow::Error`, `String` and `&str`. The message
+/// includes the whole chain of causes, for example
+/// `cannot read the order: invalid digit found in string`. For an error that isn't `Send` and
+/// `Sync`, such as `Box<dyn Error>`, use `.map_err(|error| error.to_string())?`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct HandlerError(String);
 
 impl HandlerError {
-    /// Creates an error with this text.
+    /// Creates an error with the given message.
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
@@ -129,10 +131,10 @@ impl From<HandlerError> for RemoteFailure {
     }
 }
 
-/// The results that a handler may return. These are bytes, text, nothing, or a `Result` of these
-/// with a [`HandlerError`].
+/// A value that can be returned from a handler.
 ///
-/// Implement it for your own types to return them from handlers.
+/// This is implemented for bytes, strings and `()`, and for a `Result` of any of these with a
+/// [`HandlerError`]. Implement it to return your own types directly.
 #[diagnostic::on_unimplemented(
     message = "a handler cannot return `{Self}`",
     label = "this handler returns `{Self}`",
@@ -143,11 +145,11 @@ impl From<HandlerError> for RemoteFailure {
         Ok(your_function(request).await?)`"
 )]
 pub trait IntoReply {
-    /// Returns the payload of the reply.
+    /// Converts the value into the reply's payload.
     ///
     /// # Errors
     ///
-    /// [`HandlerError`] if the handler has failed.
+    /// Returns [`HandlerError`] if the handler failed.
     fn into_reply(self) -> Result<Bytes, HandlerError>;
 }
 
@@ -195,20 +197,22 @@ reply!(
     &'static str
 );
 
-/// A stream that another member opens. The handler accepts or refuses it. If the handler drops it,
-/// the stream is refused when the handler ends. The member then reads the error of the handler.
+/// A stream opened by another member, waiting to be accepted or refused.
+///
+/// If the handler drops it without doing either, the stream is refused when the handler returns,
+/// and the opener receives the handler's error.
 pub struct IncomingStream {
     pub(super) sender: Arc<VerifiedSender>,
     subject: String,
-    /// The stream until it is accepted or refused, and the sender that returns it if it is dropped.
+    /// The unanswered stream, and the channel to hand it back on if this is dropped.
     offer: Option<(connection::OfferedStream, DroppedStreamSender)>,
 }
 
-/// Receives a stream that the handler has dropped.
+/// Hands back a stream that the handler dropped without answering.
 type DroppedStreamSender = oneshot::Sender<connection::OfferedStream>;
 
 impl IncomingStream {
-    /// Returns the stream, and the receiver that gets it back if the handler drops it.
+    /// Wraps a stream, also returning a receiver that gets it back if the handler drops it.
     pub(super) fn new(
         sender: Arc<VerifiedSender>,
         stream: connection::OfferedStream,
@@ -224,31 +228,31 @@ impl IncomingStream {
         (incoming, unanswered)
     }
 
-    /// Returns the member that opens the stream. It is authenticated on this connection.
+    /// Returns the member that opened the stream. With TLS enabled, this id has been authenticated.
     #[must_use]
     pub fn sender(&self) -> &MemberId {
         &self.sender.id
     }
 
-    /// Returns the SHA-256 of the sender's end-entity certificate, or `None` without TLS.
+    /// Returns the SHA-256 hash of the sender's end-entity certificate, or `None` without TLS.
     #[must_use]
     pub fn sender_certificate(&self) -> Option<&[u8; 32]> {
         self.sender.certificate.as_ref()
     }
 
-    /// Returns the subject.
+    /// Returns the subject that the stream was opened for.
     #[must_use]
     pub fn subject(&self) -> &str {
         &self.subject
     }
 
-    /// Accepts the stream. If the other end has gone meanwhile, reading and writing fail.
+    /// Accepts the stream. If the opener has already given up, reads and writes will fail.
     #[must_use]
     pub fn accept(mut self) -> ByteStream {
         self.take().accept()
     }
 
-    /// Refuses the stream. The sender reads the reason.
+    /// Refuses the stream, sending `reason` to the opener.
     pub fn refuse(mut self, reason: impl Into<HandlerError>) {
         self.take().refuse(reason.into().into());
     }
@@ -262,8 +266,8 @@ impl IncomingStream {
 impl Drop for IncomingStream {
     fn drop(&mut self) {
         if let Some((stream, dropped)) = self.offer.take() {
-            // If the handler has already ended, there is no receiver. The stream is then refused
-            // because it is dropped.
+            // If the handler has already returned, the send fails and drops the stream, which
+            // refuses it.
             let _ = dropped.send(stream);
         }
     }

@@ -1,4 +1,4 @@
-//! [`RequestRecorder`]: counts the results of this node's requests, for its operators.
+//! Counts the outcomes of outgoing calls, for monitoring.
 
 use std::time::Duration;
 
@@ -7,24 +7,23 @@ use parking_lot::Mutex;
 use phalanx_gossip::swim::RttHistogram;
 use phalanx_messages::MessageError;
 
-/// The results of this node's own requests and one-way messages since the start.
+/// Outcomes of the requests and one-way messages that this node has sent since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RequestStats {
-    /// The round trips of successful calls. For a request, they end with the reply. For a message,
-    /// they end when it is accepted.
+    /// The latency of successful calls, measured until a request's reply arrives or a one-way
+    /// message is accepted.
     pub succeeded: RttHistogram,
     failed: [u64; MessageError::NAMES.len()],
 }
 
 impl RequestStats {
-    /// Returns the number of failed calls by the name of the error, in alphabetical order.
+    /// Returns the number of failed calls for each error name, in alphabetical order.
     pub fn failed(&self) -> impl Iterator<Item = (&'static str, u64)> {
         MessageError::NAMES.into_iter().zip(self.failed)
     }
 }
 
-/// Counts the results of calls.
 #[derive(Debug, Default)]
 pub(super) struct RequestRecorder(Mutex<RequestStats>);
 

@@ -1,4 +1,4 @@
-//! The formats of Prometheus: the text format, and [`PrometheusCollector`] for a registry.
+//! Exposes metrics to Prometheus, either as text or through a [`PrometheusCollector`].
 
 use std::collections::HashMap;
 
@@ -11,19 +11,19 @@ use prometheus::{TEXT_FORMAT, TextEncoder};
 use super::{METRICS, Metric, MetricValue};
 use crate::api::node::{Node, WeakNode};
 
-/// The content type of the text format, version 0.0.4.
+/// The content type for version 0.0.4 of the Prometheus text format.
 pub const CONTENT_TYPE: &str = TEXT_FORMAT;
 
-/// The label that distinguishes the nodes in one registry.
+/// The label that distinguishes nodes sharing a registry.
 const MEMBER: &str = "member";
 
-/// Returns metrics in the text format. Values of the same metric must follow each other.
+/// Encodes metrics in the Prometheus text format. Samples of the same metric must be adjacent.
 pub fn text(metrics: impl IntoIterator<Item = Metric>) -> String {
     let encoded = TextEncoder::new().encode_to_string(&families(metrics));
     encoded.expect("every family has a name, a type and values")
 }
 
-/// The metrics of one node, for a [`prometheus::Registry`]. See [`Node::collector`].
+/// Adds a node's metrics to a [`prometheus::Registry`]. Created by [`Node::collector`].
 #[derive(Debug)]
 pub struct PrometheusCollector {
     member: String,
@@ -63,7 +63,7 @@ impl prometheus::core::Collector for PrometheusCollector {
     }
 }
 
-/// Groups values by the name of their metric.
+/// Groups adjacent samples by metric name.
 fn families(metrics: impl IntoIterator<Item = Metric>) -> Vec<MetricFamily> {
     let mut families: Vec<MetricFamily> = Vec::new();
     for metric in metrics {

@@ -1,15 +1,16 @@
-//! The metrics of a node, as values, as text, and for the `prometheus::Registry` of the program.
+//! A node's metrics, available as plain values, as Prometheus text or through a
+//! `prometheus::Registry`.
 //!
-//! The state machine counts in plain integers, and returns them on request. Therefore metrics delay
-//! no datagram. One table, [`METRICS`], has the name, the meaning and the read function of each
-//! metric. The admin server adds its own [`MetricDefinition`]s, and a test writes
-//! `docs/reference/metrics.md` from both.
+//! The state machine keeps its counters in plain integers that are only read on demand, so metrics
+//! add nothing to the cost of handling a datagram. The [`METRICS`] table gives each metric's name,
+//! help text and reader function. The admin server adds [`MetricDefinition`]s of its own, and a
+//! test generates `docs/reference/metrics.md` from both sets.
 //!
-//! | module | owns |
+//! | module | responsibility |
 //! |---|---|
-//! | `table` | the table |
-//! | `snapshot` | the data for all metrics, read at one time |
-//! | `exposition` | the formats of Prometheus |
+//! | `table` | the metric definitions |
+//! | `snapshot` | capturing the data for all metrics in one go |
+//! | `exposition` | the Prometheus formats |
 
 mod exposition;
 mod snapshot;
@@ -22,17 +23,17 @@ pub use exposition::{CONTENT_TYPE, PrometheusCollector, text};
 pub use snapshot::MetricsSnapshot;
 pub use table::METRICS;
 
-/// One value of a metric of a node.
+/// A single sample of one of a node's metrics.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Metric {
-    /// The name of the metric, such as `phalanx_members`. Several values may share it.
+    /// The metric's name, such as `phalanx_members`. Samples with different labels share a name.
     pub name: &'static str,
-    /// The meaning of the metric, in one line.
+    /// A one-line description of the metric.
     pub help: &'static str,
-    /// The names and values of the labels, which distinguish the values of one metric.
+    /// The label names and values that distinguish this sample from others of the same metric.
     pub labels: Vec<(&'static str, String)>,
-    /// The value at the time at which the metric was read.
+    /// The value when the sample was taken.
     pub value: MetricValue,
 }
 
@@ -40,52 +41,53 @@ pub struct Metric {
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum MetricValue {
-    /// A counter that only increases, from 0 at the start of the node.
+    /// A value that starts at 0 when the node starts and only ever increases.
     Counter(f64),
-    /// A gauge that can increase and decrease.
+    /// A value that can go up and down.
     Gauge(f64),
     /// A histogram of durations.
     Histogram {
-        /// The upper bounds of the buckets in seconds, each with the number of times up to that
-        /// limit.
+        /// Each bucket's upper bound in seconds, with the cumulative count of observations up to
+        /// that bound.
         buckets: Vec<(f64, u64)>,
-        /// The number of times.
+        /// The total number of observations.
         count: u64,
-        /// The sum of all times, in seconds.
+        /// The sum of all observations, in seconds.
         sum: f64,
     },
 }
 
-/// A metric in a table, with its meaning and the function that reads it from an `R`.
+/// Describes a metric and how to read it from a source of type `R`.
 #[derive(Debug)]
 pub struct MetricDefinition<R> {
-    /// The name with its unit, and with `_total` for counters, as Prometheus requires.
+    /// The metric's name. Following Prometheus conventions, it includes the unit and ends in
+    /// `_total` for counters.
     pub name: &'static str,
-    /// The names of its labels.
+    /// The label names.
     pub labels: &'static [&'static str],
-    /// The meaning, in one line.
+    /// A one-line description.
     pub help: &'static str,
-    /// Its kind, and the function that reads it.
+    /// The metric's type and reader function.
     pub read: MetricKind<R>,
 }
 
-/// The kind of a metric, and the function that reads it from an `R`.
+/// A metric's type, along with the function that reads it from an `R`.
 #[derive(Debug)]
 pub enum MetricKind<R> {
-    /// A counter that only increases.
+    /// A value that only increases.
     Counter(ReadMetric<R>),
-    /// A gauge that can increase and decrease.
+    /// A value that can go up and down.
     Gauge(ReadMetric<R>),
     /// A histogram of durations.
     Histogram(fn(&R) -> RttHistogram),
 }
 
-/// The function that reads a counter or a gauge from an `R`.
+/// A function that reads a counter or gauge from an `R`.
 #[derive(Debug)]
 pub enum ReadMetric<R> {
-    /// Returns the only value.
+    /// Returns a single, unlabelled value.
     Single(fn(&R) -> f64),
-    /// Emits any number of values, each with its labels.
+    /// Emits any number of labelled values.
     Labeled(fn(&R, &mut EmitSampleFn<'_>)),
 }
 
@@ -98,10 +100,10 @@ impl<R> ReadMetric<R> {
     }
 }
 
-/// Receives the values of the labels, and the value of the metric.
+/// A callback that receives one sample's label values and its value.
 pub type EmitSampleFn<'a> = dyn FnMut(&[&str], f64) + 'a;
 
-/// Defines a counter with one value.
+/// Defines a counter with a single value.
 pub const fn counter<R>(
     name: &'static str,
     help: &'static str,
@@ -115,7 +117,7 @@ pub const fn counter<R>(
     }
 }
 
-/// Defines a counter that has labels, or that does not always have a value.
+/// Defines a counter that has labels or is sometimes absent.
 pub const fn counter_vec<R>(
     name: &'static str,
     labels: &'static [&'static str],
@@ -130,7 +132,7 @@ pub const fn counter_vec<R>(
     }
 }
 
-/// Defines a gauge with one value.
+/// Defines a gauge with a single value.
 pub const fn gauge<R>(
     name: &'static str,
     help: &'static str,
@@ -144,7 +146,7 @@ pub const fn gauge<R>(
     }
 }
 
-/// Defines a gauge that has labels, or that does not always have a value.
+/// Defines a gauge that has labels or is sometimes absent.
 pub const fn gauge_vec<R>(
     name: &'static str,
     labels: &'static [&'static str],
@@ -174,7 +176,7 @@ pub const fn histogram<R>(
 }
 
 impl<R> MetricDefinition<R> {
-    /// Reads all values that the metric has now.
+    /// Reads all of this metric's samples from `snapshot`.
     pub fn metrics(&self, snapshot: &R) -> Vec<Metric> {
         let mut metrics = Vec::new();
         let mut emit = |labels: &[&str], value| {
@@ -220,24 +222,27 @@ impl From<RttHistogram> for MetricValue {
 }
 
 impl Node {
-    /// Returns all metrics, for a program with its own metrics library. `docs/reference/metrics.md`
-    /// has their table.
+    /// Returns the current value of every metric, for use with your own metrics library.
+    ///
+    /// The metrics are listed in `docs/reference/metrics.md`.
     pub fn metrics(&self) -> impl Iterator<Item = Metric> + use<> {
         let snapshot = MetricsSnapshot::capture(self);
         METRICS.iter().flat_map(move |row| row.metrics(&snapshot))
     }
 
-    /// Returns all metrics in the text format of Prometheus. Serve them with the content type
-    /// [`CONTENT_TYPE`]. Use [`Node::collector`] if the program has several nodes, because the text
-    /// does not distinguish them.
+    /// Returns all metrics in the Prometheus text format, to be served as [`CONTENT_TYPE`].
+    ///
+    /// The output doesn't identify the node, so use [`Node::collector`] if your process runs more
+    /// than one.
     #[must_use]
     pub fn metrics_text(&self) -> String {
         text(self.metrics())
     }
 
-    /// Returns the metrics for a [`prometheus::Registry`]. They have the label `member` with
-    /// the id of this node, so one registry can have several nodes. The registry does not keep the
-    /// node running.
+    /// Returns a collector to register with a [`prometheus::Registry`].
+    ///
+    /// Every metric gets a `member` label with this node's id, so several nodes can share a
+    /// registry. The collector doesn't keep the node running.
     #[must_use]
     pub fn collector(&self) -> PrometheusCollector {
         PrometheusCollector::new(self)

@@ -1,4 +1,4 @@
-//! [`MetricsSnapshot`]: the data for all metrics, read at one time.
+//! Captures the data for all metrics in one go.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use phalanx_gossip::member::ClusterOrigin;
 use phalanx_gossip::swim::Member;
 use phalanx_protocol::membership::{QuorumCount, RefusalStats};
 
-/// The data for all metrics, read at one time.
+/// A snapshot of everything that a node's metrics are computed from.
 #[derive(Debug)]
 pub struct MetricsSnapshot {
     pub(super) members: Arc<[Member]>,

@@ -1,10 +1,9 @@
-//! [`NodeClock`]: the time of a node. This module is also the only reader of the system's clock and
-//! randomness.
+//! A node's clock, and the only place that reads the system's time and randomness.
 //!
-//! All code below the driver receives the time and its seed as arguments. Therefore a run of the
-//! state machine depends only on its inputs. The clock reads the wall clock once, at the start, and
-//! then counts with the monotonic clock. Therefore a change of the wall clock moves no deadline.
-//! Only the dates of certificates are compared with the current wall clock.
+//! Everything below the driver is given the time and a seed as arguments, so the state machine's
+//! behaviour depends only on its inputs. [`NodeClock`] reads the wall clock once at startup and
+//! advances monotonically from there, which keeps deadlines from moving when the wall clock is
+//! stepped. Only certificate validity is checked against the current wall clock.
 
 use std::io;
 use std::sync::Arc;
@@ -20,7 +19,7 @@ use super::traits::NodeRuntime;
 use phalanx_time::Timestamp;
 use phalanx_trust::TlsContext;
 
-/// A clock that never goes back.
+/// A monotonic clock, anchored to the wall-clock time at startup.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeClock {
     anchor: Timestamp,
@@ -29,7 +28,6 @@ pub(crate) struct NodeClock {
 }
 
 impl NodeClock {
-    /// Anchors a clock to the wall clock.
     pub(crate) fn start(runtime: Arc<dyn NodeRuntime>) -> Self {
         Self {
             anchor: runtime.wall_clock(),
@@ -38,28 +36,28 @@ impl NodeClock {
         }
     }
 
-    /// Returns the same TLS context with the clock and randomness of the node's runtime.
+    /// Returns a copy of `trust` that takes its time and randomness from the node's runtime.
     pub(crate) fn with_runtime(&self, trust: &TlsContext) -> TlsContext {
         trust.with_runtime(Arc::new(self.clone()), self.runtime.tls_random())
     }
 
-    /// Returns the current wall clock, for the dates of certificates.
+    /// Returns the current wall-clock time, for checking certificate validity.
     pub(crate) fn wall(&self) -> Timestamp {
         self.runtime.wall_clock()
     }
 
-    /// Returns the time of this node.
+    /// Returns the node's monotonic time.
     pub(crate) fn now(&self) -> Timestamp {
         self.anchor + self.started.elapsed()
     }
 
-    /// Returns the time until `deadline`.
+    /// Returns how long it is until `deadline`, or zero if it has passed.
     pub(crate) fn until(&self, deadline: Timestamp) -> Duration {
         deadline.saturating_since(self.now())
     }
 }
 
-/// TLS compares the dates of certificates with the wall clock.
+/// TLS checks certificate validity against the wall clock.
 impl TimeProvider for NodeClock {
     fn current_time(&self) -> Option<UnixTime> {
         let since_epoch = self.wall().saturating_since(Timestamp::ZERO);
@@ -67,18 +65,19 @@ impl TimeProvider for NodeClock {
     }
 }
 
-/// Returns the wall clock of the system.
+/// Returns the system's wall-clock time.
 #[expect(
     clippy::disallowed_methods,
     reason = "this is the one reader of the clock"
 )]
 pub fn wall_clock() -> Timestamp {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
-    // With a clock before 1970, every certificate is "not valid yet". This error shows the cause.
+    // Clamp times before 1970. Every certificate will then be "not valid yet", which points to the
+    // real problem.
     Timestamp::ZERO + since_epoch.unwrap_or_default()
 }
 
-/// Returns 32 random bytes of the system.
+/// Returns 32 random bytes from the operating system.
 pub(crate) fn entropy() -> io::Result<[u8; 32]> {
     let mut seed = [0; 32];
     SysRng.try_fill_bytes(&mut seed).map_err(io::Error::other)?;

@@ -1,26 +1,28 @@
-//! [`SocketOptions`]: the options that TCP and UDP sockets have in common.
+//! Options shared by TCP and UDP sockets.
 
 use std::io;
 use std::net::SocketAddr;
 
 use socket2::Socket;
 
-/// The options of every socket.
+/// Options applied to all of a node's sockets.
 ///
-/// Build it with `..SocketOptions::default()`, because later versions add fields.
+/// Future versions may add fields, so end struct literals with `..SocketOptions::default()`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SocketOptions {
-    /// `SO_SNDBUF` in bytes, or `None` for the default of the system. Linux doubles the value, and
-    /// limits it to `net.core.wmem_max`.
+    /// The send buffer size (`SO_SNDBUF`) in bytes, or `None` for the system default.
+    ///
+    /// Linux doubles the value and caps it according to `net.core.wmem_max`.
     pub send_buffer: Option<usize>,
-    /// `SO_RCVBUF` in bytes, or `None` for the default of the system. Linux doubles the value, and
-    /// limits it to `net.core.rmem_max`.
+    /// The receive buffer size (`SO_RCVBUF`) in bytes, or `None` for the system default.
+    ///
+    /// Linux doubles the value and caps it according to `net.core.rmem_max`.
     pub receive_buffer: Option<usize>,
 }
 
 impl SocketOptions {
-    /// Sets the buffers. This must happen before the socket connects or listens, because the window
-    /// scale is agreed at that time.
+    /// Sets the buffer sizes. Call this before connecting or listening, since the TCP window scale
+    /// is negotiated when a connection is set up.
     pub(crate) fn apply(&self, socket: &Socket) -> io::Result<()> {
         if let Some(len) = self.send_buffer {
             socket.set_send_buffer_size(len)?;
@@ -32,7 +34,7 @@ impl SocketOptions {
     }
 }
 
-/// Makes a socket at `[::]` accept IPv4 too, whatever the system's default is.
+/// Makes a socket bound to `[::]` accept IPv4 too, regardless of the system default.
 pub(crate) fn set_dual_stack(socket: &Socket, addr: SocketAddr) -> io::Result<()> {
     match addr {
         SocketAddr::V6(v6) => socket.set_only_v6(!v6.ip().is_unspecified()),

@@ -1,8 +1,9 @@
-//! [`NodeRuntime`]: the interface between a node and its operating system.
+//! The traits through which a node uses its environment.
 //!
-//! The default is the real system. It has sockets with the buffers of [`SocketOptions`], and its
-//! interfaces, routes, resolver, clock, randomness and threads. A simulated network can replace it,
-//! and the node does not notice. The node gets its monotonic time and its timers from tokio.
+//! By default, [`NodeRuntime`] is backed by the operating system, with socket buffers sized
+//! according to [`SocketOptions`]. A simulation can substitute its own network, resolver, clock,
+//! randomness and threads without the node noticing. Monotonic time and timers always come from
+//! tokio.
 
 use std::any::Any;
 use std::fmt;
@@ -22,102 +23,112 @@ use super::SocketOptions;
 use phalanx_protocol::membership::{Event, QuorumStatus};
 use phalanx_time::Timestamp;
 
-/// The interface between a node and its operating system.
+/// Everything a node needs from the operating system.
 pub trait NodeRuntime: fmt::Debug + Send + Sync {
-    /// Returns the wall clock. It decides whether certificates are valid.
+    /// Returns the wall-clock time, which is used to check certificate validity.
     fn wall_clock(&self) -> Timestamp;
 
-    /// Returns random bytes. All randomness in a node comes from them, except that of TLS and
-    /// some of quinn's.
+    /// Returns fresh random bytes.
+    ///
+    /// These seed all of a node's randomness, apart from TLS's and some of quinn's.
     ///
     /// # Errors
     ///
-    /// The I/O error.
+    /// Returns an error if no randomness is available.
     fn random_bytes(&self) -> io::Result<[u8; 32]>;
 
-    /// Returns the source of the random bytes that TLS sends in the clear. `None` means the
-    /// cryptography library. Secrets never come from this source.
+    /// Returns a source for the random values that TLS sends in the clear, or `None` to use the
+    /// crypto library's.
+    ///
+    /// It is never used to generate secrets.
     fn tls_random(&self) -> Option<&'static dyn SecureRandom> {
         None
     }
 
-    /// Runs blocking or CPU-heavy work. In production, it must not delay other tasks.
+    /// Runs blocking or CPU-heavy work. In production, this must not hold up other tasks.
     fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>);
 
-    /// Returns all addresses of a host, with this port. The list is never empty.
+    /// Resolves `host` to a non-empty list of addresses with the given port.
     ///
-    /// Callers set no timeout, so the resolver must eventually give up by itself.
+    /// Callers don't apply a timeout, so the resolver must eventually give up on its own.
     ///
     /// # Errors
     ///
-    /// The error of the resolver.
+    /// Returns the resolver's error if the lookup fails.
     fn resolve<'a>(
         &'a self,
         host: &'a str,
         port: u16,
     ) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>>;
 
-    /// Returns the name of this host, if it has one.
+    /// Returns the machine's host name, if it has one.
     fn host_name(&self) -> Option<String>;
 
     /// Returns the addresses of all network interfaces that are up.
     fn interface_ips(&self) -> Vec<IpAddr>;
 
-    /// Returns whether an address belongs to this host. Unlike [`NodeRuntime::interface_ips`], this
-    /// works in a sandbox that hides the interfaces.
+    /// Returns whether `ip` belongs to this host.
+    ///
+    /// Unlike [`NodeRuntime::interface_ips`], this also works in sandboxes that hide the network
+    /// interfaces.
     ///
     /// # Errors
     ///
-    /// The I/O error if the system cannot tell, for example without a free file descriptor.
+    /// Returns an error if the system can't tell, for example because it is out of file
+    /// descriptors.
     fn is_local_ip(&self, ip: IpAddr) -> io::Result<bool>;
 
-    /// Returns the address from which packets to `target` leave, or `None` if there is no route.
+    /// Returns the source address for packets sent to `target`, or `None` if there is no route.
     fn source_ip(&self, target: IpAddr) -> Option<IpAddr>;
 
-    /// Accepts connections at an address. Port 0 means any free port.
+    /// Listens for TCP connections on `addr`. Port 0 picks any free port.
     ///
     /// # Errors
     ///
-    /// The I/O error. In most cases, the port is in use.
+    /// Returns an error if binding fails, usually because the port is in use.
     fn listen(&self, addr: SocketAddr) -> io::Result<Box<dyn AsyncTcpListener>>;
 
-    /// Dials an address, from `source` if the target is reachable from there. There is no timeout.
+    /// Opens a TCP connection to `addr`, using `source` as the local address if it can reach the
+    /// target.
+    ///
+    /// No timeout is applied.
     ///
     /// # Errors
     ///
-    /// The I/O error.
+    /// Returns an error if the connection can't be established.
     fn connect(
         &self,
         addr: SocketAddr,
         source: IpAddr,
     ) -> BoxFuture<'_, io::Result<BoxedTcpStream>>;
 
-    /// Receives datagrams at an address.
+    /// Binds a UDP socket to `addr`.
     ///
     /// # Errors
     ///
-    /// The I/O error. In most cases, the port is in use.
+    /// Returns an error if binding fails, usually because the port is in use.
     fn bind(&self, addr: SocketAddr) -> io::Result<Box<dyn AsyncUdpSocket>>;
 
-    /// Returns the options of sockets if this runtime is the operating system. QUIC then uses
-    /// quinn's faster socket instead of one from [`NodeRuntime::bind`].
+    /// Returns the socket options if this runtime uses real sockets, in which case QUIC uses
+    /// quinn's faster socket instead of calling [`NodeRuntime::bind`].
     fn system_sockets(&self) -> Option<&SocketOptions> {
         None
     }
 
-    /// Receives each change of the node, so that a simulation can report it. The node may hold its
-    /// locks during the call.
+    /// Called whenever the node's state changes, so that a simulation can include it in reports.
+    ///
+    /// The node may be holding its locks during this call.
     fn observe(&self, _change: NodeChange<'_>) {}
 }
 
-/// A change of a node, for [`NodeRuntime::observe`].
+/// A change in a node's state, passed to [`NodeRuntime::observe`].
 #[derive(Clone, Copy, Debug)]
 pub enum NodeChange<'a> {
-    /// The node starts in the current tokio runtime.
+    /// The node is starting on the current tokio runtime.
     Started(&'a Arc<dyn NodeControl>),
-    /// The node has an event. This includes the events that it suppresses for applications.
+    /// The node produced an event, possibly one that is hidden from applications.
     Event(&'a Event),
-    /// The node has a new quorum status.
+    /// The node's quorum status changed.
     Quorum(QuorumStatus),
     /// The node has stopped.
     Stopped,
@@ -130,8 +141,8 @@ pub trait NodeControl: fmt::Debug + Send + Sync {
 }
 
 impl dyn NodeRuntime + '_ {
-    /// Runs blocking work and returns its result. Returns `None` if the work panics or the tokio
-    /// runtime shuts down.
+    /// Runs blocking work and returns its result, or `None` if it panics or the tokio runtime shuts
+    /// down.
     pub(crate) async fn run_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -142,18 +153,17 @@ impl dyn NodeRuntime + '_ {
     }
 }
 
-/// A stream that a separate task can read and write.
+/// A bidirectional byte stream that can be moved to another task.
 pub trait AsyncStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> AsyncStream for S {}
 
-/// A TCP connection.
+/// A boxed TCP connection.
 pub type BoxedTcpStream = Box<dyn AsyncTcpStream>;
 
 /// A TCP connection.
 pub trait AsyncTcpStream: AsyncStream + Any + fmt::Debug + Sync {
-    /// Reads the bytes that have arrived, but does not remove them. Returns 0 bytes at the end of
-    /// the stream.
+    /// Reads any available bytes without consuming them. Returns 0 at the end of the stream.
     fn poll_peek(
         &self,
         context: &mut Context<'_>,
@@ -172,56 +182,55 @@ impl AsyncTcpStream for BoxedTcpStream {
 }
 
 impl dyn AsyncTcpStream {
-    /// Waits until bytes have arrived, and reads them without removing them. Returns 0 at the end
-    /// of the stream.
+    /// Waits for data and reads it without consuming it. Returns 0 at the end of the stream.
     pub(crate) async fn peek(&self, buffer: &mut [u8]) -> io::Result<usize> {
         poll_fn(|context| self.poll_peek(context, &mut ReadBuf::new(buffer))).await
     }
 }
 
-/// A port that accepts connections.
+/// A listening TCP socket.
 pub trait AsyncTcpListener: fmt::Debug + Send + Sync {
-    /// Returns the next connection, and the address that has dialed.
+    /// Accepts the next connection, returning it along with the peer's address.
     fn poll_accept(
         &self,
         context: &mut Context<'_>,
     ) -> Poll<io::Result<(BoxedTcpStream, SocketAddr)>>;
 
-    /// Returns the bound address.
+    /// Returns the address the socket is bound to.
     ///
     /// # Errors
     ///
-    /// The I/O error.
+    /// Returns an error if the address can't be retrieved.
     fn local_addr(&self) -> io::Result<SocketAddr>;
 }
 
-/// A datagram socket.
+/// A UDP socket.
 pub trait AsyncUdpSocket: fmt::Debug + Send + Sync {
-    /// Reads the next datagram. Returns its length and its sender.
+    /// Receives a datagram, returning its length and the sender's address.
     fn poll_receive(
         &self,
         context: &mut Context<'_>,
         buffer: &mut [u8],
     ) -> Poll<io::Result<(usize, SocketAddr)>>;
 
-    /// Reads the next datagram if it has already arrived.
+    /// Receives a datagram if one is already waiting.
     ///
     /// # Errors
     ///
-    /// `WouldBlock` if there is no datagram, or the error of the system.
+    /// Returns `WouldBlock` if there is none, or any other error from the socket.
     fn try_receive(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)>;
 
-    /// Sends a datagram, which may get lost.
+    /// Sends a datagram, with no guarantee of delivery.
     ///
     /// # Errors
     ///
-    /// The I/O error. The datagram is lost.
+    /// Returns an error if the datagram couldn't be sent, in which case it is dropped.
     fn send(&self, to: SocketAddr, payload: &[u8]) -> io::Result<()>;
 
-    /// Returns the bound address.
+    /// Returns the address the socket is bound to.
     ///
     /// # Errors
     ///
-    /// The I/O error.
+    /// Returns an error if the address can't be retrieved.
     fn local_addr(&self) -> io::Result<SocketAddr>;
 }

@@ -1,4 +1,4 @@
-//! Warnings before the certificates of a node and of its cluster expire.
+//! Tracks when certificates expire, and warns as the node's own certificate nears that point.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,48 +9,48 @@ use phalanx_protocol::membership::EarliestCertExpiry;
 use phalanx_time::{Timestamp, UtcDateTime};
 use phalanx_trust::{Fingerprint, PreviousAnchor, TlsContext};
 
-/// The expiry of the certificates of a node and of its cluster.
+/// The expiry and rotation status of a node's certificates and those of its peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CertificateStatus {
     /// The subject of the node's own certificate.
     pub subject: String,
-    /// The last second at which it and the CAs above it are valid.
+    /// The last second at which the certificate and all of its CAs are still valid.
     pub not_after: Timestamp,
-    /// The time until then, or zero if it has expired.
+    /// The time left until `not_after`, or zero if it has passed.
     pub remaining: Duration,
-    /// The time by which it or a CA above it should be renewed. That is when a quarter of the
-    /// lifetime is left, but at most 30 days.
+    /// When the certificate or one of its CAs should be renewed. This is a quarter of its lifetime
+    /// before it expires, or 30 days if that is shorter.
     pub renew_by: Timestamp,
-    /// The other live member whose certificate expires first, if there is another.
+    /// Of the other live members, the one whose certificate expires first.
     pub soonest: Option<EarliestCertExpiry>,
-    /// The certificate that the files name, if the node does not present it yet.
+    /// A new certificate that has been loaded but isn't being presented yet.
     pub next: Option<NextCertificate>,
-    /// The trusted certificates that are not in the files any more, but still count.
+    /// Certificates that have been removed from the files but are still trusted.
     pub previous_anchors: Vec<PreviousAnchor>,
-    /// The members that need these certificates, as far as the node knows.
+    /// The members known to depend on `previous_anchors`.
     pub previous_needed_by: Vec<MemberId>,
-    /// The latest time at which the overlap ends.
+    /// When the overlap will end at the latest.
     pub overlap_deadline: Option<Timestamp>,
 }
 
-/// A certificate that waits until the members would trust it.
+/// A new certificate that is being held back until the members would accept it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NextCertificate {
-    /// Its subject.
+    /// The certificate's subject.
     pub subject: String,
-    /// The fingerprint of the certificate.
+    /// The certificate's fingerprint.
     pub fingerprint: Fingerprint,
-    /// The last second at which it is valid.
+    /// The end of the validity period, inclusive.
     pub not_after: Timestamp,
-    /// The latest time at which it is presented.
+    /// When the node will start presenting it at the latest.
     pub deadline: Timestamp,
-    /// The members that did not trust it in the last round of verification, and the reasons.
+    /// The members that rejected it in the latest round of verification, and why.
     pub distrusted_by: BTreeMap<MemberId, PeerCheckFailure>,
 }
 
-/// The warnings that were already given for a certificate.
+/// Remembers which expiry warnings have been logged for the current certificate.
 #[derive(Debug, Default)]
 pub(crate) struct ExpiryWarnings {
     not_after: Option<Timestamp>,
@@ -58,8 +58,8 @@ pub(crate) struct ExpiryWarnings {
 }
 
 impl ExpiryWarnings {
-    /// Logs a warning if a threshold has passed since the last call. Earlier ones were reported
-    /// when the certificate was loaded.
+    /// Logs a warning if a threshold has been crossed since the last call. Thresholds that had
+    /// already passed were reported when the certificate was loaded.
     pub(crate) fn check(&mut self, now: Timestamp, tls: Option<&TlsContext>) {
         let Some(tls) = tls else {
             return;
@@ -86,8 +86,10 @@ impl ExpiryWarnings {
         }
     }
 
-    /// Returns whether a threshold has passed since the last call. The thresholds are `renew_by`,
-    /// the times at which 1/2, 1/4 and 1/16 of the rest is left, and the expiry.
+    /// Returns whether a threshold has been crossed since the last call.
+    ///
+    /// The first threshold is `renew_by` and the last is the expiry. In between are the points
+    /// where 1/2, 1/4 and 1/16 of that span remains.
     fn has_crossed_threshold(
         &mut self,
         now: Timestamp,

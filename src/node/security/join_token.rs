@@ -1,4 +1,4 @@
-//! The configured join token. This module reads and checks it, and never prints it.
+//! Loads and checks the join token, taking care never to print it.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -16,14 +16,13 @@ use phalanx_protocol::crypto::{JoinToken, TOKEN_LEN_MAX, TokenError};
 use phalanx_time::ErrorChain;
 use phalanx_trust::Secret;
 
-/// The maximum number of bytes that are read from a file. This is enough for two tokens and some
-/// comments.
+/// The maximum number of bytes to read from a token file, enough for two tokens and some comments.
 const FILE_LEN_MAX: usize = 4 * TOKEN_LEN_MAX;
-/// The shortest token that causes no warning, in bytes.
+/// Tokens shorter than this many bytes trigger a warning.
 const STRONG_LEN: usize = 16;
-/// The minimum number of different characters in a token that causes no warning.
+/// Tokens with fewer distinct characters than this trigger a warning.
 const STRONG_CHARACTERS: usize = 8;
-/// Words from examples and manuals, and other common words. A token with one of them is weak.
+/// Common and placeholder words. A token containing any of them is considered weak.
 const WEAK_WORDS: [&str; 12] = [
     "0123456",
     "123456",
@@ -39,37 +38,39 @@ const WEAK_WORDS: [&str; 12] = [
     "zeebe",
 ];
 
-/// The source of the join token.
+/// Where the join token comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum JoinTokenSource {
-    /// The token is the first line of this file. A second line has another token, which is accepted
-    /// too while the token changes.
+    /// A file with the token on its first line.
+    ///
+    /// While rotating the token, you can put another one on the second line, which is accepted as
+    /// well.
     File(PathBuf),
     /// The token itself.
     Inline(Secret),
 }
 
-/// The reason why the join token cannot be used. The error does not have the token.
+/// Error returned when the join token can't be loaded. It never includes the token itself.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum TokenLoadError {
-    /// The file cannot be read.
+    /// The token file couldn't be read.
     #[error("cannot read token file {}", file.display())]
     #[non_exhaustive]
     Read {
-        /// The path of the file.
+        /// The path to the file.
         file: PathBuf,
-        /// The I/O error.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The text is not a valid token.
+    /// The token is invalid.
     #[error("invalid token")]
     #[non_exhaustive]
     Unusable {
-        /// The file, if the token comes from one.
+        /// The file it was read from, if any.
         file: Option<PathBuf>,
-        /// The problem with the text.
+        /// What is wrong with the token.
         #[doc(hidden)]
         source: TokenError,
     },
@@ -78,7 +79,7 @@ pub enum TokenLoadError {
 phalanx_time::debug_as_text! { TokenLoadError; }
 
 impl JoinTokenSource {
-    /// Reads the token, and logs a warning if it is easy to guess.
+    /// Reads the token, warning if it is easy to guess.
     #[doc(hidden)]
     pub fn load(&self, name: &str) -> Result<JoinToken, TokenLoadError> {
         let token = self.read()?;
@@ -98,9 +99,11 @@ impl JoinTokenSource {
         JoinToken::new(&text).map_err(|source| TokenLoadError::Unusable { file, source })
     }
 
-    /// Reads the file again at intervals, and on each signal of `signal`. Passes on each new token.
-    /// If the file has no valid token, the old one stays. A pipe is not read again, because it has
-    /// its content only once.
+    /// Rereads the token file every `interval` and whenever `signal` is notified, passing each new
+    /// token to `apply`.
+    ///
+    /// If the file is invalid, the previous token stays in effect. Pipes aren't watched, since they
+    /// can only be read once.
     #[doc(hidden)]
     pub async fn watch(
         self,
@@ -111,13 +114,13 @@ impl JoinTokenSource {
         apply: impl Fn(JoinToken),
     ) {
         let mut last = Ok(current);
-        // A file that is being replaced may be missing for a moment.
+        // The file may briefly be missing while it is being replaced.
         let can_change = matches!(&self, Self::File(file) if file.is_file() || !file.exists());
         if !can_change {
             return;
         }
         loop {
-            // Both the interval and the signal are reasons to read the file.
+            // Wait for the signal or the interval, whichever comes first.
             let _ = timeout(interval, signal.notified()).await;
             let source = self.clone();
             let Ok(read) = spawn_blocking(move || source.read()).await else {
@@ -146,13 +149,13 @@ fn read(file: &PathBuf) -> Result<Zeroizing<String>, TokenLoadError> {
         file: file.clone(),
         source,
     };
-    // The path may lead to something without an end. The buffer never grows, because that would
-    // leave a copy of the token in memory.
+    // Limit the read, since the path could be an endless device. Allocate up front, because growing
+    // the buffer would leave a copy of the token in memory.
     let mut bytes = Zeroizing::new(Vec::with_capacity(FILE_LEN_MAX + 1));
     let mut start = File::open(file).map_err(failed)?.take(FILE_LEN_MAX as u64);
     let len = start.read_to_end(&mut bytes).map_err(failed)?;
     let text = match std::str::from_utf8(&bytes) {
-        // The limit has cut a character in two.
+        // The limit fell in the middle of a character.
         Err(error) if len == FILE_LEN_MAX && error.error_len().is_none() => {
             std::str::from_utf8(&bytes[..error.valid_up_to()])
         }
@@ -162,7 +165,7 @@ fn read(file: &PathBuf) -> Result<Zeroizing<String>, TokenLoadError> {
     Ok(Zeroizing::new(text.to_owned()))
 }
 
-/// Returns why a token is easy to guess, or `None`.
+/// Explains why a token is easy to guess, if it is.
 fn weakness(token: &[u8]) -> Option<&'static str> {
     let token = std::str::from_utf8(token).expect("tokens are read from UTF-8 text");
     let lower = Zeroizing::new(token.to_lowercase());

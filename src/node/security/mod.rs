@@ -1,4 +1,4 @@
-//! The credentials of a running node: certificate rotation, expiry warnings and the join token.
+//! Manages a running node's credentials: certificate rotation, expiry warnings and the join token.
 
 pub(crate) mod expiry;
 pub(crate) mod join_token;

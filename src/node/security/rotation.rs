@@ -1,5 +1,8 @@
-//! [`CertRotation`]: the certificates that a node trusts and presents while its certificate files
-//! change.
+//! Decides which certificates a node trusts and presents while its certificate files are being
+//! replaced.
+//!
+//! [`CertRotation`] moves to new files in three steps, with an *overlap* during which the previous
+//! trust anchors remain valid:
 //!
 //! ```text
 //! new files ─> 1 trust     the new anchors are trusted at once, together with the previous ones
@@ -7,13 +10,13 @@
 //!              3 drop      the previous anchors go when no member needs them, or after the overlap
 //! ```
 //!
-//! The overlap ends only if the previous anchors are needed by a minority. If at least half of the
-//! nodes still need them at that time, the newest files are probably incomplete, and the cluster
-//! would fall apart. Therefore the overlap starts again.
+//! The overlap only expires if fewer than half of the nodes still depend on the previous anchors.
+//! Otherwise the new files are probably incomplete and dropping the anchors would break the cluster
+//! apart, so the overlap is restarted.
 //!
-//! No node waits for another one before it trusts more certificates. Therefore all nodes may get
-//! new files at once, or one after the other in any order. The node and the simulator use this
-//! type, which reads no files and no clock.
+//! A node never waits for its peers before trusting additional certificates, so new files can be
+//! rolled out to all nodes at once or in any order. This module reads no files and no clock, which
+//! lets the simulator use it too.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,38 +29,39 @@ use phalanx_protocol::membership::{CertificateOffer, LocalCertificate, VerifiedI
 use phalanx_time::Timestamp;
 use phalanx_trust::{PeerRole, TlsContext};
 
-/// The maximum safety margin by which a new certificate is presented early. The margin is smaller
-/// if little time is left.
+/// How long before a deadline the node switches to its new certificate. The margin shrinks if
+/// little time is left.
 const MARGIN_MAX: Duration = Duration::from_secs(5 * 60);
-/// The maximum time by which a minority of members can delay a renewed certificate. The CA is the
-/// same, so these members need to correct at most a clock or a rule.
+/// How long a minority of members can hold up a renewed certificate. Since the CA hasn't changed,
+/// the worst they can have is a wrong clock or identity rule.
 const MINORITY_DELAY_MAX: Duration = Duration::from_secs(10 * 60);
-/// The number of successive reviews that must find that no member needs the previous anchors.
+/// How many consecutive reviews must find the previous anchors unused before they are dropped.
 const IDLE_REVIEWS: u32 = 2;
 
-/// The certificates that a node trusts and presents. See the [module documentation](self).
+/// The state of a node's certificate rotation. See the [module documentation](self).
 #[derive(Clone, Debug)]
 pub struct CertRotation {
-    /// The newest files.
+    /// The most recently loaded files.
     files: TlsContext,
-    /// The previous files, each with the end of its overlap.
+    /// Earlier files, each with the time its overlap ends.
     previous: Vec<(TlsContext, Timestamp)>,
-    /// The newest files, together with the trusted certificates of the earlier ones.
+    /// The newest files, extended with the trust anchors from `previous`.
     merged: TlsContext,
-    /// The TLS context in use: the merged anchors and the presented certificate.
+    /// The context in use, combining the merged anchors with the certificate being presented.
     current: TlsContext,
-    /// The certificate that our next signed identity will name.
+    /// The certificate that our next signed identity will refer to.
     signing: Option<TlsContext>,
     dependents: AnchorDependents,
     needed_by: Vec<MemberId>,
     idle_reviews: u32,
-    /// The time for which the trusted certificates of earlier files count.
+    /// How long anchors from earlier files remain trusted.
     overlap: Duration,
 }
 
-/// The members that may need previous anchors, which are those that were known when the files
-/// changed. An attacker with a leaked CA key is not among them, so it cannot prolong the trust in
-/// that CA.
+/// The members that were known when the files changed, which are the only ones allowed to keep
+/// previous anchors alive.
+///
+/// This stops an attacker who joins later with a leaked CA key from prolonging trust in that CA.
 #[derive(Clone, Debug, Default)]
 struct AnchorDependents {
     leaves: BTreeSet<[u8; 32]>,
@@ -65,8 +69,9 @@ struct AnchorDependents {
 }
 
 impl AnchorDependents {
-    /// Returns whether this member is one of them. A member that restarts still has its
-    /// certificate, and a member that renews its certificate is still the same process.
+    /// Returns whether a member is a dependent, matching on either certificate or generation. A
+    /// restarted member keeps its certificate, while one that renews its certificate keeps its
+    /// generation.
     fn contains(&self, claims: &IdentityClaims) -> bool {
         let generation = (claims.id.clone(), claims.generation);
         self.leaves.contains(&claims.leaf) || self.generations.contains(&generation)
@@ -79,19 +84,19 @@ impl AnchorDependents {
     }
 }
 
-/// The result of a review.
+/// The result of checking which members still depend on the previous anchors.
 #[derive(Debug)]
 pub struct TrustAnchorReview {
     dependents: AnchorDependents,
     needed_by: Vec<MemberId>,
-    /// The number of nodes that need more than the newest files, including this one, and the number
-    /// of the others.
+    /// How many nodes, counting this one, need the previous anchors (`needing`) or are fine with
+    /// the newest files alone (`covered`).
     needing: usize,
     covered: usize,
 }
 
 impl TrustAnchorReview {
-    /// Returns the members that need the previous anchors.
+    /// Returns the members that depend on the previous anchors.
     #[must_use]
     pub fn needed_by(&self) -> &[MemberId] {
         &self.needed_by
@@ -99,7 +104,7 @@ impl TrustAnchorReview {
 }
 
 impl CertRotation {
-    /// Trusts the certificates in these files, and presents their own certificate.
+    /// Starts out trusting and presenting the certificates in `files`.
     #[must_use]
     pub fn new(files: TlsContext) -> Self {
         Self {
@@ -115,8 +120,10 @@ impl CertRotation {
         }
     }
 
-    /// Replaces the files. The previous anchors stay trusted for `overlap`, or until no member
-    /// needs them. `members` are all members that the node remembers.
+    /// Switches to new files.
+    ///
+    /// The previous anchors remain trusted for `overlap`, or until no member depends on them.
+    /// `members` must include every member the node knows about.
     pub fn replace(
         &mut self,
         files: TlsContext,
@@ -138,7 +145,7 @@ impl CertRotation {
         self.merge();
     }
 
-    /// Combines the new files with the old trusted certificates.
+    /// Rebuilds the merged and current contexts from the newest files and the previous anchors.
     fn merge(&mut self) {
         self.idle_reviews = 0;
         let newest_first = self.previous.iter().rev();
@@ -152,8 +159,8 @@ impl CertRotation {
         self.current = self.merged.with_credentials_of(&self.current);
     }
 
-    /// Returns the TLS context that signs these identity claims. It has the key of the certificate
-    /// that the claims name.
+    /// Returns the context to sign `claims` with, which holds the key for the certificate they
+    /// refer to.
     pub fn signer(&mut self, claims: &[u8]) -> TlsContext {
         let leaf = IdentityClaims::decode(claims).map(|claims| claims.leaf);
         let is_named = |tls: &&TlsContext| Ok(*tls.leaf_sha256().as_bytes()) == leaf;
@@ -169,8 +176,8 @@ impl CertRotation {
         signer
     }
 
-    /// Presents the certificate with this hash from now on, because the node's signed identity
-    /// names it. Returns whether the certificate has changed.
+    /// Starts presenting the certificate with the hash `leaf`, once the node's signed identity
+    /// refers to it. Returns whether the presented certificate changed.
     pub fn present(&mut self, leaf: &[u8; 32]) -> bool {
         let is_named = |tls: &mut TlsContext| tls.leaf_sha256().as_bytes() == leaf;
         let Some(signing) = self.signing.take_if(is_named) else {
@@ -181,8 +188,8 @@ impl CertRotation {
         is_new
     }
 
-    /// Finds the members that the newest files alone do not cover. This takes about a tenth of a
-    /// millisecond for each member.
+    /// Finds the members that wouldn't be trusted under the newest files alone. This takes about
+    /// 0.1 ms per member.
     #[must_use]
     pub fn review(&self, members: &[Arc<VerifiedIdentity>], now: Timestamp) -> TrustAnchorReview {
         let mut review = TrustAnchorReview {
@@ -213,14 +220,14 @@ impl CertRotation {
         review
     }
 
-    /// Drops the previous anchors if no member needs them any more, or if their time is over.
-    /// Returns whether it has dropped them.
+    /// Drops previous anchors that are no longer needed or whose overlap has expired. Returns
+    /// whether any were dropped.
     pub fn apply_review(&mut self, review: TrustAnchorReview, now: Timestamp) -> bool {
         let before = self.previous.len();
         self.dependents = review.dependents;
         self.needed_by = review.needed_by;
-        // If a node is alone and its files do not list its own issuer, they cover no node. Members
-        // that share its certificate are covered.
+        // `covered` is zero for a lone node whose files omit its own issuer. Members that share its
+        // certificate do count as covered.
         let is_idle = self.needed_by.is_empty() && review.covered > 0 && self.offered().is_none();
         self.idle_reviews = if is_idle { self.idle_reviews + 1 } else { 0 };
         if review.needing >= review.covered {
@@ -242,41 +249,41 @@ impl CertRotation {
     }
 }
 
-// Views.
+// Accessors.
 impl CertRotation {
-    /// Returns the TLS context in use.
+    /// Returns the TLS context currently in use.
     #[must_use]
     pub const fn current(&self) -> &TlsContext {
         &self.current
     }
 
-    /// Returns the TLS context of the newest files alone.
+    /// Returns the TLS context for the newest files, without any previous anchors.
     #[must_use]
     pub const fn files(&self) -> &TlsContext {
         &self.files
     }
 
-    /// Returns the certificate in the files, if the node does not present it yet.
+    /// Returns the newest files if their certificate isn't being presented yet.
     #[must_use]
     pub fn offered(&self) -> Option<&TlsContext> {
         let is_presented = self.files.leaf_sha256() == self.current.leaf_sha256();
         (!is_presented).then_some(&self.files)
     }
 
-    /// Returns the latest end of the overlap, if there are previous anchors.
+    /// Returns when the last overlap ends, or `None` if there are no previous anchors.
     #[must_use]
     pub fn overlap_deadline(&self) -> Option<Timestamp> {
         self.previous.iter().map(|(_, ends)| *ends).max()
     }
 
-    /// Returns the members that needed the previous anchors in the last review.
+    /// Returns the members that depended on the previous anchors at the last review.
     #[must_use]
     pub fn needed_by(&self) -> &[MemberId] {
         &self.needed_by
     }
 
-    /// Returns the offer of the new certificate to the state machine. The members verify it every
-    /// `retry_interval`.
+    /// Builds the offer that hands the new certificate to the state machine. Members are asked to
+    /// check it every `retry_interval`.
     #[must_use]
     pub fn offer(&self, now: Timestamp, retry_interval: Duration) -> CertificateOffer {
         let chain = self.files.chain().iter();
@@ -290,12 +297,13 @@ impl CertRotation {
         }
     }
 
-    /// Returns two deadlines for presenting the new certificate: the one from which a distrusting
-    /// minority is overruled, and the final one. Both are now if there is no overlap. They are also
-    /// now if the current certificate is revoked, because nodes with the same revocation file no
-    /// longer respond. The first is soon if the same CA issued both certificates. Otherwise it is
-    /// shortly before the current certificate expires, or before nodes with new files stop trusting
-    /// its CA.
+    /// Returns two deadlines for switching to the new certificate: when to overrule a minority that
+    /// rejects it, and when to switch regardless.
+    ///
+    /// Both are immediate if there is no overlap, or if the current certificate has been revoked,
+    /// since nodes with the same revocation list will have stopped responding. If the same CA
+    /// issued both certificates, the first deadline comes soon. Otherwise it falls shortly before
+    /// the current certificate expires, or before nodes with the new files stop trusting its CA.
     fn switch_deadlines(&self, now: Timestamp) -> (Timestamp, Timestamp) {
         let Some(overlap) = self.previous.iter().map(|(_, ends)| *ends).min() else {
             return (now, now);
@@ -312,7 +320,8 @@ impl CertRotation {
             Ok(_) => latest,
             Err(_) => latest.min(overlap),
         };
-        // New files may come late. The other nodes then need the rest of the time to get theirs.
+        // If the new files arrived late, leave most of the remaining time for other nodes to
+        // receive theirs.
         let before = |ends: Timestamp| ends - MARGIN_MAX.min(ends.saturating_since(now) / 10);
         let trusts = |tls: &TlsContext| tls.verify_peer(self.files.chain(), PeerRole::Server, now);
         let is_trusted = self

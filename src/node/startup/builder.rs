@@ -1,4 +1,4 @@
-//! [`NodeBuilder`]: builds a node from individual settings.
+//! A builder for configuring and starting a node.
 
 use std::sync::Arc;
 
@@ -14,8 +14,10 @@ use phalanx_gossip::member::{ContactPointError, MemberId, Role};
 use phalanx_gossip::swim::SwimConfig;
 use phalanx_trust::{Secret, TlsConfig, TlsContext};
 
-/// Builds a node from individual settings. It keeps the first error, and [`NodeBuilder::start`]
-/// reports it.
+/// Configures and starts a node.
+///
+/// The setters never fail. If a value is invalid, the builder remembers the first error and returns
+/// it from [`NodeBuilder::start`].
 ///
 /// # Examples
 ///
@@ -38,7 +40,8 @@ use phalanx_trust::{Secret, TlsConfig, TlsContext};
 pub struct NodeBuilder {
     config: NodeConfig,
     error: Option<StartError>,
-    /// Whether a missing id is an error. In a [`NodeConfig`], it asks for a random id instead.
+    /// Whether a missing id is an error. When starting from a [`NodeConfig`], it requests a random
+    /// id instead.
     requires_member_id: bool,
 }
 
@@ -60,8 +63,9 @@ impl NodeBuilder {
         }
     }
 
-    /// Sets the member id, which has 1 to 64 printable ASCII characters and is unique in the
-    /// cluster. There is no default.
+    /// Sets the member id, which is required.
+    ///
+    /// The id must be unique within the cluster and consist of 1 to 64 printable ASCII characters.
     ///
     /// # Examples
     ///
@@ -80,13 +84,13 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets the kind of node (default: broker).
+    /// Sets whether the node is a broker or a gateway. Defaults to broker.
     pub fn role(mut self, role: Role) -> Self {
         self.config.role = role;
         self
     }
 
-    /// Sets the name of the cluster (default: [`DEFAULT_CLUSTER`](crate::DEFAULT_CLUSTER)).
+    /// Sets the cluster name. Defaults to [`DEFAULT_CLUSTER`](crate::DEFAULT_CLUSTER).
     ///
     /// # Examples
     ///
@@ -103,21 +107,22 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets the id of the cluster (default: none).
+    /// Sets the optional cluster id. Nodes with different ids refuse each other.
     pub fn cluster_id(mut self, id: impl ToString) -> Self {
         self.config.cluster_id = Some(id.to_string());
         self
     }
 
-    /// Sets the address to bind as `host:port` (default: `0.0.0.0:26502`). Port 0 means any free
-    /// port.
+    /// Sets the address to listen on, as `host:port`.
+    ///
+    /// Defaults to `0.0.0.0:26502`. Use port 0 to pick any free port.
     ///
     /// # Examples
     ///
     /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
-    /// // All addresses of IPv4 and IPv6.
+    /// // Listen on all IPv4 and IPv6 addresses.
     /// let builder = builder.bind("[::]:26502");
     /// # Ok(())
     /// # }
@@ -128,7 +133,8 @@ impl NodeBuilder {
         match host_and_port(&addr) {
             Some((host, port)) => {
                 let config = &mut self.config;
-                // Loaded settings advertise their bind host, which is being replaced.
+                // Loaded settings advertise their bind host, so don't keep advertising the one
+                // being replaced.
                 if config.advertised_port.is_none() {
                     config
                         .advertised_host
@@ -142,15 +148,16 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets the address at which other nodes reach this one as `host:port`. By default, the node
-    /// finds it by itself.
+    /// Sets the address that other nodes should use to reach this one, as `host:port`.
+    ///
+    /// By default, the node detects it automatically.
     ///
     /// # Examples
     ///
     /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
-    /// // The host forwards its port 31000 to this container.
+    /// // Port 31000 on the host is forwarded to this container.
     /// let builder = builder.bind("0.0.0.0:26502").advertise("10.0.0.7:31000");
     /// # Ok(())
     /// # }
@@ -168,8 +175,9 @@ impl NodeBuilder {
         self
     }
 
-    /// Adds a contact point as `host:port`. Call it again for more, or use
-    /// [`NodeBuilder::contact_points`].
+    /// Adds a contact point to join the cluster through, as `host:port`.
+    ///
+    /// To add several, call this repeatedly or use [`NodeBuilder::contact_points`].
     ///
     /// # Examples
     ///
@@ -194,8 +202,10 @@ impl NodeBuilder {
         self
     }
 
-    /// Adds several contact points, for example from `contacts.split(',')`. Spaces around them and
-    /// empty ones are ignored, so an empty text means no contact point.
+    /// Adds several contact points at once.
+    ///
+    /// Surrounding whitespace and empty entries are ignored, so you can pass `contacts.split(',')`
+    /// even if the string is empty.
     ///
     /// # Examples
     ///
@@ -212,8 +222,10 @@ impl NodeBuilder {
         trimmed_elements(contacts).fold(self, Self::contact_point)
     }
 
-    /// Sets the ids of the members that decide where the majority is, at most seven. Give all nodes
-    /// the same list. A member stays on it when it is down. See [`Node::quorum`].
+    /// Sets which members count towards [`Node::quorum`].
+    ///
+    /// There can be up to seven voters, and every node should be given the same list. A member
+    /// remains a voter even while it is down.
     ///
     /// # Examples
     ///
@@ -237,14 +249,16 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets whether the node uses UDP (default: true).
+    /// Sets whether to gossip over UDP. Defaults to `true`.
+    ///
+    /// With UDP disabled, gossip is sent over TCP instead.
     ///
     /// # Examples
     ///
     /// ```
     /// # use phalanx_node as phalanx;
     /// # async fn example(builder: phalanx::NodeBuilder) -> Result<(), Box<dyn std::error::Error>> {
-    /// // With TLS, gossip is then encrypted too.
+    /// // If TLS is enabled, this also encrypts gossip.
     /// let builder = builder.udp(false);
     /// # Ok(())
     /// # }
@@ -255,20 +269,23 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets the transport of messages and byte streams (default: TCP). See
-    /// [`NodeConfig::transport`].
+    /// Sets the transport for messages and byte streams. Defaults to TCP.
+    ///
+    /// See [`NodeConfig::transport`] for details.
     pub fn transport(mut self, transport: Transport) -> Self {
         self.config.transport = transport;
         self
     }
 
-    /// Sets the parameters of failure detection, gossip and syncs (default: Zeebe's timings).
+    /// Tunes failure detection, gossip and syncs. The defaults match Zeebe's timings.
     pub fn membership(mut self, params: SwimConfig) -> Self {
         self.config.membership = params;
         self
     }
 
-    /// Secures all connections by TLS, with certificates from files.
+    /// Enables TLS on all connections, using the given certificates and key.
+    ///
+    /// Every other node in the cluster must enable TLS too.
     ///
     /// # Examples
     ///
@@ -296,16 +313,19 @@ impl NodeBuilder {
         self
     }
 
-    /// Secures all connections by TLS, with certificates that are already loaded. This is for
-    /// tests. Programs with PEM texts use [`NodeBuilder::tls`] with [`TlsConfig::inline`].
+    /// Enables TLS with an already loaded context, for use in tests.
+    ///
+    /// To pass PEM strings from an application, use [`NodeBuilder::tls`] with
+    /// [`TlsConfig::inline`].
     #[doc(hidden)]
     pub fn trust(mut self, trust: TlsContext) -> Self {
         self.config.tls = Some(TlsSource::Loaded(trust));
         self
     }
 
-    /// Sets a value of the metadata that all members see from the start. See
-    /// [`crate::Node::set_metadata`].
+    /// Adds a metadata entry, which other members see as soon as the node joins.
+    ///
+    /// See [`crate::Node::set_metadata`] for the limits.
     ///
     /// # Examples
     ///
@@ -328,15 +348,16 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets the options of messages and byte streams (default: Zeebe's limits and timings).
+    /// Configures messages and byte streams. The defaults match Zeebe's limits and timings.
     #[cfg(feature = "messaging")]
     pub fn messaging(mut self, options: MessagingConfig) -> Self {
         self.config.messaging = options;
         self
     }
 
-    /// Sets the join token, a secret that every node of the cluster knows. See
-    /// [`NodeConfig::token`].
+    /// Sets the join token, a secret shared by all nodes in the cluster.
+    ///
+    /// See [`NodeConfig::token`] for what it protects against.
     ///
     /// # Examples
     ///
@@ -353,18 +374,19 @@ impl NodeBuilder {
         self
     }
 
-    /// Replaces the operating system, for example by a simulation.
+    /// Runs the node on a custom runtime, such as a simulation, instead of the operating system.
     #[doc(hidden)]
     pub fn runtime(mut self, runtime: Arc<dyn NodeRuntime>) -> Self {
         self.config.runtime = Some(runtime);
         self
     }
 
-    /// Returns the settings as a value, so that you can change settings without a method here.
+    /// Returns the configuration built so far, so you can change settings that have no builder
+    /// method.
     ///
     /// # Errors
     ///
-    /// [`StartError::Invalid`] for the first error.
+    /// Returns [`StartError::Invalid`] for the first invalid setting.
     ///
     /// # Examples
     ///
@@ -388,11 +410,12 @@ impl NodeBuilder {
         }
     }
 
-    /// Starts the node.
+    /// Starts the node, which then joins the cluster in the background.
     ///
     /// # Errors
     ///
-    /// [`StartError`]. Nothing stays open.
+    /// Returns [`StartError`] if a setting is invalid, a file can't be loaded or a port can't be
+    /// bound. No sockets are left open.
     ///
     /// # Examples
     ///
@@ -409,12 +432,12 @@ impl NodeBuilder {
         Node::start(self.config()?).await
     }
 
-    /// Starts the node, calling `setup` before any other member can reach it, and returns the node
-    /// together with whatever `setup` built.
+    /// Starts the node, calling `setup` before any other member can reach it.
     ///
-    /// Use this to register handlers: after [`NodeBuilder::start`] the node may already be live, so
-    /// early callers could get [`MessageError::NoHandler`](crate::MessageError::NoHandler). Passing
-    /// [`Node::events`] subscribes to events from the very first one.
+    /// Returns the node together with the value that `setup` returned. Use this to register
+    /// handlers: after [`NodeBuilder::start`] the node may already be live, so early callers could
+    /// get [`MessageError::NoHandler`](crate::MessageError::NoHandler). You can also pass
+    /// [`Node::events`] to receive every event from the very first.
     ///
     /// # Errors
     ///
@@ -447,7 +470,7 @@ impl NodeBuilder {
     }
 }
 
-/// Splits `host:port`. An IPv6 host must be in brackets.
+/// Splits `host:port`, requiring brackets around an IPv6 address.
 fn host_and_port(text: &str) -> Option<(&str, u16)> {
     let (host, port) = text.rsplit_once(':')?;
     let host = match host.strip_prefix('[') {

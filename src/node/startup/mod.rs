@@ -1,4 +1,4 @@
-//! Builds and starts a node from its configuration, or tests a join in a dry run.
+//! Configuring and starting a node, or testing its configuration with a dry run.
 
 pub(crate) mod builder;
 pub mod dry_run;

@@ -1,5 +1,6 @@
-//! Starts a node from its configuration. All errors of the start happen here, before the first byte
-//! is sent.
+//! Turns a configuration into a running node.
+//!
+//! Every startup error is detected here, before anything is sent to another node.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -37,14 +38,13 @@ use phalanx_protocol::membership::{
 };
 use phalanx_trust::{CertLoadError, PeerClaims, TlsContext, VerifyError};
 
-/// The maximum number of commands that wait for the driver.
 const COMMANDS_MAX: usize = 8;
 
 impl Node {
-    /// Returns a builder for a node.
+    /// Returns a builder for configuring and starting a node.
     ///
-    /// By default, the node listens on all IPv4 addresses without TLS, so anybody who reaches it can
-    /// join. It logs a warning unless you call [`NodeBuilder::tls`] or
+    /// By default, the node listens on all IPv4 addresses without TLS, so anyone who can reach it
+    /// can join. It logs a warning about this unless you call [`NodeBuilder::tls`] or
     /// [`NodeBuilder::explicit_plaintext`].
     ///
     /// # Examples
@@ -60,12 +60,16 @@ impl Node {
         NodeBuilder::new()
     }
 
-    /// Starts a node. It binds its sockets, and then joins through its contact points in the
-    /// background. See [`Node::joined`]. Call it within a tokio runtime with time and I/O enabled.
+    /// Starts a node from a complete configuration.
+    ///
+    /// This returns once the sockets are bound, while the node joins through its contact points in
+    /// the background. Use [`Node::joined`] to wait for that. It must be called from a tokio
+    /// runtime with the time and I/O drivers enabled.
     ///
     /// # Errors
     ///
-    /// [`StartError`] has the cause. Nothing stays open.
+    /// Returns [`StartError`] if a setting is invalid, a file can't be loaded or a port can't be
+    /// bound. No sockets are left open.
     ///
     /// # Examples
     ///
@@ -97,13 +101,15 @@ impl Node {
 }
 
 impl NodeConfig {
-    /// Does everything that can fail at the start of a node, but with free ports instead of the
-    /// configured ones. It loads the files and resolves the hosts, and contacts no other node. So
-    /// it works while a node with these settings runs.
+    /// Checks that a node could start with this configuration, without starting one.
+    ///
+    /// This runs every startup step that can fail, including loading files and resolving host
+    /// names, but contacts no other node. It binds free ports instead of the configured ones, so it
+    /// also works while a node with these settings is running.
     ///
     /// # Errors
     ///
-    /// As [`Node::start`].
+    /// Returns the same errors as [`Node::start`].
     ///
     /// # Examples
     ///
@@ -127,23 +133,22 @@ impl NodeConfig {
     }
 }
 
-/// The sockets and other resources of a node.
+/// Everything that [`prepare`] acquires for a node.
 pub(crate) struct BoundSockets {
     pub(crate) clock: NodeClock,
     pub(crate) tls: Option<TlsContext>,
-    /// The SHA-256 of the contents of the certificate files, if there are such files.
+    /// The SHA-256 hash of the certificate files' contents, if they were loaded from files.
     pub(crate) files_sha256: Option<[u8; 32]>,
     pub(crate) seed: RngSeed,
     pub(crate) listener: ClusterListener,
     pub(crate) udp: Option<GossipSocket>,
-    /// The address on which the node listens.
     pub(crate) bound: SocketAddr,
     pub(crate) address: AddressWatcher,
     pub(crate) dial_config: DialConfig,
     pub(crate) options: MembershipOptions,
 }
 
-/// Loads the files, binds the sockets, and finds the address to advertise.
+/// Loads the files, binds the sockets and chooses the address to advertise.
 pub(crate) async fn prepare(mut config: NodeConfig) -> Result<BoundSockets, StartError> {
     config.validate()?;
     let runtime = config.runtime();
@@ -204,7 +209,7 @@ pub(crate) async fn prepare(mut config: NodeConfig) -> Result<BoundSockets, Star
     })
 }
 
-/// Returns an id that no other node has, such as `gateway-qkzvbmat`.
+/// Generates a unique id such as `gateway-qkzvbmat`.
 fn random_id(runtime: &dyn NodeRuntime, role: Role) -> Result<MemberId, StartError> {
     let random = runtime.random_bytes().map_err(StartError::Entropy)?;
     let letters = random
@@ -215,7 +220,7 @@ fn random_id(runtime: &dyn NodeRuntime, role: Role) -> Result<MemberId, StartErr
     Ok(MemberId::new(&id).expect("generated ids are valid"))
 }
 
-/// Starts a node. `first` runs before the node does anything.
+/// Starts a node, calling `first` before the driver begins to run.
 pub(crate) async fn start<T>(
     config: NodeConfig,
     first: impl FnOnce(&Node) -> T,
@@ -231,7 +236,7 @@ pub(crate) async fn start<T>(
     Ok((node, result))
 }
 
-/// Creates a node from its resources. It does nothing until its driver runs.
+/// Builds a node from its resources. Nothing happens until the returned driver is run.
 pub(crate) fn assemble(config: &NodeConfig, resources: BoundSockets) -> (Node, Driver) {
     let late_threshold = config.membership.probe_interval / 4;
     let cluster_size = config.cluster_size;
@@ -307,7 +312,7 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundSockets) -> (Node, D
         let signal = Arc::clone(&shared.reload_signal);
         let node = Arc::clone(&shared);
         let apply = move |token| {
-            // The next joins need the token. The driver has nothing to do.
+            // The token only affects future joins, so there is no need to wake the driver.
             let changed = EnvironmentChange::JoinToken(token);
             node.core()
                 .handle_environment_change(node.clock.now(), changed);
@@ -333,8 +338,9 @@ pub(crate) fn assemble(config: &NodeConfig, resources: BoundSockets) -> (Node, D
     (Node::new(shared, sender), driver)
 }
 
-/// Binds the QUIC endpoint, if QUIC is configured. Its default port is the one after the listener's
-/// port, or any free port if the listener's port was also chosen by the system.
+/// Binds the QUIC endpoint, if one is configured.
+///
+/// The port defaults to the TCP port plus one, or to any free port if the TCP port is 0.
 fn bind_quic(
     config: &NodeConfig,
     bound: SocketAddr,
@@ -352,7 +358,7 @@ fn bind_quic(
     Ok(Some(Arc::new(QuicDialer::new(endpoint))))
 }
 
-/// Loads certificates. If they come from files, also returns the SHA-256 of the files' contents.
+/// Loads the certificates, along with a SHA-256 hash of the files they came from, if any.
 async fn load_tls(
     config: &NodeConfig,
     clock: &NodeClock,
@@ -367,7 +373,7 @@ async fn load_tls(
         let contents = files.contents_sha256();
         match TlsContext::load(files, clock.wall()) {
             Ok((tls, warnings)) => break (tls, warnings, contents),
-            // Somebody may be replacing the files one by one right now.
+            // The files may be in the middle of being replaced, one at a time.
             Err(error) if error.reason() == "key-mismatch" => {
                 sleep(DEBOUNCE_DELAY).await;
                 if files.contents_sha256() == contents {
@@ -389,8 +395,8 @@ async fn load_tls(
     Ok((Some(clock.with_runtime(&tls)), Some(contents)))
 }
 
-/// Logs a warning if nodes with the same settings would refuse this one, because its certificate
-/// does not have the advertised host.
+/// Warns if identically configured nodes would refuse this node because its certificate doesn't
+/// match its advertised host or the identity rules.
 fn warn_if_identity_mismatch(tls: &TlsContext, config: &NodeConfig, advertised: IpAddr) {
     let host = config.advertised_host.clone();
     let hosts = [host.unwrap_or_else(|| advertised.to_string())];
@@ -420,7 +426,7 @@ async fn resolve_bind(
     config: &NodeConfig,
 ) -> Result<SocketAddr, StartError> {
     let resolved = runtime.resolve(&config.bind_host, config.bind_port).await;
-    // A hosts file can give the machine's name a loopback address before its real one.
+    // A hosts file may list a loopback address for the machine's name ahead of the real one.
     let is_real = |addr: &&SocketAddr| {
         !addr.ip().is_loopback() && runtime.is_local_ip(addr.ip()).unwrap_or(false)
     };

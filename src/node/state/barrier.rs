@@ -16,40 +16,42 @@ use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::{BarrierOutcome, PropagationBarrier};
 
-/// How long to wait for one reply, or for the last calls of a member that has confirmed.
+/// How long to wait for a single reply, or for a member's last calls to arrive after it has
+/// confirmed.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
-/// The time without a reply after which a nearby member counts as silent.
+/// How long a nearby member can take to reply before it is considered silent.
 const SILENCE_TIMEOUT: Duration = Duration::from_millis(250);
-/// A distant member gets this many round trips more, which cover a dial and the request.
+/// Extra round trips allowed for a distant member, enough to cover a dial and the request.
 const SILENCE_ROUND_TRIPS: u32 = 8;
-/// The first delay before a member that has not seen the update is polled again. It doubles each
-/// time.
+/// The initial delay before polling a member again if it hasn't seen the update. It doubles after
+/// each attempt.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
-/// The maximum retry delay.
 const RETRY_DELAY_MAX: Duration = Duration::from_millis(200);
 
 /// The result of [`Node::drain`](crate::Node::drain).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DrainResult {
-    /// The number of live members that know that the node is draining.
+    /// How many live members confirmed that the node is draining.
     pub acknowledged: usize,
-    /// The live members that did not confirm it in time. They may still see this node as the owner
-    /// of a key. If the list has the node itself, the node could not ask all members. It did not
-    /// join in time, has stopped, or is the contact point of a join that has not ended.
+    /// The live members that didn't confirm in time, and so may still treat this node as the owner
+    /// of a key.
+    ///
+    /// The node lists itself if it couldn't ask every member. That happens if it didn't join in
+    /// time, has stopped, or is the contact point for a join that is still in progress.
     pub unconfirmed: Vec<MemberId>,
 }
 
-/// How a propagation barrier treats a live member that does not reply.
+/// What to do about a live member that doesn't reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SilentMembers {
-    /// It is reported as unconfirmed without being polled again.
+    /// Report it as unconfirmed without polling it again.
     Skip,
-    /// It is polled until it replies or is declared dead.
+    /// Keep polling until it replies or is declared dead.
     Wait,
 }
 
-/// Waits until all live members have passed the barrier, including members that join meanwhile.
+/// Waits for all live members to pass the barrier, including any that join in the meantime.
 pub(crate) async fn poll_members(
     shared: &Arc<NodeState>,
     barrier: PropagationBarrier,
@@ -62,7 +64,8 @@ pub(crate) async fn poll_members(
     let mut requested = BTreeSet::new();
     // Whether each finished request ended in a confirmation.
     let mut finished = BTreeMap::new();
-    // Only a joiner that got this node's view before the update can lack it.
+    // A joiner can only be missing the update if it received our view beforehand, so later joins
+    // don't matter.
     let mut has_early_joiner = true;
     loop {
         has_early_joiner &= PropagationBarrier::has_pending_join(&shared.core());
@@ -98,7 +101,7 @@ pub(crate) async fn poll_members(
                 finished.insert(member, is_confirmed);
             }
             () = &mut expiry => {}
-            // Members may have died or joined meanwhile.
+            // Recheck periodically, since members may have died or joined.
             () = sleep(RETRY_DELAY_MAX) => {}
         }
     }
@@ -120,8 +123,8 @@ async fn confirm(
     loop {
         match poll_member(shared, barrier, member, reply_timeout).await {
             BarrierOutcome::Confirmed { has_messages } => {
-                // Calls use a different connection, so the confirmation can overtake those that
-                // the member started while this node was still in its view.
+                // Calls use a different connection, so the confirmation can overtake calls that the
+                // member started while this node was still in its view.
                 if has_messages && matches!(barrier, PropagationBarrier::Draining(_)) {
                     let flush = shared.messaging.flush(member);
                     let is_flushed = timeout(CONFIRM_TIMEOUT + distance, flush).await.is_ok();

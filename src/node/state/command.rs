@@ -1,5 +1,4 @@
-//! [`DriverCommand`] and [`ReloadRequest`]: the requests of handles to the driver, and to the task
-//! that loads certificate files.
+//! The commands that handles send to the driver and to the certificate reloader.
 
 use std::time::Duration;
 
@@ -13,16 +12,16 @@ use phalanx_protocol::membership::{
 use phalanx_time::Timestamp;
 use phalanx_trust::TlsConfig;
 
-/// A command from a handle to the driver.
 pub(crate) enum DriverCommand {
-    /// Stop without a message to other members.
+    /// Stop without notifying other members.
     Abort,
-    /// Give the state machine a command, carry out all outputs, and then notify the caller.
+    /// Run a command on the state machine, and notify the caller once all outputs have been
+    /// handled.
     Run(MembershipCommand, oneshot::Sender<()>),
-    /// Ask all live members whether they reach and trust each other, or whether they would trust
-    /// these certificates of this node.
+    /// Ask all live members whether they can reach and trust each other or, if a chain is given,
+    /// whether they would accept it from this node.
     CheckConnectivity(Option<Vec<Vec<u8>>>, ConnectivityReplySender),
-    /// Leave the cluster, and then stop. The time is the longest wait for open work.
+    /// Leave the cluster and stop, waiting at most this long for in-flight work.
     Leave(Duration),
 }
 
@@ -48,36 +47,33 @@ pub(crate) struct BarrierPoll {
     pub(crate) reply: oneshot::Sender<BarrierOutcome>,
 }
 
-/// A command for the state machine.
 pub(crate) type MembershipCommand = Box<dyn FnOnce(&mut Membership, Timestamp) + Send>;
 
-/// The caller that waits for a connectivity check.
 pub(crate) type ConnectivityReplySender =
     oneshot::Sender<Result<Vec<PeerCheckReport>, ConnectivityCheckError>>;
 
-/// The result of loading certificates again.
+/// The result of a successful certificate reload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReloadOutcome {
-    /// True if the node presents another certificate than before.
+    /// Whether the node has switched to presenting a different certificate.
     pub is_renewed: bool,
-    /// The subject of the certificate in the files.
+    /// The subject of the certificate that is now in the files.
     pub subject: String,
-    /// The last second at which that certificate is valid.
+    /// The end of that certificate's validity period, inclusive.
     pub not_after: Timestamp,
     /// The number of trusted certificates.
     pub anchors: usize,
-    /// The number of trusted certificates that the files no longer list. The node trusts them until
-    /// no member needs them.
+    /// How many trusted certificates are no longer in the files. They remain trusted until no
+    /// member depends on them.
     pub previous_anchors: usize,
-    /// The members that would not trust the certificate yet. The node presents its previous one
-    /// until they do.
+    /// The members that wouldn't accept the new certificate yet. The node keeps presenting its
+    /// previous one until they do.
     pub waiting_for: Vec<MemberId>,
-    /// The latest time at which the node presents the certificate, if it waits.
+    /// If the node is waiting for members, when it will switch to the new certificate regardless.
     pub deadline: Option<Timestamp>,
 }
 
-/// The caller that waits for a reload.
 pub(crate) type ReloadReplySender = oneshot::Sender<Result<ReloadOutcome, ReloadError>>;
 
 /// Whether replaced certificates remain trusted for a while after a reload.
@@ -87,16 +83,16 @@ pub enum TrustOverlap {
     /// Keep trusting them during the overlap period.
     #[default]
     Keep,
-    /// Trust only what the certificate files list now.
+    /// Trust only what is in the files now.
     Skip,
 }
 
-/// A request to load the files now.
+/// A request to reload the certificate files immediately.
 #[derive(Default)]
 pub(crate) struct ReloadRequest {
-    /// New settings, which replace the old ones if they are valid.
+    /// New settings to switch to, provided they are valid.
     pub(crate) options: Option<Box<TlsConfig>>,
     pub(crate) overlap: TrustOverlap,
-    /// The caller, if one waits.
+    /// Where to send the outcome, if a caller is waiting for it.
     pub(crate) reply: Option<ReloadReplySender>,
 }

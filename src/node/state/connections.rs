@@ -1,4 +1,4 @@
-//! [`ConnectionInfo`]: information about an authenticated connection, for applications.
+//! Lets applications inspect a node's connections.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,27 +10,29 @@ use crate::transport::tls::parameters::TlsParameters;
 use phalanx_gossip::member::MemberId;
 use phalanx_protocol::admission::LinkId;
 
-/// One authenticated connection to a member.
+/// Describes an authenticated connection to another member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConnectionInfo {
-    /// The member at the other end.
+    /// The peer's member id.
     pub member: MemberId,
-    /// The address of the other end. If this node dialed, it is the member's advertised address.
-    /// Otherwise it has the port from which the member dialed.
+    /// The peer's address.
+    ///
+    /// For an outgoing connection, this is the member's advertised address. For an incoming one, it
+    /// includes the port that the member dialed from.
     pub peer: SocketAddr,
-    /// True if this node opened it.
+    /// Whether this node opened the connection.
     pub is_dialed: bool,
-    /// The encryption, or `None` without TLS.
+    /// The negotiated TLS parameters, or `None` without TLS.
     pub session: Option<TlsParameters>,
-    /// The protocol of the connection: TCP or QUIC.
+    /// Whether the connection uses TCP or QUIC.
     pub transport: Transport,
-    /// True if it carries messages and byte streams.
+    /// Whether the connection carries messages and byte streams.
     pub has_messages: bool,
 }
 
-/// The other end and the encryption of each open connection. The driver writes them, and handles
-/// read them.
+/// The peer address, TLS parameters and transport of each open connection, written by the driver
+/// and read by handles.
 #[derive(Debug, Default)]
 pub(crate) struct ConnectionTable(Mutex<BTreeMap<LinkId, ConnectionEntry>>);
 

@@ -4,21 +4,22 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
-/// The number of dials that one call to many members starts together. A thousand handshakes at once
-/// would delay the acks of probes.
+/// How many dials a single operation may start at once. A thousand simultaneous handshakes would
+/// delay probe acks.
 const CONCURRENT_DIALS_MAX: usize = 64;
-/// The longest time for which a dial holds its permit. After that, it waits for the network.
+/// How long a dial may hold its permit. By then it is just waiting for the network, so the next one
+/// can start.
 const DIAL_PERMIT_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// Paces the dials of one call to many members.
+/// Paces the dials for one operation that contacts many members.
 pub(crate) struct DialLimit {
     permits: Semaphore,
     permit_timeout: Duration,
 }
 
 impl DialLimit {
-    /// Creates a limit with which all dials start in the first half of `timeout`, even if no member
-    /// answers.
+    /// Creates a limit that lets every dial start within the first half of `timeout`, even if no
+    /// member responds.
     pub(crate) fn new(members: usize, timeout: Duration) -> Self {
         let rounds = members.div_ceil(CONCURRENT_DIALS_MAX).max(1);
         let rounds = u32::try_from(rounds).unwrap_or(u32::MAX);
@@ -28,7 +29,7 @@ impl DialLimit {
         }
     }
 
-    /// Runs a dial as soon as there is a permit. A slow dial continues without its permit.
+    /// Runs `dial` once a permit is available. A slow dial gives up its permit but keeps running.
     pub(crate) async fn run<T>(&self, dial: impl Future<Output = T>) -> T {
         let permit = self.permits.acquire().await;
         let mut dial = std::pin::pin!(dial);

@@ -1,4 +1,5 @@
-//! The state that the driver shares with the handles of a node, and the commands that they send it.
+//! State shared between the driver and a node's handles, and the commands that handles send to the
+//! driver.
 
 pub(crate) mod barrier;
 pub(crate) mod command;

@@ -1,4 +1,4 @@
-//! [`QuorumPublisher`]: publishes the quorum status to handles, and logs its changes.
+//! Publishes the quorum status to a node's handles and logs when it changes.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,16 +14,15 @@ use phalanx_gossip::member::MemberId;
 use phalanx_protocol::membership::{Membership, QuorumStatus, QuorumTracker};
 use phalanx_time::Timestamp;
 
-/// The time between two warnings about members with other voters.
+/// How often to warn about members with a different voter list.
 const MISMATCH_WARNING_INTERVAL: Duration = Duration::from_secs(300);
 
-/// Publishes the latest quorum status to all handles of a node.
 #[derive(Debug)]
 pub(crate) struct QuorumPublisher {
     latest: watch::Sender<QuorumStatus>,
-    /// Set after the log has reported that there are no voters.
+    /// Set once the missing voter list has been logged.
     warned: OnceLock<()>,
-    /// True from the time at which the quorum is gained until it is lost.
+    /// Set when quorum is gained, and cleared only when it is definitely lost.
     has_majority: AtomicBool,
     mismatch_warnings: Mutex<LogLimiter<()>>,
 }
@@ -40,13 +39,13 @@ impl Default for QuorumPublisher {
 }
 
 impl QuorumPublisher {
-    /// Notifies all readers, because the node has stopped.
+    /// Publishes the final status when the node stops.
     pub(crate) fn stop(&self) {
         self.latest.send_replace(QuorumStatus::Minority);
     }
 
-    /// Returns whether this status should be logged. A node that never had quorum is still waiting
-    /// for the others to start, which needs no warning.
+    /// Returns whether `status` is worth logging. A node that has never had quorum is just waiting
+    /// for its peers to start, which doesn't deserve a warning.
     fn should_log(&self, status: QuorumStatus) -> bool {
         match status {
             QuorumStatus::Majority => !self.has_majority.swap(true, Ordering::Relaxed),
@@ -55,7 +54,7 @@ impl QuorumPublisher {
         }
     }
 
-    /// Logs once that no voters are configured.
+    /// Warns, once only, that no voters are configured.
     pub(crate) fn warn_without_voters(&self) {
         self.warned.get_or_init(|| {
             tracing::warn!(
@@ -65,7 +64,7 @@ impl QuorumPublisher {
         });
     }
 
-    /// Warns if a member has other voters, unless the last warning is recent.
+    /// Logs a rate-limited warning if any member has a different voter list.
     fn warn_of_mismatch(&self, quorum: &QuorumTracker, now: Timestamp) {
         let Some(mismatch) = quorum.mismatches().next() else {
             return;
@@ -84,12 +83,11 @@ impl QuorumPublisher {
         );
     }
 
-    /// Returns a receiver for the latest status and each later one.
     pub(crate) fn subscribe(&self) -> watch::Receiver<QuorumStatus> {
         self.latest.subscribe()
     }
 
-    /// Notifies all readers if the quorum status has changed.
+    /// Recomputes the status and notifies readers if it changed.
     pub(crate) fn update_from(&self, core: &Membership, clock: &NodeClock) {
         let now = clock.now();
         let voters = core.quorum();
@@ -121,7 +119,7 @@ mod tests {
         let publisher = QuorumPublisher::default();
         for (status, expected) in [
             (Unknown, false),
-            // The others have not started yet.
+            // The other voters haven't started yet.
             (Minority, false),
             (Majority, true),
             (Unknown, false),

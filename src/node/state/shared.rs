@@ -1,7 +1,8 @@
-//! [`NodeState`]: the data that the driver and all handles of a node share.
+//! State shared between the driver and all of a node's handles.
 //!
-//! The state machine is in a mutex. Therefore views are exact, and a handle need not ask the
-//! driver. The lock is held for one input or one view, and never across an `await`.
+//! The state machine sits behind a mutex, so handles can read an up-to-date view without a round
+//! trip to the driver. The lock is only held for one input or one read at a time, and never across
+//! an `await`.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -31,17 +32,17 @@ use phalanx_protocol::membership::{
 use phalanx_time::Timestamp;
 use phalanx_trust::TlsContext;
 
-/// The maximum number of events that wait for a reader. A slower reader misses some.
+/// How many events are buffered for each reader. A reader that falls further behind will miss
+/// events.
 pub const EVENTS_MAX: usize = 1_024;
 
-/// The state that the driver and all handles share.
 #[derive(Debug)]
 pub(crate) struct NodeState {
     pub(crate) id: MemberId,
     pub(crate) clock: NodeClock,
     core: Mutex<Membership>,
     events: broadcast::Sender<(Timestamp, Event)>,
-    /// The number of events so far. It changes only while the state machine is locked.
+    /// How many events have been published. Only modified while the state machine is locked.
     published: AtomicU64,
     pub(crate) status: watch::Sender<NodeStatus>,
     pub(crate) counters: DriverCounters,
@@ -57,35 +58,35 @@ pub(crate) struct NodeState {
     /// `None` if QUIC is not configured.
     pub(crate) quic: Option<Arc<QuicStats>>,
     /// The certificates that the node trusts and presents, or `None` without TLS. If you need both
-    /// locks, lock the state machine first.
+    /// locks, take the state machine's first.
     pub(crate) rotation: Mutex<Option<CertRotation>>,
-    /// Requests to load certificates again, if they come from files.
+    /// Sends requests to the certificate reloader, if the certificates come from files.
     pub(crate) reloads: Option<mpsc::Sender<ReloadRequest>>,
-    /// Notifies all tasks that read other files.
+    /// Tells tasks that watch other files, such as the join token, to reread them.
     pub(crate) reload_signal: Arc<Notify>,
 }
 
-/// What the driver has learned from its dials, for the choice of the advertised address.
+/// What dials have revealed about the node's own address, used when choosing which one to
+/// advertise.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct DialResults {
-    /// The address from which this node last connected to another host.
+    /// The source address of the latest connection to another host.
     pub(crate) source: Option<IpAddr>,
-    /// The address from which it last connected to a contact point.
+    /// The source address of the latest connection to a contact point.
     pub(crate) contact_source: Option<IpAddr>,
-    /// The last address of this node that a contact point could not dial back.
+    /// The most recent advertised address that a contact point failed to dial back.
     pub(crate) refused: Option<IpAddr>,
 }
 
-/// The counters of the driver.
 #[derive(Debug, Default)]
 pub(crate) struct DriverCounters {
     pub(crate) late_wakes: AtomicU64,
     pub(crate) overflows: AtomicU64,
-    /// The errors of the socket, or 0 without UDP.
+    /// UDP socket errors. Always 0 if UDP is disabled.
     pub(crate) datagram_errors: Arc<AtomicU64>,
 }
 
-/// Whether the node is ready, and why it has stopped.
+/// Whether the node has become ready and, once it stops, why.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NodeStatus {
     pub(crate) is_ready: bool,
@@ -129,7 +130,6 @@ impl NodeState {
         }
     }
 
-    /// Locks the state machine, for one input or one view.
     pub(crate) fn core(&self) -> MutexGuard<'_, Membership> {
         self.core.lock()
     }
@@ -144,7 +144,7 @@ impl NodeState {
         guard.as_ref().map(|rotation| rotation.current().clone())
     }
 
-    /// Returns the verified identities of all members that the node remembers.
+    /// Returns the verified identities of all known members.
     pub(crate) fn verified_identities(&self) -> Vec<Arc<VerifiedIdentity>> {
         self.core().certificates().all().cloned().collect()
     }
@@ -154,19 +154,19 @@ impl NodeState {
         local_version(&self.core()).1
     }
 
-    /// Returns the last round trip to a member. A probe measures it only with UDP, so a message
-    /// connection is the second source.
+    /// Returns the latest round-trip time to a member. Probes only measure it over UDP, so this
+    /// falls back to the message connection.
     pub(crate) fn round_trip(&self, id: &MemberId) -> Option<Duration> {
         let probes = self.core().swim().prober().peer_stats(id.as_str());
         let probed = probes.and_then(|probes| probes.round_trip);
         probed.or_else(|| self.messaging.round_trip(id))
     }
 
-    /// Publishes an event. The caller must hold the lock of the state machine, so that no snapshot
-    /// is taken between an event and its effect.
+    /// Publishes an event. The caller must hold the state machine's lock, so that a snapshot can't
+    /// be taken between an event and its effect.
     pub(crate) fn publish(&self, at: Timestamp, event: Event) {
         self.published.fetch_add(1, Ordering::Relaxed);
-        // There may be no reader.
+        // It's fine if nobody is subscribed.
         let _ = self.events.send((at, event));
     }
 
@@ -178,8 +178,10 @@ impl NodeState {
         self.published.load(Ordering::Relaxed)
     }
 
-    /// Ends the wait of `Node::joined` once the state machine is ready, and the live view has
-    /// another member if it is going to. A member enters the view only with its metadata.
+    /// Wakes `Node::joined` once the state machine is ready.
+    ///
+    /// If other active members are known, this also waits for one of them to enter the live view,
+    /// which only happens once its metadata has arrived.
     pub(crate) fn update_ready(&self, core: &Membership) {
         if self.status.borrow().is_ready || !core.joining().is_ready() {
             return;
@@ -215,25 +217,24 @@ impl NodeState {
     }
 }
 
-/// Waits until the node has stopped, and returns why.
 pub(crate) async fn wait_stopped(status: &mut watch::Receiver<NodeStatus>) -> StopReason {
     let status = status.wait_for(|status| status.stop_reason.is_some()).await;
-    // If the sender is gone, the end was not recorded.
+    // The sender was dropped without recording a reason.
     let reason = status.ok().and_then(|status| status.stop_reason.clone());
     reason.unwrap_or(StopReason::Aborted)
 }
 
-/// The newest view, for all handles of a node.
+/// Publishes the latest live view to a node's handles.
 #[derive(Debug)]
 pub(crate) struct LiveViewPublisher(watch::Sender<LatestView>);
 
-/// The newest view, and whether it is current.
+/// The latest live view, plus what is needed to tell when it is stale.
 #[derive(Clone, Debug)]
 pub(crate) struct LatestView {
     pub(crate) view: Arc<LiveView>,
-    /// The version of this node's record in the view, and that of its metadata.
+    /// The versions of this node's record and metadata as of the last update.
     version: (MemberVersion, u64),
-    /// True if the view has the effect of the current input.
+    /// Whether the view already reflects the input being processed.
     is_current: bool,
     is_stopped: bool,
 }
@@ -249,12 +250,10 @@ impl LiveViewPublisher {
         Self(watch::Sender::new(latest))
     }
 
-    /// Returns a receiver for the newest view and each later one.
     pub(crate) fn subscribe(&self) -> watch::Receiver<LatestView> {
         self.0.subscribe()
     }
 
-    /// Returns the newest view.
     pub(crate) fn view(&self) -> Arc<LiveView> {
         Arc::clone(&self.0.borrow().view)
     }
@@ -263,9 +262,10 @@ impl LiveViewPublisher {
         self.0.borrow().is_stopped
     }
 
-    /// Creates a new view if an input may have changed it. The driver passes each output to this
-    /// function before it handles it. Therefore every reader of an event finds its effect in the
-    /// view.
+    /// Rebuilds the view if the current input may have changed it.
+    ///
+    /// The driver calls this before handling each output, so anyone who receives an event will find
+    /// it already reflected in the view.
     pub(crate) fn update_from(&self, core: &Membership, output: &MembershipOutput) {
         let is_last = matches!(output, MembershipOutput::Wait(_));
         let is_change = match output {
@@ -279,7 +279,7 @@ impl LiveViewPublisher {
         }
         let version = local_version(core);
         self.0.send_if_modified(|latest| {
-            // No event reports changes of this node itself.
+            // Changes to this node's own record don't produce events.
             let may_differ = is_change || latest.version != version;
             let is_due = may_differ && !latest.is_current && !latest.is_stopped;
             latest.version = version;
@@ -288,7 +288,7 @@ impl LiveViewPublisher {
         });
     }
 
-    /// Publishes a last, empty view, because the node is about to end.
+    /// Publishes a final, empty view when the node stops.
     pub(crate) fn stop(&self) {
         self.0.send_if_modified(|latest| {
             latest.replace(LiveView::default());
@@ -298,8 +298,8 @@ impl LiveViewPublisher {
 }
 
 impl LatestView {
-    /// Returns whether anything differs. If not, the previous view stays, so that no reader is
-    /// woken without need.
+    /// Stores `view` if it differs from the current one, and returns whether it did, so readers
+    /// aren't woken needlessly.
     fn replace(&mut self, view: LiveView) -> bool {
         let differs = *self.view != view;
         if differs {
@@ -309,14 +309,15 @@ impl LatestView {
     }
 }
 
-/// Returns the version of this node's record, and that of its metadata, which may be newer.
+/// Returns the versions of this node's record and metadata. The metadata may be ahead of the
+/// record.
 fn local_version(core: &Membership) -> (MemberVersion, u64) {
     let metadata = core.metadata(core.local().id());
     (core.local().version(), metadata.map_or(0, |it| it.version))
 }
 
-/// Returns whether an event may change the set of live members or their metadata. Events that
-/// unauthenticated peers can cause never do that.
+/// Returns whether an event can change the live members or their metadata. No event that an
+/// unauthenticated peer can trigger qualifies.
 const fn affects_live_view(event: &Event) -> bool {
     matches!(
         event,

@@ -41,7 +41,7 @@ impl WorkTracker {
 
     /// Waits until all handlers and admitted operations have finished.
     pub(crate) async fn finish(&self) {
-        // Handlers start calls, and calls to this node start handlers.
+        // Loop, because handlers can start calls and calls to this node can start handlers.
         while self.running_handlers() + self.operations() > 0 {
             self.handlers.closed().await;
             self.operations.closed().await;

@@ -1,4 +1,4 @@
-//! [`HandshakeCount`]: the results of the handshakes that secure connections.
+//! Counts connection handshakes by outcome.
 
 use std::collections::BTreeMap;
 
@@ -8,29 +8,28 @@ use crate::transport::tls::parameters::TlsParameters;
 use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_gossip::wire::refusal::RefusalCode;
 
-/// The number of handshakes with the same result.
+/// The number of handshakes that had a particular outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HandshakeCount {
-    /// True if this node opened the connection.
+    /// Whether this node opened the connection.
     pub is_dialed: bool,
-    /// The reason for a failure, or `None`.
+    /// Why the handshake failed, or `None` if it succeeded.
     pub code: Option<RefusalCode>,
-    /// The key exchange of TLS, such as `X25519MLKEM768`. `None` after a failure, and without TLS.
+    /// The TLS key exchange, such as `X25519MLKEM768`, or `None` for failed and plaintext
+    /// handshakes.
     pub key_exchange: Option<&'static str>,
-    /// The number since the start.
+    /// How many such handshakes there have been since startup.
     pub count: u64,
 }
 
 type HandshakeStatsKey = (bool, Option<RefusalCode>, Option<&'static str>);
 
-/// The handshakes by result. Each handshake takes the lock once, and data on the connection never
-/// does.
+/// Handshake counters. The lock is taken once per handshake and never on the data path.
 #[derive(Debug, Default)]
 pub(crate) struct HandshakeStats(Mutex<BTreeMap<HandshakeStatsKey, u64>>);
 
 impl HandshakeStats {
-    /// Counts a successful handshake.
     pub(crate) fn record_success(&self, side: ConnectionSide, session: Option<&TlsParameters>) {
         self.count((
             side == ConnectionSide::Dialer,
@@ -39,12 +38,11 @@ impl HandshakeStats {
         ));
     }
 
-    /// Counts a failed handshake.
     pub(crate) fn record_failure(&self, side: ConnectionSide, code: RefusalCode) {
         self.count((side == ConnectionSide::Dialer, Some(code), None));
     }
 
-    /// Returns one entry for each result that has occurred.
+    /// Returns one entry for each outcome seen so far.
     pub(crate) fn list(&self) -> Vec<HandshakeCount> {
         let counted = self.lock();
         counted

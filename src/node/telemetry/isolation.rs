@@ -1,4 +1,4 @@
-//! [`IsolationWarning`] explains why a node that should have company is alone.
+//! Explains to the operator why a node is alone when it should have found other members.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,20 +10,21 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_protocol::membership::{ContactPoint, Membership};
 use phalanx_time::Timestamp;
 
-/// The time that a node may be alone before the first warning, because members that start together
-/// need some time.
+/// How long a node can be alone before the first warning, giving members that start together time
+/// to find each other.
 const FIRST_WARNING_DELAY: Duration = Duration::from_secs(15);
-/// The time for which a wrong or missing DNS answer is normal, because caches keep old answers.
+/// How long wrong or missing DNS answers are considered normal, since caches may still hold old
+/// records.
 pub(crate) const DNS_GRACE_PERIOD: Duration = Duration::from_secs(60);
-/// The time between two warnings.
+/// How often the warnings are repeated.
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
-/// The maximum number of addresses whose latest dial error is kept.
+/// The maximum number of addresses to remember dial errors for.
 const DIAL_ERRORS_MAX: usize = 1_024;
-/// The maximum number of addresses listed in the warning. Each has already had a line of its own.
+/// The maximum number of addresses to list in the warning. Each of them has already been logged
+/// individually.
 const LISTED_MAX: usize = 10;
 
-/// The cause of the latest failure for each contact point address, and for each name that doesn't
-/// resolve.
+/// The latest failure for each contact point address, and for each name that doesn't resolve.
 pub(crate) type ContactFailures = BTreeMap<String, String>;
 
 /// Tracks how long this node has been alone, and why its contact points haven't helped.
@@ -34,17 +35,17 @@ pub(crate) struct IsolationWarning {
     has_tls: bool,
     alone_since: Option<Timestamp>,
     alone_warnings: LogLimiter<()>,
-    /// The contact points that cannot be resolved, with the time and error of the first failure.
+    /// Contact points that don't resolve, with the time and error of the first failure.
     unresolved: BTreeMap<ContactPoint, (Timestamp, String)>,
     unresolved_warnings: LogLimiter<ContactPoint>,
-    /// The root cause of the latest refusal by a contact point.
+    /// The root cause of the latest refusal from a contact point.
     refusal: Option<RefusalCode>,
-    /// The operating system's errors, which the state machine never sees.
+    /// Errors from the operating system, which the state machine never sees.
     dial_errors: BTreeMap<SocketAddr, String>,
     failures: ContactFailures,
 }
 
-/// The facts that decide whether a warning is due, and how long to wait for it.
+/// The inputs that determine whether and when to warn.
 #[derive(Clone, Copy, Debug)]
 struct Situation {
     is_alone: bool,
@@ -66,13 +67,13 @@ impl IsolationWarning {
         }
     }
 
-    /// Sets whether this node uses TLS, which decides how a security mismatch is explained.
+    /// Sets whether this node uses TLS, which affects how a security mismatch is explained.
     pub(crate) const fn with_tls(mut self, has_tls: bool) -> Self {
         self.has_tls = has_tls;
         self
     }
 
-    /// Records the result of a lookup. A failure becomes a warning after [`DNS_GRACE_PERIOD`].
+    /// Records the result of a lookup, warning if it has been failing for [`DNS_GRACE_PERIOD`].
     pub(crate) fn record_lookup(
         &mut self,
         now: Timestamp,
@@ -106,7 +107,6 @@ impl IsolationWarning {
         }
     }
 
-    /// Records that a contact point has refused this node.
     pub(crate) const fn record_refusal(&mut self, code: RefusalCode) {
         self.refusal = Some(code);
     }
@@ -120,7 +120,7 @@ impl IsolationWarning {
         uses_dns: bool,
     ) -> Option<&ContactFailures> {
         let joining = core.joining();
-        // Members that dialed this node don't count while its own contact points may be wrong.
+        // Members that dialed in don't count as company while our own contact points may be wrong.
         let is_alone = joining.awaits_contact() || core.swim().view().live_len() == 1;
         let failures = if is_alone {
             self.describe_failures(joining.contact_points(), joining.contact_failures())

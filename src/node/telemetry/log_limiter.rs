@@ -1,18 +1,17 @@
-//! [`LogLimiter`]: limits the number of log lines of each kind, so that unauthenticated peers
-//! cannot fill the log.
+//! Rate-limits log lines by kind, so that unauthenticated peers can't flood the log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use phalanx_time::Timestamp;
 
-/// The maximum number of log lines of one kind in a [`WINDOW`].
+/// The maximum number of lines of each kind per [`WINDOW`].
 pub(crate) const LINES_MAX: u64 = 10;
-/// The time after which lines of a kind are logged again.
+/// The default length of a rate-limiting window.
 pub(crate) const WINDOW: Duration = Duration::from_secs(60);
 
-/// Counts lines by kind. The first [`LINES_MAX`] lines within [`WINDOW`] are logged. The others are
-/// only counted, and their number is reported after the window.
+/// Allows [`LINES_MAX`] lines of each kind per [`WINDOW`]. Further lines are only counted, and the
+/// total is reported once the window expires.
 #[derive(Debug)]
 pub(crate) struct LogLimiter<Kind> {
     windows: BTreeMap<Kind, RateWindow>,
@@ -30,7 +29,7 @@ impl<Kind: Clone + Ord> LogLimiter<Kind> {
         Self::with_window(WINDOW)
     }
 
-    /// Returns a limiter with another window, for warnings about a state that lasts.
+    /// Creates a limiter with a custom window, for warnings about an ongoing condition.
     pub(crate) const fn with_window(window_len: Duration) -> Self {
         let windows = BTreeMap::new();
         Self {
@@ -39,7 +38,7 @@ impl<Kind: Clone + Ord> LogLimiter<Kind> {
         }
     }
 
-    /// Returns whether a line of this kind may be logged now.
+    /// Counts a line and returns whether it may be logged.
     pub(crate) fn allow(&mut self, now: Timestamp, kind: Kind) -> bool {
         let window = self.windows.entry(kind).or_insert(RateWindow {
             since: now,
@@ -49,8 +48,8 @@ impl<Kind: Clone + Ord> LogLimiter<Kind> {
         window.lines <= LINES_MAX
     }
 
-    /// Returns whether this is the first line of this kind within the window. The others are not
-    /// counted, because they have the same text.
+    /// Returns whether this is the first line of its kind in the current window. Repeats would be
+    /// identical, so they aren't counted.
     pub(crate) fn is_first(&mut self, now: Timestamp, kind: Kind) -> bool {
         let window = self.windows.get(&kind);
         let is_first = window.is_none_or(|window| window.since + self.window_len <= now);
@@ -62,13 +61,14 @@ impl<Kind: Clone + Ord> LogLimiter<Kind> {
         is_first
     }
 
-    /// Ends the window of a kind, because the state that it reports has ended.
+    /// Forgets the window for `kind`, once the condition it reports has cleared.
     pub(crate) fn reset(&mut self, kind: &Kind) {
         self.windows.remove(kind);
     }
 
-    /// Returns the kinds whose window has ended, each with the number of lines that were not
-    /// logged. Call it before [`LogLimiter::allow`], and from time to time.
+    /// Removes expired windows and returns how many lines each one suppressed.
+    ///
+    /// Call this before [`LogLimiter::allow`], and also periodically.
     pub(crate) fn take_suppressed(&mut self, now: Timestamp) -> Vec<(Kind, u64)> {
         let mut suppressed = Vec::new();
         self.windows.retain(|kind, window| {

@@ -1,4 +1,4 @@
-//! The log of a node with its rate limits and warnings, and the statistics of handshakes.
+//! Rate-limited logging, operator warnings and handshake statistics.
 
 pub(crate) mod handshake_stats;
 pub(crate) mod isolation;

@@ -1,5 +1,7 @@
-//! An admitted member attacks real nodes, through its own driver and real sockets. Each test shows
-//! that the attack has arrived, and that the honest nodes keep running with a correct view.
+//! Attacks by an admitted member, sent through its own driver over real sockets.
+//!
+//! Each test checks that the attack actually arrived, and that the honest nodes keep running with a
+//! correct view.
 
 use std::time::Duration;
 
@@ -12,15 +14,15 @@ use phalanx_gossip::wire::message::{GossipMessage, encode_message};
 use phalanx_gossip::wire::update::{AccusationKind, encode_record, record_body, record_statement};
 use phalanx_protocol::membership::{ByzantineNode, Event, MembershipStats};
 
-/// The delay before an attack is repeated.
+/// How long to wait before repeating an attack.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// The incarnation of forged records. No honest member refutes that often in a test.
+/// The incarnation used in forged records, far higher than any honest member reaches in a test.
 const FORGED_INCARNATION: u32 = 1_000_000;
 
 /// A cluster whose last member is Byzantine.
 struct ByzantineCluster {
     cluster: ProxiedCluster,
-    /// The events of the honest nodes.
+    /// The honest nodes' event streams.
     events: Vec<EventStream>,
 }
 
@@ -44,7 +46,7 @@ impl ByzantineCluster {
         format!("{:?}, {stats:?}", self.cluster.views())
     }
 
-    /// Runs one step of an attack in the attacker's driver, which then sends the outputs.
+    /// Runs one attack step on the attacker's driver, which then sends whatever it produced.
     async fn run<T: Send + 'static>(
         &self,
         step: impl FnOnce(&mut ByzantineNode<'_>) -> T + Send + 'static,
@@ -55,7 +57,7 @@ impl ByzantineCluster {
         result.await.expect("the attacker runs")
     }
 
-    /// Repeats a step until it has had its effect, because datagrams and dials can fail.
+    /// Repeats a step until it takes effect, since datagrams can be lost and dials can fail.
     async fn repeat(
         &self,
         step: impl Fn(&mut ByzantineNode<'_>) + Clone + Send + 'static,
@@ -74,15 +76,15 @@ impl ByzantineCluster {
         }
     }
 
-    /// Borrows the attacker for a call that has no outputs.
+    /// Borrows the attacker for a call that produces no outputs.
     fn with_attacker<T>(&self, call: impl FnOnce(&mut ByzantineNode<'_>) -> T) -> T {
         let shared = &self.attacker().shared;
         let mut core = shared.core();
         call(&mut ByzantineNode::new(&mut core, shared.clock.now()))
     }
 
-    /// Asserts that the honest nodes run, that updates spread between them, and that none of them
-    /// was ever removed from the view of another one.
+    /// Asserts that the honest nodes are still running and exchanging updates, and that none of
+    /// them was ever removed from another's view.
     async fn assert_unharmed(mut self) {
         for node in self.honest() {
             assert!(node.health_check().await);
@@ -123,7 +125,7 @@ fn stats(node: &Node) -> MembershipStats {
     AdminHandle::new(node).stats().membership
 }
 
-/// Returns newer records of a member, each with another lie, signed by the attacker.
+/// Forges newer records for a member, each with a different false field and signed by the attacker.
 fn forge_records(attacker: &ByzantineNode<'_>, original: &MemberRecord) -> Vec<Vec<u8>> {
     let changes: [fn(&mut MemberRecord); 4] = [
         |record| record.lifecycle = Lifecycle::Left,

@@ -1,5 +1,5 @@
-//! The nodes of these tests, and [`ProxiedCluster`]: three of them, each behind a
-//! [`CapturingProxy`].
+//! Helpers for starting test nodes, including [`ProxiedCluster`], a three-node cluster with a
+//! [`CapturingProxy`] in front of each node.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,11 +17,11 @@ use phalanx_test_support::{TestCa, TestCertificate};
 use phalanx_trust::{ClientAuth, TlsContext, TlsPem};
 
 pub(super) const SIZE: usize = 3;
-/// This is for steps that take milliseconds on an idle machine.
+/// A generous timeout for steps that take milliseconds on an idle machine.
 pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Returns the builder of a node on a free port of loopback. Its limits are long, because these
-/// tests do not check failure detection on a busy machine.
+/// Returns a builder for a node on a free loopback port. Its timeouts are long, so that a busy
+/// machine doesn't trigger failure detection.
 pub(super) fn builder(id: impl ToString) -> NodeBuilder {
     let builder = Node::builder().member_id(id).bind("127.0.0.1:0");
     builder.membership(patient_membership())
@@ -36,7 +36,6 @@ fn patient_membership() -> SwimConfig {
     }
 }
 
-/// Returns the TLS context of a new certificate for `name`.
 pub(super) fn issue(ca: &TestCa, name: &str) -> TlsContext {
     let TestCertificate { chain, key, .. } = ca.issue(name);
     tls_context(&chain, &key)
@@ -58,21 +57,21 @@ pub(super) struct ProxiedCluster {
     pub(super) ca: TestCa,
     pub(super) nodes: Vec<Node>,
     pub(super) proxies: Vec<Arc<CapturingProxy>>,
-    /// The certificates, by node. A restarted node keeps its certificate.
+    /// Each node's certificate, which it keeps across restarts.
     tls_contexts: Vec<TlsContext>,
     udp: bool,
 }
 
-/// The records that one node has of all members.
+/// One node's view of all members.
 pub(super) type MemberRecords = Vec<(MemberRecord, MemberState)>;
 
 impl ProxiedCluster {
-    /// Starts three nodes that know each other. The last one was restarted once.
+    /// Forms a three-node cluster, restarting the last node once along the way.
     pub(super) async fn form() -> Self {
         Self::form_with(true).await
     }
 
-    /// Like [`ProxiedCluster::form`], but UDP can be disabled.
+    /// Like [`ProxiedCluster::form`], but optionally with UDP disabled.
     pub(super) async fn form_with(udp: bool) -> Self {
         let ca = TestCa::new("cluster");
         let mut cluster = Self {
@@ -94,7 +93,8 @@ impl ProxiedCluster {
         cluster.nodes[SIZE - 1].abort().await;
         cluster.nodes[SIZE - 1] = cluster.start(SIZE - 1).await;
         cluster.wait_for_last(previous).await;
-        // A node can have the whole view before it reports `Ready`, and tests count later events.
+        // A node can have a complete view before it reports `Ready`, and the tests count any later
+        // events as changes.
         let joined = cluster.nodes[SIZE - 1].joined();
         timeout(TEST_TIMEOUT, joined).await.unwrap().unwrap();
         cluster
@@ -111,7 +111,7 @@ impl ProxiedCluster {
         builder.start().await.unwrap()
     }
 
-    /// Waits until all live views are complete, and have the last node in a generation after
+    /// Waits until every live view is complete and shows the last node with a generation newer than
     /// `previous`.
     async fn wait_for_last(&self, previous: Generation) {
         let last = self.nodes[SIZE - 1].local();
@@ -133,10 +133,10 @@ impl ProxiedCluster {
         }
     }
 
-    /// Waits until the probes that began during the restart of the last node have ended.
+    /// Waits for any probes that started while the last node was restarting to finish.
     ///
-    /// Such a probe loses its ping, and gets an ack over TCP seconds later. The member then
-    /// counts as unreachable by UDP until it acks a later probe by datagram.
+    /// Their pings are lost, and an ack only arrives over TCP seconds later. The member is then
+    /// marked unreachable over UDP until it acks a later probe with a datagram.
     pub(super) async fn settle(&self) {
         let probes = |node| {
             AdminHandle::new(node)
@@ -147,7 +147,7 @@ impl ProxiedCluster {
         };
         let before: Vec<_> = self.nodes.iter().map(probes).collect();
         for (node, before) in self.nodes.iter().zip(before) {
-            // A probe with a pending fallback lasts two intervals.
+            // A probe with a pending fallback lasts for two intervals.
             let is_settled = || {
                 probes(node) >= before + 2 && !node.members().iter().any(Member::is_udp_unreachable)
             };
@@ -156,7 +156,6 @@ impl ProxiedCluster {
         }
     }
 
-    /// Returns the view of each node.
     pub(super) fn views(&self) -> Vec<MemberRecords> {
         let view = |node: &Node| {
             let mut members: Vec<_> = node.members().iter().map(record_and_state).collect();
@@ -166,7 +165,7 @@ impl ProxiedCluster {
         self.nodes.iter().map(view).collect()
     }
 
-    /// Returns how many datagrams this node has dropped, for any reason.
+    /// Returns how many datagrams the node at `index` has dropped for any reason.
     pub(super) fn dropped(&self, index: usize) -> u64 {
         let stats = AdminHandle::new(&self.nodes[index])
             .stats()
@@ -181,7 +180,7 @@ impl ProxiedCluster {
             + stats.replayed
     }
 
-    /// Returns the address at which this node listens, behind its proxy.
+    /// Returns the node's real listen address, behind its proxy.
     pub(super) fn node_addr(&self, index: usize) -> SocketAddr {
         self.proxies[index].node_addr
     }
@@ -193,7 +192,7 @@ impl ProxiedCluster {
     }
 }
 
-/// Returns the name in a node's certificate.
+/// Returns the name used in a node's certificate.
 pub(super) fn name(index: usize) -> String {
     format!("node-{index}")
 }
@@ -202,7 +201,7 @@ fn record_and_state(member: &Member) -> (MemberRecord, MemberState) {
     (member.record().clone(), member.state())
 }
 
-/// Waits until `condition` returns true. The error has the text of `describe`.
+/// Waits for `condition` to hold. On timeout, the panic message includes the output of `describe`.
 pub(super) async fn wait_until(
     what: &str,
     condition: impl Fn() -> bool,

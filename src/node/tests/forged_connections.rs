@@ -1,5 +1,7 @@
-//! The injector's connections. It sends plain bytes, TLS without a certificate, and TLS with a
-//! certificate that it has made itself.
+//! Forged connections for the packet injection test.
+//!
+//! The attacker connects in plaintext, over TLS without a certificate, and over TLS with a
+//! self-signed certificate.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -29,10 +31,10 @@ use phalanx_protocol::crypto::{GossipKeyPair, RngSeed, SecretGenerator};
 use phalanx_test_support::{TestCa, TestCertificate};
 use phalanx_trust::{ALPN, TlsContext};
 
-/// The maximum time that a node may take to close a connection with only false data.
+/// How long a node may take to close a connection that only carries forged data.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The ways in which the injector connects.
+/// How the attacker connects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DialMode {
     Raw,
@@ -48,12 +50,12 @@ impl DialMode {
     ];
 }
 
-/// The injector's certificate, and its knowledge about the cluster.
+/// Forges frames using the attacker's own certificate and what it knows about the cluster.
 pub(super) struct FrameForger {
     own: TlsContext,
     certificate: CertificateDer<'static>,
     key: PrivatePkcs8KeyDer<'static>,
-    /// The cluster's CA, which is not secret. Without it, the injector would not complete a TLS
+    /// The cluster's CA certificate, which is public. The attacker needs it to complete a TLS
     /// handshake.
     roots: Arc<RootCertStore>,
 }
@@ -72,8 +74,8 @@ impl FrameForger {
         }
     }
 
-    /// Sends bytes to a node whose certificate is for `name`, from any loopback address, and waits
-    /// until the node has closed the connection.
+    /// Connects from the loopback address `from`, sends `bytes` and waits for the node to close the
+    /// connection. `name` is the name in the node's certificate.
     pub(super) async fn send(
         &self,
         mode: DialMode,
@@ -84,7 +86,7 @@ impl FrameForger {
     ) {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind((from, 0).into()).unwrap();
-        // If checks are switched off, the injector may have stopped the node.
+        // With checks disabled, the attack may have stopped the node.
         let Ok(stream) = socket.connect(to).await else {
             return;
         };
@@ -102,7 +104,7 @@ impl FrameForger {
         assert!(closed.is_ok(), "{mode:?}: the node has not hung up");
     }
 
-    /// Makes a TLS handshake, as far as the node allows it.
+    /// Takes the TLS handshake as far as the node allows.
     async fn secure(
         &self,
         mode: DialMode,
@@ -126,7 +128,8 @@ impl FrameForger {
         connector.connect(name, stream).await.ok()
     }
 
-    /// Returns one frame of every kind in the name of a member, followed by all frames of a join.
+    /// Returns one frame of every kind, impersonating a member, followed by a complete join
+    /// sequence.
     pub(super) fn frames(&self, forger: &mut DatagramForger) -> Vec<Vec<Frame>> {
         let member = forger.pick();
         let identity = self.signed_identity(&member);
@@ -221,8 +224,8 @@ impl FrameForger {
             .collect()
     }
 
-    /// Returns the best signed identity that the injector can make, with its own certificate and
-    /// its own key pair.
+    /// Returns the most convincing signed identity that the attacker can produce with its own
+    /// certificate and keys.
     fn signed_identity(&self, member: &Member) -> SignedIdentity {
         let claims = IdentityClaims {
             cluster: DEFAULT_CLUSTER.to_owned(),
@@ -277,8 +280,8 @@ fn gossip() -> GossipKeyPair {
     SecretGenerator::new(RngSeed::new([9; 32])).gossip_key_pair()
 }
 
-/// Sends the bytes and waits for the end. Errors do not matter, because the node may close the
-/// connection at any time.
+/// Sends `bytes` and reads until the connection closes. Errors are ignored, since the node may hang
+/// up at any point.
 async fn send_until_closed(mut stream: impl AsyncRead + AsyncWrite + Unpin, bytes: &[u8]) {
     let _ = stream.write_all(bytes).await;
     let _ = stream.flush().await;

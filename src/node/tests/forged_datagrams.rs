@@ -1,5 +1,4 @@
-//! [`DatagramForger`]: makes the datagrams of an attacker who captures the whole cluster but has
-//! none of its keys.
+//! Forges datagrams as an attacker who can capture all cluster traffic but holds none of its keys.
 
 use rand::{RngExt, SeedableRng};
 use rand_pcg::Pcg64;
@@ -15,31 +14,31 @@ use phalanx_gossip::wire::update::{
 };
 use phalanx_protocol::crypto::GossipKeyPair;
 
-/// Whether a header announces a tag at the end of its datagram.
+/// Whether the header says that the datagram ends with a MAC tag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum HeaderKind {
     Plain,
     Tagged,
 }
 
-/// The kinds of forged datagrams.
+/// The ways a datagram can be forged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum DatagramForgery {
-    /// Every kind of message, with a random tag.
+    /// Any message, with a random MAC tag.
     BadTag,
-    /// A captured datagram with additional bytes at its end.
+    /// A captured datagram with extra bytes appended.
     Extended,
-    /// A captured datagram with one changed bit.
+    /// A captured datagram with one bit flipped.
     Flipped,
-    /// Every kind of message, in the form of nodes without TLS.
+    /// Any message, encoded as a node without TLS would send it.
     Plain,
     /// Random bytes.
     Random,
-    /// An unchanged captured datagram. Some are from previous generations.
+    /// A captured datagram replayed as is, possibly from an earlier generation.
     Replayed,
-    /// Every kind of message, with a tag that is valid under the attacker's own key.
+    /// Any message, with a valid tag under the attacker's own key.
     ForeignKey,
-    /// A captured datagram without its last bytes.
+    /// A captured datagram cut short.
     Truncated,
 }
 
@@ -56,12 +55,10 @@ impl DatagramForgery {
     ];
 }
 
-/// The captured data, and the data for forgeries.
 pub(super) struct DatagramForger {
     pub(super) rng: Pcg64,
-    /// The captured datagrams, unchanged.
     captured: Vec<Vec<u8>>,
-    /// All members, as in gossip.
+    /// All members, as they appear in gossip.
     members: Vec<Member>,
 }
 
@@ -76,7 +73,6 @@ impl DatagramForger {
         }
     }
 
-    /// Returns a forged datagram for this member.
     pub(super) fn forge(&mut self, forgery: DatagramForgery, to: &MemberId) -> Vec<u8> {
         match forgery {
             DatagramForgery::Plain => self.encode(HeaderKind::Plain, to),
@@ -97,7 +93,7 @@ impl DatagramForger {
         }
     }
 
-    /// Returns a captured datagram with a change.
+    /// Picks a captured datagram and tampers with it.
     fn mutate(&mut self, forgery: DatagramForgery) -> Vec<u8> {
         let mut datagram = self.captured[self.rng.random_range(0..self.captured.len())].clone();
         let at = self.rng.random_range(0..datagram.len());
@@ -118,7 +114,7 @@ impl DatagramForger {
         datagram
     }
 
-    /// Returns a header in the name of some member, and a body.
+    /// Encodes a datagram that claims to come from a random member.
     fn encode(&mut self, kind: HeaderKind, to: &MemberId) -> Vec<u8> {
         let sender = self.pick();
         let header = DatagramHeader {
@@ -135,7 +131,7 @@ impl DatagramForger {
         datagram
     }
 
-    /// Returns a message of any kind, with false updates after it.
+    /// Returns a random message followed by forged updates.
     pub(super) fn body(&mut self, target: &MemberId) -> Vec<u8> {
         let probe = self.rng.random();
         let view = self.rng.random();
@@ -167,7 +163,7 @@ impl DatagramForger {
         body
     }
 
-    /// Returns a false update about a member.
+    /// Returns a forged update about a random member.
     fn false_update(&mut self) -> Vec<u8> {
         let member = self.pick();
         let mut record = member.record().clone();

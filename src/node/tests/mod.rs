@@ -1,9 +1,8 @@
-//! Real nodes on loopback sockets, and attacks by outsiders and by a Byzantine member.
+//! Attacks on real nodes over loopback sockets, by outsiders and by a Byzantine member.
 //!
-//! These tests run on the real clock. The outsiders attack the sockets and the memory of a process.
-//! The Byzantine member needs the private state of its node, and the simulated network cannot run
-//! the nodes of a unit test, because it depends on this package. Tests that need only the public
-//! API are in `tests/it/api`.
+//! These tests can't use virtual time. The outsiders target real sockets and process memory, while
+//! the Byzantine member needs its node's private state, which rules out the simulator because it
+//! depends on this package. Tests that only need the public API belong in `tests/it/api`.
 
 mod byzantine;
 mod cluster;

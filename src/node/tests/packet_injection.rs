@@ -1,7 +1,9 @@
-//! An attacker without credentials runs on the same host as three real nodes. It sends from any
-//! loopback address and port, even from those of its victims. It repeats and changes captured data,
-//! and forges every kind of message and frame. It must not change any node's view. First, the same
-//! program runs with the checks switched off, to show that the test would notice a change.
+//! Checks that an attacker without credentials can't change any node's view.
+//!
+//! The attacker shares a host with three real nodes and can send from any loopback address and
+//! port, including its victims'. It replays and tampers with captured traffic, and forges every
+//! kind of message and frame. The attack is first run with the checks disabled, to prove that the
+//! test would notice if it succeeded.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -23,18 +25,17 @@ use phalanx_protocol::crypto::REPLAY_WINDOW_LEN;
 use phalanx_protocol::membership::Event;
 
 const SEED: u64 = 23;
-/// The number of datagrams before the injector checks that they were processed. It is smaller than
-/// a socket's buffer.
+/// How many datagrams to send before waiting for them to be processed. A burst fits in a socket
+/// buffer.
 const BURST: u64 = 32;
-/// The number of datagrams before the first measurement of memory. By then, buffers, tables of
-/// refusals and the allocator have reached their sizes.
+/// How many datagrams to send before taking the memory baseline, so that buffers, refusal tables
+/// and the allocator have reached a steady state.
 const WARM_UP: u64 = 20_000;
 const TRIES: u64 = 100_000;
-/// The maximum memory that may stay in use. If 64 bytes of each datagram stayed, it would be six
-/// times as much.
+/// How much memory use may grow. Leaking just 64 bytes per datagram would amount to six times this.
 const GROWTH_MAX_KIB: u64 = 1_024;
 
-/// The test runs in its own process, so that no other test affects the memory.
+/// Runs the test in its own process, so that other tests don't affect the memory measurement.
 #[ignore = "it takes a minute"]
 #[test]
 fn injected_traffic_changes_neither_views_nor_memory() {
@@ -104,7 +105,7 @@ async fn forged_traffic_flood_is_dropped() {
     cluster.stop().await;
 }
 
-/// Finds changes in the views of nodes.
+/// Watches the nodes' views for changes.
 struct ViewMonitor {
     views: Vec<MemberRecords>,
     events: Vec<EventStream>,
@@ -120,7 +121,7 @@ impl ViewMonitor {
         }
     }
 
-    /// Returns the number of changes, which are events and differences between views.
+    /// Returns the number of changes seen, counting both events and differences between views.
     async fn changed(&mut self, cluster: &ProxiedCluster) -> usize {
         for stream in &mut self.events {
             while let Ok(Some(event)) = timeout(Duration::ZERO, stream.next()).await {
@@ -138,7 +139,8 @@ impl ViewMonitor {
     }
 }
 
-/// Returns whether an event shows a change. Refusals do not, because the injector must cause them.
+/// Returns whether an event counts as a change. Refusals don't, since the attack is expected to
+/// cause them.
 fn is_change(event: &StreamItem) -> bool {
     match event {
         StreamItem::Snapshot(_) | StreamItem::Event(Event::Refused { .. }) => false,
@@ -151,24 +153,24 @@ struct TrafficInjector<'a> {
     cluster: &'a ProxiedCluster,
     forger: DatagramForger,
     frame_forger: FrameForger,
-    /// Sockets with random loopback addresses. Some have the members' ports, and the others have
-    /// random ports.
+    /// Sockets bound to random loopback addresses, some on the members' ports and the rest on
+    /// random ones.
     sockets: Vec<UdpSocket>,
-    /// The captured streams.
+    /// Captured TCP streams.
     captured: Vec<Vec<u8>>,
     tries: BTreeMap<DatagramForgery, u64>,
     connections: usize,
     dropped: [u64; SIZE],
     sent: [u64; SIZE],
-    /// The number of plaintext datagrams that each node has counted after all earlier ones were
-    /// processed.
+    /// The plaintext datagram count that each node will reach once it has processed everything sent
+    /// so far.
     plain: [u64; SIZE],
 }
 
 impl<'a> TrafficInjector<'a> {
     async fn new(cluster: &'a ProxiedCluster) -> Self {
         let proxies = &cluster.proxies;
-        // The proxies have tasks of their own, and keep a stream only after it has ended.
+        // The proxies run in their own tasks, and only record a stream once it has closed.
         let has_captured = || {
             proxies.iter().any(|proxy| !proxy.datagrams().is_empty())
                 && proxies.iter().any(|proxy| !proxy.streams().is_empty())
@@ -197,7 +199,7 @@ impl<'a> TrafficInjector<'a> {
         }
     }
 
-    /// Sends this number of datagrams to each node in turn, no faster than the nodes process them.
+    /// Sends `tries` datagrams in bursts, rotating through the nodes and letting each one keep up.
     async fn send(&mut self, tries: u64) {
         for burst in 0..tries / BURST {
             let victim = usize::try_from(burst).unwrap() % SIZE;
@@ -205,8 +207,8 @@ impl<'a> TrafficInjector<'a> {
                 let draw = self.forger.rng.random_range(0..DatagramForgery::ALL.len());
                 self.send_one(victim, DatagramForgery::ALL[draw]).await;
             }
-            // These datagrams have their own counter. When the last one is counted, all datagrams
-            // before it were processed.
+            // Plaintext datagrams have their own counter, so once this one is counted, the whole
+            // burst has been processed.
             self.send_one(victim, DatagramForgery::Plain).await;
             let plain = self.plain[victim];
             let is_processed = || other_mode(self.cluster, victim) >= plain;
@@ -214,7 +216,7 @@ impl<'a> TrafficInjector<'a> {
             let describe = || format!("{:?}", AdminHandle::new(node).stats().membership.datagrams);
             tokio::select! {
                 () = wait_until("a burst is taken", is_processed, describe) => {}
-                // If checks are switched off, the injector may have stopped the node.
+                // With checks disabled, the attack may have stopped the node.
                 _ = node.stopped() => {}
             }
         }
@@ -237,8 +239,8 @@ impl<'a> TrafficInjector<'a> {
         self.plain[victim] += u64::from(forgery == DatagramForgery::Plain);
     }
 
-    /// Sends everything that the injector can forge to each node, in each way of connecting. Also
-    /// repeats captured streams.
+    /// Sends every forgeable frame to every node using every dial mode, and replays the captured
+    /// streams.
     async fn connect(&mut self) {
         for victim in 0..SIZE {
             for mode in DialMode::ALL {
@@ -268,10 +270,11 @@ impl<'a> TrafficInjector<'a> {
         self.connections += 1;
     }
 
-    /// Asserts that every datagram was dropped and counted. The only exceptions are captured
-    /// datagrams that the recipient has not counted before, because they were lost or came before
-    /// their sender was known. They have no new updates. Their number per sender is at most the
-    /// length of the replay window.
+    /// Asserts that every datagram was dropped and counted.
+    ///
+    /// The only exception is a replayed datagram that the recipient never accepted originally,
+    /// because it was lost or arrived before its sender was known. These carry no new updates, and
+    /// the replay window limits how many there can be per sender.
     fn assert_dropped(&self) {
         let accepted_max = REPLAY_WINDOW_LEN * (SIZE as u64 - 1);
         for victim in 0..SIZE {
@@ -286,7 +289,7 @@ impl<'a> TrafficInjector<'a> {
     }
 }
 
-/// Returns any address of this host that no member has.
+/// Returns a random loopback address that no member uses.
 fn loopback(forger: &mut DatagramForger) -> Ipv4Addr {
     let [_, one, two, three] = forger.rng.random::<[u8; 4]>();
     Ipv4Addr::new(127, one | 1, two, three.clamp(1, 254))
@@ -297,8 +300,8 @@ fn other_mode(cluster: &ProxiedCluster, index: usize) -> u64 {
     stats.datagrams.other_mode
 }
 
-/// Returns the resident memory of this process. The line is `VmRSS: 12345 kB`
-/// (`proc_pid_status(5)`).
+/// Returns this process's resident memory, parsed from a line like `VmRSS: 12345 kB` (see
+/// `proc_pid_status(5)`).
 fn resident_kib() -> u64 {
     let status = fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find(|line| line.starts_with("VmRSS:"));

@@ -1,5 +1,6 @@
-//! [`CapturingProxy`]: a proxy before a node, which forwards everything and keeps copies. It needs
-//! no privileges, because the node advertises the proxy's address.
+//! A proxy that sits in front of a node and records the traffic it forwards.
+//!
+//! Capturing this way needs no privileges, because the node simply advertises the proxy's address.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -9,23 +10,22 @@ use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 
-/// The maximum number of datagrams, and the maximum number of streams, that a proxy keeps. It keeps
-/// the first ones, so that those of previous generations stay.
+/// How many datagrams, and how many streams, a proxy records. It keeps the earliest, so that
+/// traffic from previous generations is available for replay.
 const CAPTURED_MAX: usize = 2_048;
-/// The maximum number of bytes of a stream that a proxy keeps.
+/// How many bytes to record from each stream.
 const STREAM_LEN_MAX: usize = 16 * 1024;
 
-/// The proxy before one node.
 pub(super) struct CapturingProxy {
-    /// The address at which others reach the node.
+    /// The proxy's address, which the node advertises.
     pub(super) addr: SocketAddr,
-    /// The address at which the node listens. It has the same port, but another loopback address.
+    /// The node's real address, on the same port but a different loopback IP.
     pub(super) node_addr: SocketAddr,
     udp: UdpSocket,
     captured: Mutex<CapturedTraffic>,
 }
 
-/// The data that went to the node.
+/// Traffic that was sent to the node.
 #[derive(Default)]
 struct CapturedTraffic {
     datagrams: Vec<Vec<u8>>,
@@ -33,11 +33,11 @@ struct CapturedTraffic {
 }
 
 impl CapturingProxy {
-    /// Listens at 127.x.y.1 for a node at 127.x.y.2.
+    /// Listens on 127.x.y.1 and forwards to a node on 127.x.y.2.
     ///
-    /// Nodes dial from the address at which they listen. If tests shared that address, the dials of
-    /// one could take the port that another is about to bind, so x depends on the process, and y
-    /// counts its proxies. Attackers use the odd values of x.
+    /// Nodes dial from their listen address, so if tests shared one, a dial could take the port
+    /// that another test is about to bind. To avoid that, x is derived from the process id and y
+    /// counts the proxies in this process. Odd values of x are left for attackers.
     pub(super) async fn open() -> Arc<Self> {
         static OPENED: AtomicU8 = AtomicU8::new(0);
         let x = u8::try_from(std::process::id() % 127 + 1).unwrap() * 2;
@@ -45,7 +45,7 @@ impl CapturingProxy {
         let ip = Ipv4Addr::new(127, x, y, 1);
         let (tcp, udp) = loop {
             let tcp = TcpListener::bind((ip, 0)).await.unwrap();
-            // Another program may have the same port for UDP.
+            // Another process may be using this port for UDP.
             if let Ok(udp) = UdpSocket::bind(tcp.local_addr().unwrap()).await {
                 break (tcp, udp);
             }
@@ -62,17 +62,16 @@ impl CapturingProxy {
         proxy
     }
 
-    /// Sends a datagram from the address at which others know the node.
+    /// Sends a datagram from the node's advertised address.
     pub(super) async fn send(&self, to: SocketAddr, payload: &[u8]) {
         self.udp.send_to(payload, to).await.unwrap();
     }
 
-    /// Returns the datagrams that were kept so far.
     pub(super) fn datagrams(&self) -> Vec<Vec<u8>> {
         self.captured.lock().unwrap().datagrams.clone()
     }
 
-    /// Returns the bytes that dialers have sent on the connections that were kept so far.
+    /// Returns what dialers sent on each connection recorded so far.
     pub(super) fn streams(&self) -> Vec<Vec<u8>> {
         self.captured.lock().unwrap().streams.clone()
     }
@@ -80,7 +79,7 @@ impl CapturingProxy {
     async fn forward_datagrams(self: Arc<Self>) {
         let mut buffer = [0; 2_048];
         loop {
-            // An error concerns an earlier datagram, whose node was not running.
+            // Errors refer to an earlier datagram that was forwarded while the node was down.
             let Ok((len, _)) = self.udp.recv_from(&mut buffer).await else {
                 continue;
             };

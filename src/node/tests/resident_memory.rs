@@ -1,7 +1,9 @@
-//! A member fills every message connection that it may open to a node. The victim runs in its own
-//! process so that its resident memory can be measured.
+//! Checks that a node's memory stays bounded when a member fills every message connection it is
+//! allowed to open.
 //!
-//! The attacker is a real node. It authenticates the connections, and the test writes the frames.
+//! The victim runs in its own process so that its resident memory can be measured. The attacker is
+//! a real node, which authenticates the connections and then hands them to the test to write raw
+//! frames.
 
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
@@ -30,10 +32,11 @@ use phalanx_protocol::membership::MESSAGE_LINKS_MAX;
 use phalanx_test_support::{TestCa, TestCertificate};
 use phalanx_trust::TlsContext;
 
-/// The memory limit for all of the attacker's connections, each with an 8 MiB request window.
+/// How far the victim's memory may grow across all of the attacker's connections, each of which has
+/// an 8 MiB request window.
 const GROWTH_MAX: u64 = 100_000_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// A test that finds these variables is the victim.
+/// When these variables are set, the test plays the victim.
 const CHAIN_VARIABLE: &str = "PHALANX_VICTIM_CHAIN";
 const KEY_VARIABLE: &str = "PHALANX_VICTIM_KEY";
 const ADDRESS_PREFIX: &str = "the victim listens at ";
@@ -51,7 +54,7 @@ async fn incomplete_requests_keep_resident_memory_bounded() {
     .await;
 }
 
-/// The attacker also uses all slots for calls and streams, with the longest subject.
+/// Here the attacker also fills every call and stream slot, using the longest possible subject.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pending_request_headers_keep_resident_memory_bounded() {
     run_attack(|limits| {
@@ -69,7 +72,8 @@ async fn pending_request_headers_keep_resident_memory_bounded() {
     .await;
 }
 
-/// Sends these frames on each connection. They depend on the limits that the victim has announced.
+/// Runs an attack, sending the frames that `frames_for` builds from the victim's announced limits
+/// on each connection.
 async fn run_attack(frames_for: fn(&SessionSettings) -> AttackFrames) {
     if let (Ok(chain), Ok(key)) = (env::var(CHAIN_VARIABLE), env::var(KEY_VARIABLE)) {
         return run_victim(tls_context(&chain, &key)).await;
@@ -117,7 +121,7 @@ async fn run_attack(frames_for: fn(&SessionSettings) -> AttackFrames) {
     assert!(growth <= GROWTH_MAX, "{growth} bytes");
 }
 
-/// The limits are long, so that a busy machine neither stalls nor ends a connection.
+/// Uses long timeouts, so that a busy machine doesn't stall or close any connections.
 fn builder(id: &str, tls: TlsContext) -> NodeBuilder {
     cluster::builder(id).trust(tls).messaging(MessagingConfig {
         heartbeat_interval: 4 * TEST_TIMEOUT,
@@ -136,7 +140,7 @@ fn longest_subject() -> String {
     "x".repeat(SUBJECT_LEN_MAX)
 }
 
-/// Runs the victim until its standard input ends, which happens when the parent ends.
+/// Runs the victim until its standard input closes, which happens when the parent exits.
 async fn run_victim(tls: TlsContext) {
     let node = builder(victim_id().as_str(), tls).start().await.unwrap();
     let messenger = node.messenger();
@@ -161,7 +165,7 @@ async fn run_victim(tls: TlsContext) {
 /// The current test, running as the victim in a child process.
 struct VictimProcess {
     child: Child,
-    /// The child could not print if this were closed.
+    /// Kept open so that the child can still print.
     _stdout: BufReader<ChildStdout>,
     addr: SocketAddr,
 }
@@ -190,7 +194,7 @@ impl VictimProcess {
         }
     }
 
-    /// Returns a field of the process's status, in bytes.
+    /// Reads a memory field from `/proc/<pid>/status`, in bytes.
     fn memory(&self, field: &str) -> u64 {
         let status = fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
         let value = status.lines().find_map(|line| line.strip_prefix(field));
@@ -201,13 +205,12 @@ impl VictimProcess {
 
 impl Drop for VictimProcess {
     fn drop(&mut self) {
-        // An error means that it has already ended.
+        // This fails if the child has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// The use of the victim's message connections.
 #[derive(Clone, Copy, Debug, Default)]
 struct VictimUsage {
     connections: u64,
@@ -230,7 +233,7 @@ async fn query_usage(honest: &Node) -> VictimUsage {
     }
 }
 
-/// Waits until the victim has at least the `expected` usage, and reads no more.
+/// Waits until the victim's usage reaches `expected` and no more data is arriving.
 async fn wait_for_arrival(honest: &Node, expected: VictimUsage) -> VictimUsage {
     let mut usage = VictimUsage::default();
     let arrived = timeout(TEST_TIMEOUT, async {
@@ -253,7 +256,8 @@ async fn wait_for_arrival(honest: &Node, expected: VictimUsage) -> VictimUsage {
     usage
 }
 
-/// Opens all message connections that one id may have. Returns each with the victim's limits.
+/// Opens as many message connections as one member is allowed, returning each with the victim's
+/// limits.
 async fn open_connections(attacker: &Node) -> Vec<(BoxedStream, SessionSettings)> {
     let (sender, mut authenticated) = mpsc::unbounded_channel();
     let messaging = MessagingState::of(&attacker.shared);
@@ -288,7 +292,7 @@ async fn exchange_settings(opened: MessageIo) -> (BoxedStream, SessionSettings) 
     let SessionFrame::Settings(limits) = read_frame(&mut reader).await else {
         panic!("the settings come first");
     };
-    // Without a pong, the victim would find the connection stalled, and dial another one.
+    // Without a pong, the victim would consider the connection stalled and dial a new one.
     let SessionFrame::Ping(token) = read_frame(&mut reader).await else {
         panic!("a ping follows the settings");
     };
@@ -308,7 +312,6 @@ async fn read_frame(reader: &mut (impl AsyncRead + Unpin)) -> SessionFrame {
     SessionFrame::decode(header.kind, payload.into()).unwrap()
 }
 
-/// The frames for one connection.
 #[derive(Default)]
 struct AttackFrames {
     pieces: Vec<Bytes>,
@@ -325,7 +328,7 @@ impl AttackFrames {
         self.pieces.extend(frame.data().cloned());
     }
 
-    /// Adds the head and the first byte of a request, and returns its id.
+    /// Adds a request's head and first byte, and returns its id.
     fn announce_request(&mut self, len: u32) -> u64 {
         let head = RequestHead {
             subject: longest_subject().into(),
@@ -357,7 +360,7 @@ impl AttackFrames {
         self.push(self.last_id, &SessionFrame::Open(longest_subject().into()));
     }
 
-    /// Writes the frames, and keeps the connection open. Returns only if writing fails.
+    /// Writes the frames and then holds the connection open, returning only if a write fails.
     async fn write(self, io: BoxedStream) -> io::Result<()> {
         let mut io = tokio::io::BufWriter::new(io);
         for piece in self.pieces {

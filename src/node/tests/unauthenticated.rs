@@ -1,4 +1,5 @@
-//! Unauthenticated peers open as many connections as they can. Members must still be able to join.
+//! Checks that members can still join while unauthenticated peers hold open as many connections as
+//! they can.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -19,19 +20,19 @@ use phalanx_protocol::membership::SwimConfig;
 use phalanx_test_support::TestCa;
 use phalanx_trust::TlsContext;
 
-/// The number of addresses of unauthenticated peers, and of the connections that each address
-/// holds.
+/// How many addresses the attackers use, and how many connections each one holds.
 const SOURCES: u8 = 64;
 const CONNECTIONS_PER_SOURCE: usize = 8;
-/// No handshake times out during a test, so a member can join only if it displaces another peer.
+/// Long enough that no handshake times out during a test, so a member can only join by evicting an
+/// attacker.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3_600);
 
-/// The first bytes of unauthenticated peers.
+/// What attackers send after connecting: nothing, or an incomplete handshake.
 const SILENCE: &[u8] = &[];
-/// A TLS record with half a ClientHello.
+/// A TLS record containing half a ClientHello.
 const HALF_HELLO: &[u8] = &[0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3, 7, 7, 7, 7];
 
-/// Keeps connections to `target` open, and opens each again after it is closed.
+/// Holds connections to `target` open, reconnecting whenever one is closed.
 fn flood(target: SocketAddr, bytes: &'static [u8]) -> JoinSet<()> {
     let mut attackers = JoinSet::new();
     for source in (1..=SOURCES).flat_map(|source| [source; CONNECTIONS_PER_SOURCE]) {
@@ -64,7 +65,6 @@ async fn start(trust: Option<&TlsContext>, id: &str, contact: Option<SocketAddr>
     Node::start(config).await.unwrap()
 }
 
-/// Waits until a node sees this number of live members.
 async fn wait_for_members(node: &Node, count: usize) {
     let live = || {
         let members = node.members();
@@ -89,7 +89,7 @@ async fn assert_joins_succeed_during_flood(security: Security, bytes: &'static [
     let member = start(trust(1), "1", Some(addr)).await;
     wait_for_members(&contact, 2).await;
     let attackers = flood(addr, bytes);
-    // After this time, the unauthenticated peers have all the connections that they can get.
+    // Give the attackers time to take every connection they can get.
     sleep(Duration::from_millis(500)).await;
     let joiner = start(trust(2), "2", Some(addr)).await;
     wait_for_members(&joiner, 3).await;
@@ -120,8 +120,8 @@ async fn partial_plaintext_hello_flood_does_not_block_joins() {
     assert_joins_succeed_during_flood(Security::Plain, &FRAME_MAGIC).await;
 }
 
-/// Members on one machine have the same address. Each may dial all others at the same time, because
-/// `phalanx doctor` asks for that.
+/// Members on the same machine share an IP address, and `phalanx doctor` can make them all dial
+/// each other simultaneously.
 #[ignore = "it takes seconds"]
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_handshakes_from_one_address_succeed() {
@@ -134,7 +134,7 @@ async fn concurrent_handshakes_from_one_address_succeed() {
         let security = security.clone();
         dials.spawn(async move {
             let system = SystemRuntime::default();
-            // No connection is closed before all are open.
+            // Keep every connection open until all of them are established.
             handshake::dial(target.into(), &system, &security, Duration::from_secs(60)).await
         });
     }
@@ -144,7 +144,7 @@ async fn concurrent_handshakes_from_one_address_succeed() {
     node.abort().await;
 }
 
-/// The 3,540 handshakes need an optimised build and a quiet machine.
+/// Completing 3,540 handshakes requires an optimised build and a quiet machine.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a release build: .ci/run long"]
 async fn connectivity_check_passes_with_sixty_colocated_members() {

@@ -1,8 +1,7 @@
-//! The handshake of new connections. A TCP connection becomes a [`SecuredStream`] within the
-//! handshake timeout, or is refused.
+//! Turns a new TCP connection into a [`SecuredStream`], or refuses it.
 //!
-//! At the timeout, the connection is closed whatever the peer does, so it cannot hold its handshake
-//! permit for longer.
+//! When the handshake timeout expires, the connection is closed no matter what the peer does, so a
+//! peer can't hold on to its handshake permit any longer than that.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -20,36 +19,39 @@ use phalanx_gossip::wire::hello::LinkSecurity;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_trust::VerifiedPeer;
 
-/// A connection that may carry frames.
+/// A connection that is ready to carry frames.
 pub struct SecuredStream {
-    /// The byte stream.
+    /// The underlying byte stream.
     pub stream: BoxedStream,
-    /// Its channel binding and certificates, or plaintext.
+    /// The TLS channel binding and certificate hashes, unless the connection is plaintext.
     pub security: LinkSecurity,
-    /// The verified certificate from the TLS handshake. Servers always send one. Clients send one
-    /// only if they are asked and have it.
+    /// The peer's verified certificate from the TLS handshake. Servers always send one, but clients
+    /// only do so if asked and if they have one.
     pub peer: Option<VerifiedPeer>,
-    /// The encryption, or `None` without TLS.
+    /// The negotiated TLS parameters, or `None` without TLS.
     pub session: Option<TlsParameters>,
-    /// The QUIC connection whose first stream this is, or `None` over TCP.
+    /// The QUIC connection that this is the first stream of, or `None` over TCP.
     pub quic: Option<quic::QuicConnection>,
-    /// The id of the connection in the logs of both nodes, if its first bytes have it. Otherwise,
-    /// it comes from the nonce in the client's hello.
+    /// The id that identifies the connection in both nodes' logs, if it could be derived from the
+    /// first bytes. Otherwise it is taken later from the nonce in the client's hello.
     pub correlation: Option<CorrelationId>,
 }
 
-/// The bytes of a secured connection. They come from a [`BoxedTcpStream`], from TLS over a socket,
-/// or from a stream of QUIC.
+/// A secured connection's byte stream, which may be a plain [`BoxedTcpStream`], a TLS stream or a
+/// QUIC stream.
 pub type BoxedStream = Box<dyn AsyncStream>;
 
-/// Accepts or refuses a new connection. It reads the first byte and, with TLS, does the handshake.
-/// This ends at `handshake_timeout` at the latest, except for the last bytes of a refusal.
+/// Accepts or refuses an incoming connection.
+///
+/// This peeks at the first byte and then, if TLS is enabled, performs the handshake.
+/// `handshake_timeout` applies to each of these steps, though delivering a refusal may take a
+/// little longer.
 ///
 /// # Errors
 ///
-/// [`LinkError`], or `None` if the other end only checks the port. It has closed the connection
-/// without sending anything, speaks another protocol such as HTTP, or is a TLS client that is not a
-/// node.
+/// Returns a [`LinkError`] if the connection is refused or fails. The error is `None` if the client
+/// was only checking the port, meaning that it disconnected without sending anything, spoke another
+/// protocol such as HTTP, or is a TLS client other than a node.
 pub async fn accept(
     stream: BoxedTcpStream,
     security: &TransportSecurity,
@@ -58,7 +60,7 @@ pub async fn accept(
     let sniffed = timeout(handshake_timeout, sniff::first_byte(&*stream))
         .await
         .map_err(|_| Some(RefusalCode::HandshakeTimeout.into()))?;
-    // Some load balancers end their checks with a reset.
+    // Some load balancers end their health checks with a reset.
     let (sniffed, correlation) = sniffed.map_err(|_| None)?;
     let secured = accept_protocol(sniffed, stream, security, handshake_timeout).await;
     secured
@@ -93,20 +95,20 @@ async fn accept_protocol(
     }
 }
 
-/// The address and the settings of a new connection.
+/// Where to dial, and from which address.
 #[derive(Clone, Debug)]
 pub struct DialTarget {
     /// The address to dial.
     pub addr: SocketAddr,
-    /// The host names that resolve to it. See
+    /// The host names that resolved to `addr`. See
     /// [`TlsContext::client_config`](phalanx_trust::TlsContext::client_config).
     pub hosts: Vec<String>,
-    /// The address to dial from, or a wildcard.
+    /// The local address to dial from, or a wildcard for any.
     pub source: IpAddr,
 }
 
 impl From<SocketAddr> for DialTarget {
-    /// Creates a target that has only an address, and is dialed from any local address.
+    /// Creates a target with no host names, to be dialed from any local address.
     fn from(addr: SocketAddr) -> Self {
         Self {
             addr,
@@ -116,12 +118,12 @@ impl From<SocketAddr> for DialTarget {
     }
 }
 
-/// Dials a target and makes the handshake. `handshake_timeout` applies to each of the two steps.
+/// Connects to `target` and performs the handshake, allowing `handshake_timeout` for each step.
 ///
 /// # Errors
 ///
-/// [`LinkError`] with [`RefusalCode::Unreachable`] if nothing answers, or with the error of the
-/// handshake.
+/// Returns a [`LinkError`] with [`RefusalCode::Unreachable`] if the connection can't be
+/// established, or with the appropriate code if the handshake fails.
 pub async fn dial(
     target: DialTarget,
     runtime: &dyn NodeRuntime,
@@ -172,7 +174,7 @@ impl SecuredStream {
     }
 }
 
-/// Adds the connection's id, which is the same at both ends, to the result of a handshake.
+/// Attaches the connection's correlation id to a handshake result, whether it succeeded or failed.
 pub(crate) fn attach_correlation(
     secured: Result<SecuredStream, LinkError>,
     correlation: Option<CorrelationId>,
@@ -182,7 +184,7 @@ pub(crate) fn attach_correlation(
         .map_err(|error| error.with_correlation(correlation))
 }
 
-/// Ends a handshake after `handshake_timeout`.
+/// Runs a handshake, failing it if `handshake_timeout` expires first.
 pub(crate) async fn with_handshake_timeout(
     handshake_timeout: Duration,
     handshake: impl Future<Output = Result<SecuredStream, LinkError>>,

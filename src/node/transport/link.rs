@@ -1,22 +1,24 @@
-//! [`LinkHandle`] and the task behind it: frames in and out of one secured connection.
+//! Reads and writes frames on a secured connection.
+//!
+//! Each link is run by its own task, which the driver controls through a [`LinkHandle`].
 //!
 //! ```text
 //! driver ──send──> queue (bounded in bytes) ──> burst ──> stream, flush
 //! driver <──LinkEvent── frame <── payload <── header, checked first <── stream
 //! ```
 //!
-//! * The length of a frame is checked before memory is allocated for it. The buffer grows with the
-//!   bytes that have arrived.
-//! * Until the first frame after the handshake, at most [`HANDSHAKE_LEN_MAX`] bytes are read.
-//! * **Every burst of writes ends with a flush.** `poll_write` of tokio-rustls may leave encrypted
-//!   bytes in its own buffer, and only a flush sends them for certain. Without it, one link in tens
-//!   of thousands would stall.
-//! * `Ready` is the last frame of a handshake. After it, nothing is read until the driver has
-//!   decided how the stream is used. The stream may continue with frames. The driver may also take
-//!   it back with all bytes that were read after them ([`LinkHandle::detach`]).
-//! * If a handle is dropped, its link closes. First, the queued frames are sent, the sending half
-//!   is shut, and the peer's last bytes are read and dropped. This takes at most [`LINGER`], and
-//!   lets the peer read a refusal.
+//! * A frame's length is validated before any memory is allocated for it, and the buffer only grows
+//!   as bytes actually arrive.
+//! * At most [`HANDSHAKE_LEN_MAX`] bytes are read before the handshake completes.
+//! * **Every burst of writes ends with a flush.** tokio-rustls's `poll_write` may leave encrypted
+//!   bytes in an internal buffer, and only a flush guarantees that they are sent. Without it, one
+//!   link in tens of thousands would stall.
+//! * Reading pauses after `Ready`, the last handshake frame, until the driver decides what the
+//!   stream is for. It can either carry on with frames or be taken back, along with any bytes
+//!   already buffered, using [`LinkHandle::detach`].
+//! * Dropping the handle closes the link gracefully, so that the peer can still read a refusal. The
+//!   task sends any queued frames, shuts down the write half and discards the peer's remaining
+//!   bytes, all within [`LINGER`].
 
 use std::fmt;
 use std::io;
@@ -34,40 +36,43 @@ use phalanx_gossip::wire::codec::DecodeError;
 use phalanx_gossip::wire::frame::{EncodeError, FRAME_HEADER_LEN, Frame, FrameHeader};
 use phalanx_gossip::wire::refusal::RefusalCode;
 
-/// The maximum number of bytes that may wait to be sent on one link.
+/// The maximum number of bytes that can be queued for sending on a link.
 pub const QUEUE_LEN_MAX: usize = 8 * 1024 * 1024;
-/// The maximum number of bytes that are read from a peer before the end of the handshake.
-/// `admission` already limits them to 32 KiB, so this is a second limit.
+/// The maximum number of bytes to read from a peer before its handshake completes.
+///
+/// This is a backstop, since `admission` already enforces a limit of 32 KiB.
 pub const HANDSHAKE_LEN_MAX: usize = 64 * 1024;
 
-/// Frames waiting to be sent are written together up to this many bytes.
+/// Queued frames are batched into writes of about this many bytes.
 const BURST_LEN: usize = 64 * 1024;
 
-/// An event of a link.
+/// An event that a link reports to the driver.
 #[derive(Debug)]
 pub enum LinkEvent {
-    /// The link has ended. The peer has closed it or broken the protocol, or the connection was
-    /// lost. This is the last event. It does not come after the handle was dropped.
+    /// The link closed because the peer hung up, the peer violated the protocol or the connection
+    /// was lost.
+    ///
+    /// This is always the last event, and isn't sent if the handle has been dropped.
     Closed(LinkError),
-    /// A frame has arrived.
+    /// A frame was received.
     Frame(Frame),
-    /// A part of a frame has arrived from an authenticated peer. So the link works, even if it is
-    /// too slow to deliver a whole frame in the stall timeout.
+    /// Part of a frame arrived from an authenticated peer. This shows that the link is working,
+    /// even if it is too slow to deliver a whole frame within the stall timeout.
     PartialFrame,
 }
 
-/// The reason why a frame was not queued. Close the link.
+/// Error returned when a frame can't be queued. The caller should close the link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LinkSendError {
     /// The frame is too long.
     #[error(transparent)]
     Encode(#[from] EncodeError),
-    /// Too many bytes wait, because the peer does not read.
+    /// The send queue is full because the peer isn't reading.
     #[error("send queue exceeded {QUEUE_LEN_MAX} bytes")]
     Overflow,
 }
 
-/// The driver's handle of a link. The link closes when this is dropped.
+/// The driver's handle to a link. Dropping it closes the link.
 #[derive(Debug)]
 pub struct LinkHandle {
     queue: mpsc::UnboundedSender<Vec<u8>>,
@@ -75,18 +80,18 @@ pub struct LinkHandle {
     detach: oneshot::Sender<oneshot::Sender<DetachedStream>>,
 }
 
-/// The stream of a link that no longer carries frames.
+/// A link's stream, taken back so that it can carry something other than frames.
 pub struct DetachedStream {
-    /// The byte stream.
+    /// The underlying byte stream.
     pub stream: BoxedStream,
-    /// Bytes that were read after the last frame.
+    /// Bytes that were already read past the last frame.
     pub buffered: Vec<u8>,
 }
 
 #[derive(Debug, Default)]
 struct LinkShared {
-    /// Bytes in the queue and in the current burst. Each burst is subtracted once flushed, so
-    /// everything that enters it must have been added.
+    /// Bytes in the queue and the current burst. A burst's full length is subtracted once it is
+    /// flushed, so anything appended to it must be counted here first.
     queued: AtomicUsize,
     is_authenticated: AtomicBool,
     resume: Notify,
@@ -102,13 +107,15 @@ impl fmt::Debug for DetachedStream {
 }
 
 impl LinkHandle {
-    /// Queues a frame. If the link has ended, the frame is dropped, and [`LinkEvent::Closed`]
-    /// reports the end.
+    /// Queues a frame for sending.
+    ///
+    /// If the link has already closed, the frame is silently dropped and [`LinkEvent::Closed`]
+    /// reports why.
     ///
     /// # Errors
     ///
-    /// [`LinkSendError`] if the frame is too long, or if more than [`QUEUE_LEN_MAX`] bytes would
-    /// wait.
+    /// Returns [`LinkSendError`] if the frame is too long or would grow the queue beyond
+    /// [`QUEUE_LEN_MAX`] bytes.
     pub fn send(&self, frame: &Frame) -> Result<(), LinkSendError> {
         if !frame.is_handshake() {
             self.lift_limit();
@@ -122,17 +129,19 @@ impl LinkHandle {
         Ok(())
     }
 
-    /// Removes the limit of [`HANDSHAKE_LEN_MAX`] bytes, because the peer is authenticated. Frames
-    /// after its `Ready` are now read. Sending the peer any frame that does not belong to the
-    /// handshake has the same effect.
+    /// Marks the peer as authenticated, lifting the [`HANDSHAKE_LEN_MAX`] limit and resuming reads
+    /// after its `Ready` frame.
+    ///
+    /// Sending any non-handshake frame has the same effect.
     pub fn lift_limit(&self) {
         self.shared.is_authenticated.store(true, Ordering::Relaxed);
         self.shared.resume.notify_one();
     }
 
-    /// Returns the stream for other data than frames, as soon as everything was sent. If the link
-    /// has ended, there is no result. An incomplete frame would be lost, but there is none after
-    /// `Ready`.
+    /// Takes the stream back from the link once all queued frames have been sent.
+    ///
+    /// The receiver fails if the link has already closed. A partially read frame would be lost, but
+    /// that can't happen right after `Ready`.
     pub fn detach(self) -> oneshot::Receiver<DetachedStream> {
         let (stream_sender, detached) = oneshot::channel();
         let _ = self.detach.send(stream_sender);
@@ -140,9 +149,10 @@ impl LinkHandle {
     }
 }
 
-/// Creates a link from a secured connection. It has a handle, and a task that reads and writes
-/// frames and ends with the link. Its events go to `events` with its `id`. While this queue is
-/// full, the link does not read.
+/// Creates a link on a secured connection.
+///
+/// Returns a handle and a future that reads and writes frames until the link closes. Events are
+/// sent to `events`, tagged with `id`, and the link stops reading while that channel is full.
 pub fn open<Id: Copy>(
     stream: BoxedStream,
     id: Id,
@@ -170,7 +180,6 @@ pub fn open<Id: Copy>(
     )
 }
 
-/// The reason why a link task exits.
 enum LinkExit {
     Broken(LinkError),
     /// The handle was dropped.
@@ -190,7 +199,8 @@ async fn run<Id: Copy>(
     let ended = {
         let reading = pin!(read_frames(&mut reader, &shared, id, &events));
         let writing = pin!(writer.run());
-        // Writing comes first, because it ends. A peer may send for ever.
+        // Poll the writer before the reader, since writing finishes whereas a peer could keep
+        // sending forever.
         tokio::select! {
             biased;
             stream_sender = detach_requested => stream_sender.map_or(LinkExit::Closed, LinkExit::Detached),
@@ -217,7 +227,7 @@ async fn run<Id: Copy>(
     let _ = tokio::join!(timeout(LINGER, writer.finish()), drain(reader));
 }
 
-/// Reads frames until there are no more, and returns the reason.
+/// Reads frames until the link fails or closes, and returns the reason.
 async fn read_frames<Id: Copy>(
     reader: &mut BufReader<ReadHalf<BoxedStream>>,
     shared: &LinkShared,
@@ -225,7 +235,7 @@ async fn read_frames<Id: Copy>(
     events: &mpsc::Sender<(Id, LinkEvent)>,
 ) -> LinkError {
     let mut read = 0;
-    // A full queue is no reason to wait, because the next part is reported too.
+    // Don't wait if the queue is full, since the next part will be reported anyway.
     let report_part = || drop(events.try_send((id, LinkEvent::PartialFrame)));
     loop {
         let frame = match read_frame(reader, shared, &mut read, report_part).await {
@@ -274,8 +284,8 @@ async fn read_frame(
     Frame::decode(header, &payload).map_err(violation)
 }
 
-/// The sending half. Its progress is stored here and not in a future. Therefore a write can be
-/// cancelled within a frame, and can continue later.
+/// The write half of a link. Progress is stored here rather than in a future, so a write can be
+/// cancelled mid-frame and resumed later.
 struct FrameWriter {
     stream: WriteHalf<BoxedStream>,
     frames: mpsc::UnboundedReceiver<Vec<u8>>,
@@ -285,7 +295,7 @@ struct FrameWriter {
 }
 
 impl FrameWriter {
-    /// Writes the queued frames in bursts, until the handle is gone and the queue is empty.
+    /// Writes queued frames in bursts until the handle has been dropped and the queue is empty.
     async fn run(&mut self) -> io::Result<()> {
         loop {
             if self.burst.is_empty() {
@@ -310,7 +320,7 @@ impl FrameWriter {
         }
     }
 
-    /// Adds the frames that already wait, so that all of them need only one flush.
+    /// Appends any frames that are already queued to the burst, so that they share one flush.
     fn gather(&mut self) {
         while self.burst.len() < BURST_LEN
             && let Ok(frame) = self.frames.try_recv()
@@ -319,7 +329,7 @@ impl FrameWriter {
         }
     }
 
-    /// Drops the queued frames, and adds a refusal after the frame that is being sent.
+    /// Discards the queued frames and appends a refusal to the burst currently being sent.
     fn refuse(&mut self, code: RefusalCode) {
         self.frames.close();
         let queued = &self.shared.queued;
@@ -331,7 +341,7 @@ impl FrameWriter {
         self.burst.extend(refusal);
     }
 
-    /// Writes the rest, and shuts the sending half.
+    /// Writes everything that is left and shuts down the write half.
     async fn finish(&mut self) -> io::Result<()> {
         self.run().await?;
         self.stream.shutdown().await

@@ -1,26 +1,26 @@
-//! Sockets, links and their security. This module sends datagrams, opens links, and separates TLS
-//! from plaintext.
+//! The node's network layer, which sends datagrams, opens and secures connections, and keeps TLS
+//! and plaintext apart.
 //!
-//! | module | owns |
+//! | module | responsibility |
 //! |---|---|
-//! | [`tcp`] | TCP and UDP on the same port number, accepting and dialing |
-//! | [`udp`] | the datagram socket, whose errors never stop the node |
-//! | [`tls`] | protocol sniffing, the TLS handshakes, and the [`RefusalCode`] of each error |
-//! | [`quic`] | the alternative transport for messages, over UDP |
-//! | `quic_fallback` | the choice between QUIC and TCP for each member |
-//! | [`signed_identity`] | the verification of signed identities |
-//! | [`pending_handshakes`] | the limit on unauthenticated connections |
-//! | [`handshake`] | securing or refusing a new connection within the handshake timeout |
-//! | [`link`] | frames in and out of one secured connection |
+//! | [`tcp`] | binding TCP and UDP to the same port number, and accepting connections |
+//! | [`udp`] | the gossip socket, whose errors never stop the node |
+//! | [`tls`] | protocol sniffing, TLS handshakes, and mapping their errors to a [`RefusalCode`] |
+//! | [`quic`] | the alternative transport for messages, stubbed out by `quic_disabled.rs` without the `quic` feature |
+//! | `quic_fallback` | choosing between QUIC and TCP for each member |
+//! | [`signed_identity`] | verifying signed identities |
+//! | [`pending_handshakes`] | limiting the number of unauthenticated connections |
+//! | [`handshake`] | dialing, and securing or refusing a new connection within the handshake timeout |
+//! | [`link`] | reading and writing frames on a secured connection |
 //!
 //! ```text
-//! raw ──first byte──> TLS handshake ──> secured ──> frames        all of it within handshakeTimeout
+//! raw ──first byte──> TLS handshake ──> secured ──> frames
 //!  └── the other kind ──> fixed refusal, half-close, drain
 //! ```
 //!
-//! No code here knows the meaning of a frame, or the identity of a member. `admission` and
-//! `membership` do. A node with TLS never acts on a plaintext byte, and answers it only with the
-//! fixed refusal. The same holds for a plaintext node and TLS.
+//! Interpreting frames and deciding who is a member is left to `admission` and `membership` in
+//! `phalanx-protocol`. A TLS node never acts on plaintext, other than to send a fixed refusal, and
+//! a plaintext node treats TLS the same way.
 
 pub mod handshake;
 pub mod link;
@@ -47,34 +47,36 @@ use phalanx_gossip::wire::correlation_id::CorrelationId;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_trust::{TlsContext, VerifyError};
 
-/// The maximum wait for the last bytes of a refused peer. If a socket closes with unread bytes, the
-/// connection is reset, and the peer does not get the refusal.
+/// How long to keep reading from a refused peer before closing the socket.
+///
+/// Closing a socket with unread data resets the connection, which would keep the peer from seeing
+/// the refusal.
 pub const LINGER: Duration = Duration::from_secs(1);
-/// The maximum number of bytes that are read and dropped after a refusal.
+/// The maximum number of bytes to read and discard after a refusal.
 pub const DRAIN_LEN_MAX: u64 = 64 * 1024;
 
-/// The security of connections. All have TLS, or none has.
+/// How a node secures its connections. The same mode applies to all of them.
 #[derive(Clone, Debug)]
 pub enum TransportSecurity {
-    /// Plaintext.
+    /// No encryption.
     Plain,
-    /// TLS 1.3, with these certificates.
+    /// TLS 1.3, using the given certificates.
     Tls(TlsContext),
 }
 
-/// The transport of a connection.
+/// The transport protocol for a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Transport {
-    /// QUIC over UDP, which is only for messages and streams.
+    /// QUIC, which runs over UDP and is only used for messages and streams.
     Quic,
-    /// TCP.
+    /// TCP, the default.
     #[default]
     Tcp,
 }
 
 impl Transport {
-    /// Returns the word in the configuration, which is `quic` or `tcp`.
+    /// Returns the name used in configuration files: `quic` or `tcp`.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -90,16 +92,17 @@ impl fmt::Display for Transport {
     }
 }
 
-/// The reason why a connection failed or ended. The peer receives at most the code. The source is
-/// for the log of this node.
+/// Why a connection failed or closed.
+///
+/// At most the code is sent to the peer. The source only appears in this node's log.
 #[derive(Debug, thiserror::Error)]
 #[error("{code}")]
 pub struct LinkError {
     /// The refusal code.
     pub code: RefusalCode,
-    /// The error of the socket or of TLS.
+    /// The underlying socket or TLS error.
     pub source: Option<io::Error>,
-    /// The id of the connection in the logs of both nodes, if it is already known.
+    /// The id that identifies the connection in both nodes' logs, if it is known yet.
     pub correlation: Option<CorrelationId>,
 }
 
@@ -114,7 +117,6 @@ impl From<RefusalCode> for LinkError {
 }
 
 impl LinkError {
-    /// Returns the same error with the id of its connection.
     pub(crate) fn with_correlation(self, correlation: Option<CorrelationId>) -> Self {
         Self {
             correlation,
@@ -122,7 +124,7 @@ impl LinkError {
         }
     }
 
-    /// Creates an error with its source, for a connection without an id.
+    /// Creates an error with a source but no correlation id.
     pub(crate) fn new(code: RefusalCode, source: io::Error) -> Self {
         Self {
             code,
@@ -131,22 +133,22 @@ impl LinkError {
         }
     }
 
-    /// Returns whether the peer refused this node by a TLS alert. Otherwise, this node or the
-    /// network is the cause.
+    /// Returns whether the peer refused this node with a TLS alert, as opposed to the error
+    /// originating here or in the network.
     #[must_use]
     pub fn is_peer_alert(&self) -> bool {
         let is_mismatch = self.code == RefusalCode::SecurityMismatch;
         is_mismatch || self.source.as_ref().is_some_and(tls::is_alert)
     }
 
-    /// Returns the error in the peer's certificates, if that is the reason.
+    /// Returns the verification error, if the peer's certificate was the problem.
     #[must_use]
     pub fn certificate_error(&self) -> Option<&VerifyError> {
         self.source.as_ref()?.get_ref()?.downcast_ref()
     }
 }
 
-/// Reads and drops the bytes that the peer still sends. The limits are [`DRAIN_LEN_MAX`] bytes and
+/// Reads and discards whatever the peer is still sending, for up to [`DRAIN_LEN_MAX`] bytes or
 /// [`LINGER`].
 pub(crate) async fn drain(stream: impl AsyncRead + Unpin) {
     let mut rest = stream.take(DRAIN_LEN_MAX);

@@ -1,19 +1,20 @@
-//! [`PendingHandshakes`]: limits the number of connections whose peers are not authenticated yet.
+//! Limits how many unauthenticated connections a node holds at once.
 //!
-//! No connection is refused. At the limit, a new connection evicts another one. The victim is
-//! chosen so that attackers are evicted first:
+//! Each connection needs a permit until its peer has authenticated. When the permits run out, a new
+//! connection evicts an existing one rather than being turned away. To make it likely that an
+//! attacker's connection is evicted, the victim is chosen by these criteria, in order:
 //!
-//! 1. It comes from the source with the most permits. An attacker therefore needs as many addresses
-//!    as there are permits to evict the only connection of another source.
-//! 2. Among these connections, it has sent nothing yet.
-//! 3. Among these, it is the oldest.
+//! 1. It comes from the source holding the most permits. To evict another source's only connection,
+//!    an attacker therefore needs as many addresses as there are permits.
+//! 2. It hasn't sent anything yet.
+//! 3. It is the oldest.
 //!
-//! An evicted connection that has sent nothing is closed a second later, unless there are more such
-//! connections than permits. Without this delay, a client with many connections would reopen them
-//! at full speed and starve the others.
+//! An evicted connection that never sent anything is left open for another second, unless such
+//! connections already outnumber the permits. Without this delay, a client with many connections
+//! could reopen them at full speed and starve everyone else.
 //!
-//! OpenSSH also drops connections while too many are not authenticated (`MaxStartups`). It chooses
-//! them at random, regardless of their source.
+//! OpenSSH's `MaxStartups` serves a similar purpose, but drops connections at random regardless of
+//! their source.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -29,13 +30,13 @@ use tokio::time::{sleep, timeout};
 use crate::runtime::traits::AsyncTcpStream;
 use phalanx_gossip::wire::refusal::RefusalCode;
 
-/// The time that a dialer has for its first byte. It is enough for two lost packets.
+/// How long a dialer has to send its first byte. This allows for two lost packets.
 pub const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The time for which an idle connection stays open after its eviction.
+/// How long an idle connection is left open after being evicted.
 const EVICTION_DELAY: Duration = Duration::from_secs(1);
 
-/// The permits for unauthenticated connections. Clones share the permits.
+/// A pool of permits for unauthenticated connections. Clones share the same pool.
 #[derive(Clone, Debug)]
 pub struct PendingHandshakes {
     capacity: usize,
@@ -44,10 +45,10 @@ pub struct PendingHandshakes {
 
 #[derive(Debug, Default)]
 struct HandshakePermitTable {
-    /// The holders by permit id. Ids increase, so the oldest is the first.
+    /// Current holders, keyed by permit id. Ids increase over time, so the oldest comes first.
     holders: BTreeMap<u64, PermitHolder>,
     next_id: u64,
-    /// The number of evicted connections that are still open.
+    /// How many evicted connections are still open.
     lingering: usize,
 }
 
@@ -58,7 +59,7 @@ struct PermitHolder {
     evicted: Arc<Notify>,
 }
 
-/// The permit of one unauthenticated connection. Dropping it releases it.
+/// A permit held by one unauthenticated connection, and released on drop.
 #[derive(Debug)]
 pub struct HandshakePermit {
     table: Arc<Mutex<HandshakePermitTable>>,
@@ -68,7 +69,7 @@ pub struct HandshakePermit {
 }
 
 impl PendingHandshakes {
-    /// Creates a table with `capacity` permits.
+    /// Creates a pool of `capacity` permits.
     #[must_use]
     pub fn new(capacity: usize) -> Self {
         Self {
@@ -77,8 +78,8 @@ impl PendingHandshakes {
         }
     }
 
-    /// Returns a permit for a new connection from this address. If none is free, another connection
-    /// is evicted.
+    /// Acquires a permit for a new connection from `from`, evicting another connection if none is
+    /// free.
     #[must_use]
     pub fn acquire(&self, from: IpAddr) -> HandshakePermit {
         let mut table = self.table.lock();
@@ -107,14 +108,14 @@ impl PendingHandshakes {
 }
 
 impl HandshakePermitTable {
-    /// Returns the next connection to evict. See the [module documentation](self).
+    /// Picks the connection to evict, as described in the [module documentation](self).
     fn next_to_evict(&self) -> Option<u64> {
         let mut counts = BTreeMap::new();
         for holder in self.holders.values() {
             *counts.entry(holder.source).or_insert(0_usize) += 1;
         }
         let holders = self.holders.iter();
-        // If several are equal, the first is the oldest.
+        // Ties go to the lowest id, which is the oldest connection.
         let victim = holders.max_by_key(|(id, holder)| {
             (
                 counts[&holder.source],
@@ -127,13 +128,13 @@ impl HandshakePermitTable {
 }
 
 impl HandshakePermit {
-    /// Waits for the first byte of an accepted connection, for at most `first_byte_timeout`. Then
-    /// does `work` with it.
+    /// Waits up to `first_byte_timeout` for an accepted connection to send something, then runs
+    /// `work` on it.
     ///
     /// # Errors
     ///
-    /// [`RefusalCode::HandshakeTimeout`] if nothing came in time, or [`RefusalCode::Busy`] if the
-    /// connection was evicted. The connection is then closed.
+    /// Returns [`RefusalCode::HandshakeTimeout`] if nothing arrives in time, or
+    /// [`RefusalCode::Busy`] if the connection is evicted. Either way, the connection is closed.
     pub async fn run_handshake<Stream: AsyncTcpStream, Work: Future>(
         &self,
         stream: Stream,
@@ -153,7 +154,7 @@ impl HandshakePermit {
         self.run(work(stream)).await.ok_or(RefusalCode::Busy)
     }
 
-    /// Waits before the connection is closed, unless too many connections are waiting already.
+    /// Delays closing an evicted connection, unless too many are already lingering.
     async fn linger(&self) {
         let count = |change: fn(usize) -> usize| {
             let mut table = self.table.lock();
@@ -172,12 +173,13 @@ impl HandshakePermit {
         }
     }
 
-    /// Releases the permit, because the peer is authenticated.
+    /// Releases the permit once the peer has authenticated.
     pub fn release(&self) {
         self.table.lock().holders.remove(&self.id);
     }
 
-    /// Runs `work` while the permit is held. After an eviction, drops `work` and returns `None`.
+    /// Runs `work` to completion, or cancels it and returns `None` if the connection is evicted
+    /// first.
     pub async fn run<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
@@ -193,8 +195,8 @@ impl Drop for HandshakePermit {
     }
 }
 
-/// Returns the source of an address. For IPv6 it is the /64 network, because a host usually has all
-/// addresses of its network.
+/// Returns the source to count an address under. IPv6 addresses are grouped by /64, since a single
+/// host usually controls a whole one.
 fn source(from: IpAddr) -> IpAddr {
     match from.to_canonical() {
         IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
@@ -212,7 +214,7 @@ mod tests {
         [10, 0, 0, host].into()
     }
 
-    /// Acquires a permit for each of these addresses. Some of the connections send a byte.
+    /// Acquires a permit for each address, marking the flagged connections as having sent data.
     fn acquire_all(
         handshakes: &PendingHandshakes,
         from: &[(IpAddr, bool)],

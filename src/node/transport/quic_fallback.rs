@@ -1,5 +1,6 @@
-//! [`QuicDialer`]: decides which connections for messages use QUIC. If QUIC does not reach a
-//! member, they use TCP. A connection keeps its transport, so only new ones retry QUIC.
+//! Dials message connections over QUIC, falling back to TCP for members that QUIC can't reach.
+//!
+//! An open connection never switches transport, so QUIC is only retried for new connections.
 //!
 //! ```text
 //! member advertises QUIC? ──yes──> dial it, not for long ──secured──> QUIC
@@ -24,44 +25,43 @@ use phalanx_gossip::wire::hello::{Hello, LinkPurpose};
 use phalanx_time::ErrorChain;
 use phalanx_trust::TlsContext;
 
-/// The timeout of a QUIC handshake, after which TCP is tried. It is enough for a few round trips
-/// and a lost datagram.
+/// How long to wait for a QUIC handshake before trying TCP. This allows for a few round trips and
+/// one lost datagram.
 const QUIC_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The time after which QUIC is tried again if it did not work. It doubles each time, because each
-/// attempt costs up to [`QUIC_HANDSHAKE_TIMEOUT`].
+/// The initial delay before retrying QUIC after a failure. It doubles each time, since every
+/// attempt can waste up to [`QUIC_HANDSHAKE_TIMEOUT`].
 const RETRY_DELAY: Duration = Duration::from_secs(60);
-/// The maximum retry delay.
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(60 * 60);
-/// The maximum number of members that are remembered as unreachable over QUIC. Others are tried
-/// each time.
+/// How many members can be remembered as unreachable over QUIC. Any beyond that are retried on
+/// every dial.
 const BLOCKED_MAX: usize = 1_024;
 
-/// The endpoint, and the members that it does not reach.
+/// A QUIC endpoint that remembers which members it can't reach.
 pub(crate) struct QuicDialer {
     endpoint: QuicEndpoint,
-    /// The members that QUIC does not reach, by advertised address.
+    /// Members that can't be reached over QUIC, keyed by advertised address.
     blocked: Mutex<BTreeMap<SocketAddr, QuicBackoff>>,
     stats: Arc<QuicStats>,
 }
 
-/// A member that QUIC does not reach.
+/// When to retry QUIC for an unreachable member.
 #[derive(Clone, Copy, Debug)]
 struct QuicBackoff {
     retry_at: Instant,
-    /// The delay after the last attempt, or zero if the member has no QUIC.
+    /// The current backoff, or zero if the member doesn't offer QUIC.
     delay: Duration,
 }
 
-/// The state for handles. It does not have the endpoint, because this would keep the port open.
+/// The QUIC state that handles can read. It leaves out the endpoint, which would keep the port
+/// open.
 #[derive(Debug)]
 pub(crate) struct QuicStats {
-    /// The UDP port.
     pub(crate) port: u16,
     fallbacks: AtomicU64,
 }
 
 impl QuicStats {
-    /// Returns the number of connections that use TCP instead of QUIC.
+    /// Returns how many connections have fallen back to TCP.
     pub(crate) fn fallbacks(&self) -> u64 {
         self.fallbacks.load(Ordering::Relaxed)
     }
@@ -93,7 +93,8 @@ impl QuicDialer {
         self.endpoint.close(timeout).await;
     }
 
-    /// Dials a member at its advertised port. Returns `None` if the connection must use TCP.
+    /// Dials a member on its advertised QUIC port. Returns `None` if the caller should use TCP
+    /// instead.
     pub(crate) async fn dial(
         &self,
         target: &DialTarget,
@@ -127,7 +128,7 @@ impl QuicDialer {
         }
     }
 
-    /// Counts a connection that uses TCP instead. Logs a warning for the first one to a member.
+    /// Records a fallback to TCP, warning the first time it happens for each member.
     fn fall_back(&self, member: SocketAddr, port: Option<u16>, error: Option<&LinkError>) {
         self.stats.fallbacks.fetch_add(1, Ordering::Relaxed);
         let mut blocked = self.lock();
@@ -171,16 +172,17 @@ impl QuicDialer {
     }
 }
 
-/// Returns the delay after another failed attempt.
 fn next_delay(previous: Duration) -> Duration {
     (previous * 2).clamp(RETRY_DELAY, RETRY_DELAY_MAX)
 }
 
-/// Returns whether a frame is permitted on a QUIC connection. QUIC carries only handshakes for
-/// messages. Joins, syncs and probes use TCP.
+/// Returns whether a frame is allowed on a QUIC connection.
+///
+/// Only the handshake for a message connection is allowed, since joins, syncs and probes always use
+/// TCP.
 pub(crate) fn is_allowed_over_quic(frame: &Frame) -> bool {
     match frame {
-        // Admission refuses a hello that it cannot decode, and knows the right code for that.
+        // Let an undecodable hello through, so that admission can refuse it with the right code.
         Frame::Hello { hello, .. } => {
             !Hello::decode(hello).is_ok_and(|hello| hello.purpose != LinkPurpose::Messages)
         }

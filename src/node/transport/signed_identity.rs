@@ -1,4 +1,5 @@
-//! Verifies signed identities: `wire` decodes them, and `trust` checks the certificates.
+//! Verifies signed identities, using `phalanx-gossip` to decode them and `phalanx-trust` to check
+//! their certificates.
 
 use rustls::pki_types::CertificateDer;
 
@@ -13,23 +14,24 @@ use phalanx_trust::{
     VerifiedIdentitySignature, VerifyError,
 };
 
-/// The reason why a signed identity is refused. Its owner learns only the code. The cause is only
-/// for the log of this node.
+/// Error returned when a signed identity is rejected.
+///
+/// The peer is only told the code. The source is kept for this node's log.
 #[derive(Debug, thiserror::Error)]
 #[error("{code}")]
 pub struct IdentityVerifyError {
     /// The refusal code.
     pub code: RefusalCode,
-    /// The error of `trust`, if the certificates were checked.
+    /// The verification error, if the identity got as far as having its certificates checked.
     pub source: Option<VerifyError>,
 }
 
-/// Verifies the certificates of a signed identity, their match with the claimed member id and
-/// host, and the signature.
+/// Verifies a signed identity's certificate chain and signature, and that the certificate matches
+/// the claimed member id and host.
 ///
 /// # Errors
 ///
-/// [`IdentityVerifyError`]. The sender must be refused.
+/// Returns [`IdentityVerifyError`] if any check fails, in which case the sender must be refused.
 pub fn verify(
     tls: &TlsContext,
     identity: &SignedIdentity,
@@ -53,8 +55,8 @@ pub fn verify(
     })
 }
 
-/// Returns the error in the certificates that a member would use, as a server or as a client, with
-/// its member id and host.
+/// Checks whether a member could use `chain` with the given id and host, both as a server and,
+/// where client certificates are requested, as a client. Returns the first failure.
 #[must_use]
 pub fn check_chain(
     tls: &TlsContext,
@@ -74,7 +76,8 @@ pub fn check_chain(
         .map(|error| to_failure(&error))
 }
 
-/// Like [`check_chain`], but the member is unchanged, and this node would use the candidate file.
+/// Like [`check_chain`], but checks a member's existing chain against a candidate file for this
+/// node.
 #[must_use]
 pub fn check_chain_with_candidate(
     candidate: &CandidateChain,
@@ -106,7 +109,7 @@ fn to_failure(error: &VerifyError) -> PeerCheckFailure {
     PeerCheckFailure::new(certificate_code(error), error.to_string())
 }
 
-/// Returns the host of `host:port`, without the brackets of an IPv6 address.
+/// Extracts the host from `host:port`, stripping the brackets from an IPv6 address.
 fn host(advertised: &str) -> &str {
     let host = advertised
         .rsplit_once(':')

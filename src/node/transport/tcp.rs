@@ -1,6 +1,6 @@
-//! Binds, accepts and dials TCP sockets.
+//! Binds a node's sockets and accepts TCP connections.
 //!
-//! TCP and UDP share one port number, so that a member has only one address.
+//! TCP and UDP share a port number, so that each member has a single address.
 
 use std::future::poll_fn;
 use std::io;
@@ -10,43 +10,44 @@ use super::pending_handshakes::{HandshakePermit, PendingHandshakes};
 use super::udp::GossipSocket;
 use crate::runtime::traits::{AsyncTcpListener, BoxedTcpStream, NodeRuntime};
 
-/// The maximum number of accepted connections whose peers are not authenticated yet. A further one
-/// evicts another.
+/// The maximum number of accepted connections that haven't authenticated yet. Beyond this, each new
+/// connection evicts an existing one.
 pub const PENDING_HANDSHAKES_MAX: usize = 256;
 
-/// The number of attempts to find a port that is free for both TCP and UDP.
+/// How many times to try finding a port that is free for both TCP and UDP.
 const PORT_TRIES_MAX: usize = 64;
 
-/// The error of a port that could not be opened.
+/// Error returned when a port can't be bound.
 #[derive(thiserror::Error)]
 #[error("cannot bind {protocol} {addr}")]
 #[non_exhaustive]
 pub struct BindError {
-    /// `TCP`, `UDP` or `UDP (QUIC)`.
+    /// The protocol that failed: `TCP`, `UDP` or `UDP (QUIC)`.
     pub protocol: &'static str,
     /// The requested address.
     pub addr: SocketAddr,
-    /// The I/O error.
+    /// The underlying I/O error.
     pub source: io::Error,
 }
 
 phalanx_time::debug_as_text! { BindError; }
 
-/// Binds only TCP to `addr`.
+/// Binds a TCP listener to `addr`, without a UDP socket.
 ///
 /// # Errors
 ///
-/// [`BindError`] if the port cannot be opened.
+/// Returns [`BindError`] if the port can't be bound.
 pub fn bind(addr: SocketAddr, runtime: &dyn NodeRuntime) -> Result<ClusterListener, BindError> {
     ClusterListener::bind(addr, runtime).map_err(failed("TCP", addr))
 }
 
-/// Binds TCP and UDP to `addr`, with the same port number. Port 0 means any port that is free for
-/// both.
+/// Binds a TCP listener and a UDP socket to the same address and port.
+///
+/// Port 0 picks any port that is free for both.
 ///
 /// # Errors
 ///
-/// [`BindError`] names the protocol that failed. Nothing stays bound.
+/// Returns a [`BindError`] naming the protocol that failed. Neither socket is left bound.
 pub fn bind_with_udp(
     addr: SocketAddr,
     runtime: &dyn NodeRuntime,
@@ -75,21 +76,21 @@ fn failed(protocol: &'static str, addr: SocketAddr) -> impl FnOnce(io::Error) ->
     }
 }
 
-/// The listening socket, with its limit on pending handshakes.
+/// A TCP listener that limits the number of pending handshakes.
 #[derive(Debug)]
 pub struct ClusterListener {
     socket: Box<dyn AsyncTcpListener>,
     pending: PendingHandshakes,
 }
 
-/// One accepted connection.
+/// A newly accepted connection.
 #[derive(Debug)]
 pub struct AcceptedTcp {
-    /// The stream, before any handshake.
+    /// The raw stream, before any handshake.
     pub stream: BoxedTcpStream,
-    /// The address of the client.
+    /// The client's address.
     pub peer: SocketAddr,
-    /// Its handshake permit.
+    /// The permit that the connection holds until its peer authenticates.
     pub permit: HandshakePermit,
 }
 
@@ -105,8 +106,8 @@ impl ClusterListener {
     ///
     /// # Errors
     ///
-    /// The I/O error if it accepts no connection at all. In most cases, there is no free file
-    /// descriptor. Errors of a single connection are skipped.
+    /// Returns an error if connections can't be accepted at all, usually because the process is out
+    /// of file descriptors. Errors that only affect one connection are skipped.
     pub async fn accept(&self) -> io::Result<AcceptedTcp> {
         loop {
             match poll_fn(|context| self.socket.poll_accept(context)).await {
@@ -124,10 +125,11 @@ impl ClusterListener {
         }
     }
 
-    /// Returns the bound address.
+    /// Returns the address the listener is bound to.
     ///
     /// # Errors
-    /// The I/O error.
+    ///
+    /// Returns an error if the address can't be retrieved.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.socket.local_addr()
     }

@@ -1,9 +1,8 @@
-//! [`GossipSocket`]: the datagram socket. Its errors never stop the node.
+//! The UDP socket used for gossip. Socket errors are counted but never stop the node.
 //!
-//! `sendto` fails with `EPERM` because of a firewall rule, with `ENOBUFS` if a queue is full, and
-//! with `EHOSTUNREACH` if a route is missing. After an ICMP message, the next call fails with
-//! `ECONNREFUSED`. All these errors are temporary, and gossip tolerates lost datagrams. Therefore
-//! they are only counted.
+//! `sendto` can fail with `EPERM` because of a firewall rule, with `ENOBUFS` when a queue is full,
+//! or with `EHOSTUNREACH` when a route is missing, and an ICMP error makes the next call fail with
+//! `ECONNREFUSED`. All of these are transient, and gossip tolerates lost datagrams anyway.
 
 use std::future::poll_fn;
 use std::io;
@@ -14,13 +13,13 @@ use std::time::Duration;
 
 use crate::runtime::traits::{AsyncUdpSocket, NodeRuntime};
 
-/// The longest payload of UDP over IPv4. A buffer for received datagrams has this length.
+/// The largest possible UDP payload over IPv4, and so the size of the receive buffer.
 pub const DATAGRAM_LEN_MAX: usize = 65_507;
 
-/// The delay after a failed receive. Without it, a lasting error would keep the processor busy.
+/// How long to pause after a failed receive, so that a persistent error doesn't cause a busy loop.
 const RECEIVE_RETRY_DELAY: Duration = Duration::from_millis(5);
 
-/// A datagram socket.
+/// A UDP socket that counts errors instead of returning them.
 #[derive(Debug)]
 pub struct GossipSocket {
     socket: Box<dyn AsyncUdpSocket>,
@@ -28,12 +27,12 @@ pub struct GossipSocket {
 }
 
 impl GossipSocket {
-    /// Binds to `addr`. `SO_REUSEADDR` is not set, because it would let two UDP sockets share a
-    /// port.
+    /// Binds to `addr`. `SO_REUSEADDR` is left unset, since it would allow two UDP sockets to share
+    /// a port.
     ///
     /// # Errors
     ///
-    /// The I/O error. Most often, the port is in use.
+    /// Returns an error if binding fails, usually because the port is in use.
     pub fn bind(addr: SocketAddr, runtime: &dyn NodeRuntime) -> io::Result<Self> {
         Ok(Self {
             socket: runtime.bind(addr)?,
@@ -41,8 +40,9 @@ impl GossipSocket {
         })
     }
 
-    /// Waits for a datagram, and reads it into `buffer`. Returns its sender and its length. This
-    /// method is cancel-safe.
+    /// Receives a datagram into `buffer`, returning its sender and length.
+    ///
+    /// This method is cancel-safe.
     pub async fn receive(&self, buffer: &mut [u8]) -> (SocketAddr, usize) {
         loop {
             match poll_fn(|context| self.socket.poll_receive(context, buffer)).await {
@@ -56,7 +56,7 @@ impl GossipSocket {
         }
     }
 
-    /// Returns the next datagram if it has already arrived.
+    /// Receives a datagram if one is already waiting.
     pub fn try_receive(&self, buffer: &mut [u8]) -> Option<(SocketAddr, usize)> {
         loop {
             match self.socket.try_receive(buffer) {
@@ -71,23 +71,24 @@ impl GossipSocket {
         }
     }
 
-    /// Sends a datagram. It is lost if the socket's buffer is full, or if the system refuses it.
+    /// Sends a datagram, dropping it if the socket buffer is full or the operating system rejects
+    /// it.
     pub fn send(&self, to: SocketAddr, payload: &[u8]) {
         if let Err(error) = self.socket.send(to, payload) {
             self.count(&error);
         }
     }
 
-    /// Returns the bound address.
+    /// Returns the address the socket is bound to.
     ///
     /// # Errors
     ///
-    /// The I/O error.
+    /// Returns an error if the address can't be retrieved.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.socket.local_addr()
     }
 
-    /// Returns the number of failed calls so far. A datagram whose send failed is lost.
+    /// Returns a shared counter of failed socket calls. Each failed send is a lost datagram.
     #[must_use]
     pub fn errors(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.errors)
@@ -99,8 +100,10 @@ impl GossipSocket {
     }
 }
 
-/// Returns whether Windows reports that an earlier datagram went to a closed port. It does so once
-/// for each such datagram, so the error does not last, and other datagrams may wait behind it.
+/// Returns whether this is Windows reporting that an earlier datagram hit a closed port.
+///
+/// Windows reports this once per datagram, so the error is transient and other datagrams may be
+/// queued behind it.
 fn is_port_unreachable(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::ConnectionReset
 }
@@ -116,7 +119,7 @@ mod tests {
 
     const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
 
-    /// Fails three times with this error before each datagram.
+    /// A socket that fails three times with the given error before each datagram.
     #[derive(Debug)]
     struct FailingSocket(io::ErrorKind, AtomicU64);
 

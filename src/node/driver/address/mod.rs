@@ -1,14 +1,15 @@
-//! [`AddressWatcher`]: follows the address to advertise as DNS and the network interfaces change.
+//! Chooses the address to advertise, and keeps it up to date as DNS and network interfaces change.
 //!
-//! The first answer is often wrong. DNS may not know the name of a new pod yet, or may still have
-//! its previous address, and an interface may come up after the node. So the node starts anyway,
-//! and repeats one check for as long as it runs: it collects facts, and applies the rule to them.
+//! The address found at startup is often wrong: DNS may not know a new pod's name yet or may still
+//! return its previous address, and an interface may come up after the node does. Rather than wait,
+//! the node starts anyway, and [`AddressWatcher`] periodically gathers fresh facts and chooses
+//! again.
 //!
-//! | module | owns |
+//! | module | responsibility |
 //! |---|---|
-//! | `rule` | the facts, and the pure function that chooses the address |
-//! | `routes` | the addresses that the routes and interfaces of the host offer |
-//! | `self_dial` | the test whether an address of another host leads to this node |
+//! | `rule` | the facts, and the pure function that picks an address from them |
+//! | `routes` | candidate addresses from the host's routes and interfaces |
+//! | `self_dial` | testing whether a non-local address is forwarded to this node |
 
 mod routes;
 mod rule;
@@ -37,21 +38,22 @@ pub(crate) use rule::Rule;
 use rule::{Choice, Facts, Peers, choose};
 pub(crate) use self_dial::SelfDial;
 
-/// The interval between checks while the address is unverified.
+/// How often to check while the address is unverified.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The interval between checks otherwise. The end of a port forward shows only at the second check.
-/// With a self-dial, and the contact point's test of the old address, a move takes at most 13 s.
+/// How often to check once the address is verified.
+///
+/// It takes two checks to notice that a port forward has gone. Including the self-dial and the
+/// contact point's test of the old address, moving to a new address takes at most 13 s.
 const CHECK_INTERVAL: Duration = Duration::from_secs(4);
-/// The maximum number of members whose routes a check looks up.
+/// The maximum number of members to look up routes to in one check.
 const MEMBERS_MAX: usize = 8;
 
-/// What the node knows about its cluster at one moment.
 #[derive(Default)]
 struct ClusterFacts {
     contacts: Vec<ContactPoint>,
-    /// The addresses of some live members.
+    /// The addresses of up to [`MEMBERS_MAX`] live members.
     members: Vec<IpAddr>,
-    /// The number of datagrams from members since the start.
+    /// The total number of datagrams received from members.
     datagrams: u64,
     is_accepted: bool,
     dials: DialResults,
@@ -79,11 +81,11 @@ impl ClusterFacts {
     }
 }
 
-/// The results of the slow steps of one check.
+/// Results of the slow steps in the current check, such as DNS lookups and self-dials.
 #[derive(Default)]
 struct Lookups {
     answers: Vec<IpAddr>,
-    /// The error of the lookup of `answers`.
+    /// Why the lookup for `answers` failed, if it did.
     error: Option<io::Error>,
     forwarded: Vec<IpAddr>,
     contacts: Vec<IpAddr>,
@@ -91,23 +93,22 @@ struct Lookups {
     default: Option<IpAddr>,
 }
 
-/// See the [module documentation](self).
 pub(crate) struct AddressWatcher {
     clock: NodeClock,
     started_at: Timestamp,
     bound: IpAddr,
-    /// The host to bind, if it is a name.
+    /// The bind host, if it is a name rather than an IP address.
     bind_name: Option<String>,
-    /// The host to advertise, if it is a name.
+    /// The advertised host, if it is a name.
     name: Option<String>,
-    /// The host to advertise, if it is an address.
+    /// The advertised host, if it is an IP address.
     literal: Option<IpAddr>,
     port: u16,
-    /// The result of the last check, or `None` before the first one.
+    /// The outcome of the latest check, or `None` before the first.
     choice: Option<Choice>,
     /// See [`Facts::local_answer`].
     local_answer: Option<IpAddr>,
-    /// The value of [`ClusterFacts::datagrams`] at the last check.
+    /// [`ClusterFacts::datagrams`] as of the previous check.
     datagrams: u64,
     lookups: Lookups,
     log: ProblemLog,
@@ -115,7 +116,7 @@ pub(crate) struct AddressWatcher {
 }
 
 impl AddressWatcher {
-    /// Finds the first address of a node that listens on `bound`.
+    /// Chooses the initial address for a node listening on `bound`.
     pub(crate) async fn new(
         config: &NodeConfig,
         listener: &ClusterListener,
@@ -161,7 +162,7 @@ impl AddressWatcher {
         Ok(watcher)
     }
 
-    /// Fails if the last lookup of the advertised host has failed.
+    /// Returns the error from the latest lookup of the advertised host, if it failed.
     pub(crate) fn take_resolve_error(&mut self) -> Result<(), StartError> {
         match self.name.clone().zip(self.lookups.error.take()) {
             Some((host, source)) => Err(StartError::Resolve {
@@ -173,7 +174,7 @@ impl AddressWatcher {
         }
     }
 
-    /// Reports each change of the address. Returns if nothing can change any more.
+    /// Reports address changes to the driver, returning early if the address can never change.
     pub(crate) async fn run(mut self, node: Arc<NodeState>, results: mpsc::Sender<TaskResult>) {
         let can_lose_bound = !self.bound.is_unspecified() && !self.bound.is_loopback();
         if self.literal.is_some() && self.bind_name.is_none() && !can_lose_bound {
@@ -188,7 +189,8 @@ impl AddressWatcher {
             .await;
             self.resolve_name().await;
             let facts = self.collect(|| ClusterFacts::of(&node), None).await;
-            // Without file descriptors, the host would seem to have lost all its addresses.
+            // If we're out of file descriptors, the host would appear to have lost all its
+            // addresses.
             if self.clock.runtime.is_local_ip(before.ip).is_err() {
                 continue;
             }
@@ -212,7 +214,8 @@ impl AddressWatcher {
         }
     }
 
-    /// Begins a check with the lookup of the name. Addresses of the listener's family come first.
+    /// Starts a new check by resolving the advertised name, sorting addresses in the listener's
+    /// family first.
     async fn resolve_name(&mut self) {
         self.lookups = Lookups::default();
         let Some(name) = &self.name else {
@@ -225,8 +228,10 @@ impl AddressWatcher {
         self.lookups.error = resolved.err();
     }
 
-    /// Collects the facts. It takes each slow step only if its result can matter, so that a member
-    /// with a working address dials nothing and resolves only its name.
+    /// Gathers the facts for one check.
+    ///
+    /// Slow steps are skipped unless they could affect the outcome, so a member with a working
+    /// address only resolves its own name and never dials.
     async fn collect(
         &mut self,
         cluster: impl Fn() -> ClusterFacts,
@@ -276,8 +281,10 @@ impl AddressWatcher {
     }
 
     /// Resolves contact points until one of them settles the route, so that a slow lookup doesn't
-    /// hold up the start. Later checks only stop early for the present address, which therefore
-    /// doesn't depend on the order of the answers.
+    /// delay startup.
+    ///
+    /// Later checks only stop early if the route confirms the current address, which keeps the
+    /// choice independent of the order in which answers arrive.
     async fn resolve_contacts(&mut self, cluster: &ClusterFacts) {
         let runtime = Arc::clone(&self.clock.runtime);
         let contacts = cluster.contacts.iter();
@@ -299,7 +306,7 @@ impl AddressWatcher {
         }
     }
 
-    /// Applies the rule, and logs what is wrong.
+    /// Chooses an address and logs any problem with it.
     fn apply(&mut self, facts: &Facts) {
         let choice = choose(facts);
         if choice.rule == Rule::Name && facts.local.contains(&choice.ip) {
@@ -310,7 +317,6 @@ impl AddressWatcher {
         self.log.update(self.clock.now(), choice, problem);
     }
 
-    /// Returns the result of the last check.
     pub(crate) const fn choice(&self) -> Choice {
         self.choice.expect("`new` runs the first check")
     }
@@ -319,12 +325,12 @@ impl AddressWatcher {
         SocketAddr::new(self.choice().ip, self.port)
     }
 
-    /// Returns the end of the self-dials that the listener needs.
+    /// Returns a handle that lets the accept loop recognise self-dials.
     pub(crate) fn self_dial(&self) -> SelfDial {
         self.self_dial.clone()
     }
 
-    /// Combines the lookups so far with the present interfaces and routes.
+    /// Combines the lookups made so far with the current interfaces and routes.
     fn facts(&self, cluster: &ClusterFacts) -> Facts {
         let (runtime, lookups) = (&*self.clock.runtime, &self.lookups);
         let answers = lookups.answers.iter().copied();
@@ -336,10 +342,11 @@ impl AddressWatcher {
         local.extend(Some(self.bound).filter(|ip| !ip.is_unspecified()));
         local.retain(|ip| runtime.is_local_ip(*ip).unwrap_or(*ip == self.bound));
         let towards = |targets: &[IpAddr]| routes::towards(runtime, self.bound, targets);
-        // Contact points may be gone or be virtual IPs, so they only count until a node responds.
+        // Contact points may be gone or may be virtual IPs, so only rely on them until a node has
+        // responded.
         let mut sources = towards(&cluster.members);
         let dialed_from = cluster.dials.source;
-        // Members' addresses can move, so two nodes that only followed each other could swap
+        // Members' addresses can change, so two nodes that only followed each other could swap
         // networks forever. The route to a contact point that has responded anchors them.
         let dialed = dialed_from.into_iter().chain(cluster.dials.contact_source);
         sources.extend(dialed.filter(|ip| routes::is_available(runtime, self.bound, *ip)));
@@ -376,8 +383,9 @@ impl AddressWatcher {
         }
     }
 
-    /// Returns the new address of the bound name, if the name has moved to another address of this
-    /// machine. The node ends then, so it ignores DNS while members reach it.
+    /// Returns the bind name's new address if it has moved to another address on this machine.
+    ///
+    /// Such a move stops the node, so DNS is ignored for as long as members can still reach it.
     async fn new_bind_ip(&self, facts: &Facts) -> Option<IpAddr> {
         let works = (facts.has_datagrams || facts.is_accepted) && !facts.has_lost_bound();
         let name = self.bind_name.as_ref().filter(|_| !works)?;
@@ -391,7 +399,7 @@ impl AddressWatcher {
         })
     }
 
-    /// Returns what an operator may have to correct.
+    /// Describes any problem with the address that an operator may need to fix.
     fn problem(&self, facts: &Facts, choice: Choice) -> Option<Problem> {
         let loopback = |name: &str, ip: IpAddr| {
             Some(Problem::Lasting(format!(
@@ -430,7 +438,6 @@ impl AddressWatcher {
         Some(Problem::Transient(text))
     }
 
-    /// Returns whether the listener accepts connections of this address family.
     fn accepts(&self, ip: IpAddr) -> bool {
         self.bound.is_ipv4() == ip.is_ipv4() || self.bound == Ipv6Addr::UNSPECIFIED
     }
@@ -438,13 +445,13 @@ impl AddressWatcher {
 
 /// A reason to doubt the advertised address.
 enum Problem {
-    /// Only an operator can end it. The text has the remedy.
+    /// Won't go away until an operator intervenes. The message includes the remedy.
     Lasting(String),
-    /// It is normal for [`DNS_GRACE_PERIOD`].
+    /// Normal as long as it clears up within [`DNS_GRACE_PERIOD`].
     Transient(String),
 }
 
-/// Logs the start of a problem, and one warning if it lasts.
+/// Logs a problem when it first appears, and warns once if it persists.
 #[derive(Default)]
 struct ProblemLog {
     since: Option<Timestamp>,
@@ -479,7 +486,7 @@ impl ProblemLog {
     }
 }
 
-/// These tests use the resolver, the routes and a socket of the operating system.
+/// These tests use the operating system's resolver, routes and sockets.
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,22 +1,22 @@
-//! The addresses that the routes and interfaces of the host offer to a node that listens on
-//! `bound`.
+//! Finds addresses to advertise from the host's routes and interfaces.
 //!
-//! Loopback addresses never count. IPv6 link-local addresses never count either, because they mean
-//! something else on each machine.
+//! Throughout this module, `bound` is the address the node listens on. Loopback addresses are never
+//! candidates, and neither are IPv6 link-local addresses, which mean something different on every
+//! machine.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::rule::{NETWORK, shares_prefix};
 use crate::runtime::traits::NodeRuntime;
 
-/// Addresses that are reserved for documentation (RFC 5737, RFC 3849). They are routed like any
-/// other address, but no host has them.
+/// Addresses reserved for documentation (RFC 5737, RFC 3849). They are routed like any other
+/// address but never assigned to a host, which makes them useful for finding the default route.
 const ROUTE_PROBE_ADDRS: [IpAddr; 2] = [
     IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)),
     IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)),
 ];
 
-/// Returns the addresses from which packets to these targets leave.
+/// Returns the source addresses this host would use to reach `targets`.
 pub(super) fn towards(runtime: &dyn NodeRuntime, bound: IpAddr, targets: &[IpAddr]) -> Vec<IpAddr> {
     let sources = targets.iter().filter_map(|target| match bound {
         _ if bound.is_unspecified() => source(runtime, *target),
@@ -25,14 +25,17 @@ pub(super) fn towards(runtime: &dyn NodeRuntime, bound: IpAddr, targets: &[IpAdd
     usable_addrs(bound, sources)
 }
 
-/// Returns whether the host still has this address, and a node on `bound` can advertise it.
+/// Returns whether `ip` is still assigned to this host and can be advertised by a node listening on
+/// `bound`.
 pub(super) fn is_available(runtime: &dyn NodeRuntime, bound: IpAddr, ip: IpAddr) -> bool {
     let is_listening = bound.is_unspecified() || bound == ip;
     is_listening && is_local(runtime, ip) && !usable_addrs(bound, [ip].into_iter()).is_empty()
 }
 
-/// Returns the address from which packets to `target` leave. If this host has the target, it may be
-/// a virtual IP that moves to another host later. So the route to a neighbour decides then.
+/// Returns the source address for reaching `target`.
+///
+/// A local target may be a virtual IP that later moves to another host, so in that case the route
+/// to one of its neighbours is used instead.
 fn source(runtime: &dyn NodeRuntime, target: IpAddr) -> Option<IpAddr> {
     if is_local(runtime, target) {
         neighbour_source(runtime, target).or(Some(target))
@@ -41,9 +44,11 @@ fn source(runtime: &dyn NodeRuntime, target: IpAddr) -> Option<IpAddr> {
     }
 }
 
-/// Returns the address in the network of `target` from which packets to its neighbours leave.
+/// Returns the source address for reaching `target`'s neighbours, provided it is on the same
+/// network.
 fn neighbour_source(runtime: &dyn NodeRuntime, target: IpAddr) -> Option<IpAddr> {
-    // One neighbour can be a broadcast address, or belong to this host too.
+    // Try several, since any one neighbour could be a broadcast address or also belong to this
+    // host.
     let neighbours = [1_u8, 2, 3].map(|bits| match target {
         IpAddr::V4(ip) => Ipv4Addr::from_bits(ip.to_bits() ^ u32::from(bits)).into(),
         IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() ^ u128::from(bits)).into(),
@@ -53,14 +58,14 @@ fn neighbour_source(runtime: &dyn NodeRuntime, target: IpAddr) -> Option<IpAddr>
     source.filter(|ip| shares_prefix(*ip, target, NETWORK))
 }
 
-/// Returns the address of the machine's name, or else that of the default route, or else that of
-/// the only interface.
+/// Returns a fallback address, trying the machine's host name, then the default route, and finally
+/// its only interface.
 pub(super) async fn default_ip(runtime: &dyn NodeRuntime, bound: IpAddr) -> Option<IpAddr> {
     let named = match runtime.host_name() {
         Some(name) => runtime.resolve(&name, 0).await.unwrap_or_default(),
         None => Vec::new(),
     };
-    // The name of the machine may still have an address that the machine has lost.
+    // The host name may still resolve to an address that the machine no longer has.
     let named = named
         .iter()
         .map(|addr| addr.ip())
@@ -72,7 +77,7 @@ pub(super) async fn default_ip(runtime: &dyn NodeRuntime, bound: IpAddr) -> Opti
     first.or_else(|| unambiguous_addr(&usable_addrs(bound, runtime.interface_ips().into_iter())))
 }
 
-/// Returns why the node has found only loopback, if a setting can change that.
+/// Explains why only a loopback address was found, if changing a setting would help.
 pub(super) fn advice(runtime: &dyn NodeRuntime, bound: IpAddr) -> Option<String> {
     let all = runtime.interface_ips();
     let own = usable_addrs(bound, all.iter().copied());
@@ -96,8 +101,8 @@ fn is_local(runtime: &dyn NodeRuntime, ip: IpAddr) -> bool {
     runtime.is_local_ip(ip).unwrap_or(false)
 }
 
-/// Returns the usable addresses, each once, IPv4 first, because a dual-stack socket listens on
-/// both.
+/// Filters and deduplicates `candidates`. A dual-stack socket can use either family, so IPv4
+/// addresses are sorted first.
 fn usable_addrs(bound: IpAddr, candidates: impl Iterator<Item = IpAddr>) -> Vec<IpAddr> {
     let is_link_local = |ip: &IpAddr| matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
     let mut usable = Vec::new();
@@ -111,7 +116,7 @@ fn usable_addrs(bound: IpAddr, candidates: impl Iterator<Item = IpAddr>) -> Vec<
     usable
 }
 
-/// Returns the first of the usable addresses if no other one is of its family.
+/// Returns the first usable address if it is the only one in its family.
 fn unambiguous_addr(usable: &[IpAddr]) -> Option<IpAddr> {
     let first = usable.first()?;
     let of_family = usable.iter().filter(|ip| ip.is_ipv4() == first.is_ipv4());

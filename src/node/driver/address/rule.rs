@@ -1,64 +1,64 @@
-//! [`choose`]: the rule for the advertised address, as a pure function of [`Facts`].
+//! The rules for picking the advertised address, written as a pure function.
 //!
-//! `docs/reference/configuration.md` ("The advertised address") states the rule. Its lines are the
-//! variants of [`Rule`].
+//! [`choose`] applies the first rule that matches the given [`Facts`]. The rules correspond to the
+//! variants of [`Rule`], and are documented under "The advertised address" in
+//! `docs/reference/configuration.md`.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use phalanx_protocol::membership::AddressStatus::{self, Forwarded, Known, Unverified};
 
-/// The prefix lengths of a large pod network, for IPv4 and IPv6.
+/// IPv4 and IPv6 prefix lengths for a large pod network.
 pub(super) const NETWORK: (u32, u32) = (14, 48);
-/// The prefix lengths of a typical subnet.
+/// IPv4 and IPv6 prefix lengths for a typical subnet.
 const SUBNET: (u32, u32) = (24, 64);
 
-/// Everything on which the address depends. The listener accepts the family of each address.
+/// The inputs to [`choose`]. Every address here is in a family that the listener accepts.
 #[derive(Clone, Debug)]
 pub(super) struct Facts {
-    /// The address on which the node listens.
     pub(super) bound: IpAddr,
-    /// The address to advertise, if the settings have one that is not a name.
+    /// The configured address to advertise, if it is an IP address rather than a name.
     pub(super) literal: Option<IpAddr>,
-    /// The addresses of the name to advertise, or `None` if the settings have no name.
+    /// What the advertised name resolves to, or `None` if no name is configured.
     pub(super) answers: Option<Vec<IpAddr>>,
-    /// Those of the bound address, the answers and the present address that this host has.
+    /// Which of the bound address, the DNS answers and the current address are assigned to this
+    /// host.
     pub(super) local: Vec<IpAddr>,
-    /// The addresses of other hosts at which the node has reached itself.
+    /// Non-local addresses through which the node has successfully dialed itself.
     pub(super) forwarded: Vec<IpAddr>,
-    /// The source addresses from which this host reaches the cluster, best first. They include the
-    /// sources of recent successful dials, so a route that leads nowhere can't replace them.
+    /// The source addresses this host uses to reach the cluster, best first. These include the
+    /// sources of recent successful dials, so that a route leading nowhere can't displace them.
     pub(super) routes: Vec<IpAddr>,
-    /// The source address of the route to the first answer.
+    /// The source address for reaching the first DNS answer.
     pub(super) answer_route: Option<IpAddr>,
     pub(super) peers: Peers,
-    /// The result of the previous check.
+    /// The outcome of the previous check.
     pub(super) current: Option<Choice>,
-    /// The last address of this host that the node has taken from its name.
+    /// The most recent local address that was chosen because the name resolved to it.
     pub(super) local_answer: Option<IpAddr>,
-    /// True if members have sent datagrams since the previous check. They send them only to the
-    /// advertised address.
+    /// Whether datagrams have arrived from members since the previous check. Members only send them
+    /// to the advertised address, so this shows that it works.
     pub(super) has_datagrams: bool,
-    /// True if a contact point has accepted the present address, and other members are live.
+    /// Whether a contact point has accepted the current address and other members are live.
     pub(super) is_accepted: bool,
-    /// The last address that a contact point could not dial back.
+    /// The most recent address that a contact point failed to dial back.
     pub(super) refused: Option<IpAddr>,
-    /// True while DNS caches may have answers from before the start of the node.
+    /// Whether DNS caches may still hold answers from before the node started.
     pub(super) is_starting: bool,
 }
 
-/// Where the members and the contact points are.
+/// Where the other members and contact points are located.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Peers {
-    /// All are on loopback, or there are none.
+    /// They are all on loopback, or there aren't any.
     Loopback,
-    /// At least one is not on loopback.
+    /// At least one has a non-loopback address.
     Remote,
-    /// No contact point has an address yet.
+    /// None of the contact points has resolved yet.
     Unknown,
 }
 
-/// The address to advertise, and the reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Choice {
     pub(crate) ip: IpAddr,
@@ -66,7 +66,7 @@ pub(crate) struct Choice {
     pub(crate) rule: Rule,
 }
 
-/// The lines of the rule, in their order.
+/// The rules, in order of precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rule {
     Literal,
@@ -74,7 +74,7 @@ pub(crate) enum Rule {
     Name,
     Guess,
     Route,
-    /// No line applies.
+    /// None of the rules applied.
     Nothing,
 }
 
@@ -91,7 +91,6 @@ impl fmt::Display for Rule {
     }
 }
 
-/// Returns the address to advertise.
 pub(super) fn choose(facts: &Facts) -> Choice {
     let named = facts.verified_answer();
     let (ip, status, rule) = if let Some(ip) = facts.literal {
@@ -105,7 +104,7 @@ pub(super) fn choose(facts: &Facts) -> Choice {
     } else if let Some(ip) = facts.routed_address() {
         (ip, facts.status_of_route(ip), Rule::Route)
     } else {
-        // A lost address may return, and loopback would not be better.
+        // Keep a lost address, since it may come back and loopback would be no better.
         let ip = facts.current_ip().unwrap_or_else(|| match facts.bound {
             IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
             IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
@@ -126,35 +125,35 @@ pub(super) fn choose(facts: &Facts) -> Choice {
     Choice { ip, status, rule }
 }
 
-// The lines of the rule.
 impl Facts {
-    /// Returns the present address if it stays. `has_answer` is true if the name has an address
-    /// that leads to this node.
+    /// Returns the current address if it should be kept. `has_answer` says whether the name
+    /// resolves to an address that leads to this node.
     fn working_address(&self, has_answer: bool) -> Option<IpAddr> {
         let current = self.current.filter(|it| self.is_usable(it.ip))?;
         let ip = current.ip;
         let was_kept = current.rule == Rule::Kept;
         let stays = if self.current_forward().is_some() {
-            // The host does not notice the end of a forward, so an earlier acceptance is no proof.
+            // The host isn't told when a port forward disappears, so an earlier acceptance proves
+            // nothing.
             self.has_datagrams || !has_answer && self.forwarded.contains(&ip)
         } else if !self.local.contains(&ip) {
             false
         } else if self.local_answer == Some(ip) {
             self.has_datagrams || self.is_accepted || !has_answer
         } else if has_answer {
-            // An address from a route only stands in for the name.
+            // An address taken from a route is only a stand-in until the name resolves.
             false
         } else if self.is_on_route(ip) {
             self.has_datagrams || self.is_accepted || was_kept
         } else {
-            // Datagrams outweigh the routes, except for a first guess that no route ever confirmed,
-            // such as a virtual IP.
+            // Incoming datagrams outweigh the routes, unless the address was an initial guess that
+            // no route ever confirmed, such as a virtual IP.
             self.has_datagrams && was_kept
         };
         stays.then_some(ip)
     }
 
-    /// Returns an address of the name that leads to this node.
+    /// Returns a DNS answer that is known to lead to this node.
     fn verified_answer(&self) -> Option<IpAddr> {
         let among = |ips: &[IpAddr]| self.best(self.usable_answers().filter(|ip| ips.contains(ip)));
         among(&[self.bound])
@@ -162,21 +161,21 @@ impl Facts {
             .or_else(|| among(&self.forwarded))
     }
 
-    /// Returns an address of another host that may be a port forward.
+    /// Returns a non-local DNS answer that might be a port forward.
     fn guess(&self) -> Option<(IpAddr, AddressStatus)> {
         if self.local_answer.is_some_and(|ip| !ip.is_loopback()) {
             return None;
         }
         let previous = self.current_forward();
-        // A failed lookup says nothing about the previous answer.
+        // A failed lookup doesn't invalidate the previous answer.
         let ip = self
             .best(self.usable_answers())
             .or_else(|| previous.map(|it| it.ip))?;
         let is_refused = self.refused == Some(ip);
         let was_trusted = previous.is_some_and(|it| (it.ip, it.status) == (ip, Forwarded));
         let is_trusted = !is_refused && (was_trusted || !self.is_starting);
-        // An answer from the host's own network is more likely the previous address of a pod. If a
-        // contact point refuses one of the two addresses, the node tries the other.
+        // An answer within the host's own network is more likely to be the pod's previous address.
+        // If a contact point refuses one of the two candidates, try the other.
         let near = self.near_answer();
         if near.is_some() && near != self.refused && !is_trusted {
             return None;
@@ -184,7 +183,7 @@ impl Facts {
         Some((ip, if is_trusted { Forwarded } else { Unverified }))
     }
 
-    /// Returns the address of this host from which it reaches the others.
+    /// Returns the local address that this host uses to reach other nodes.
     fn routed_address(&self) -> Option<IpAddr> {
         self.near_answer()
             .or_else(|| self.best(self.routes.iter().copied()))
@@ -196,13 +195,15 @@ impl Facts {
 }
 
 impl Facts {
-    /// Returns whether the node listens on one address, which the host no longer has.
+    /// Returns whether the node is bound to a specific address that the host no longer has.
     pub(super) fn has_lost_bound(&self) -> bool {
         !self.bound.is_unspecified() && !self.local.contains(&self.bound)
     }
 
-    /// Returns whether the node waits for a name. One that has only unusable addresses counts as no
-    /// name. Debian, for example, gives the machine's name the address `127.0.1.1`.
+    /// Returns whether there is a name worth waiting for.
+    ///
+    /// A name that only resolves to unusable addresses is ignored. Debian, for example, maps the
+    /// machine's host name to `127.0.1.1`.
     pub(super) fn has_name(&self) -> bool {
         let is_empty = self.answers.as_ref().is_some_and(Vec::is_empty);
         is_empty || self.usable_answers().next().is_some()
@@ -213,7 +214,7 @@ impl Facts {
         answers.filter(|ip| self.is_usable(*ip))
     }
 
-    /// Returns the present choice if it is an address of another host from the name.
+    /// Returns the current choice if it is a non-local address that came from the name.
     pub(super) fn current_forward(&self) -> Option<Choice> {
         let is_forward = |it: &Choice| match it.rule {
             Rule::Guess => true,
@@ -224,7 +225,7 @@ impl Facts {
             .filter(|it| is_forward(it) && !self.local.contains(&it.ip))
     }
 
-    /// Returns the present address if the host has it, and it is not loopback.
+    /// Returns the current address if it is local but not loopback.
     fn current_local(&self) -> Option<IpAddr> {
         self.current_ip()
             .filter(|ip| self.local.contains(ip) && !ip.is_loopback())
@@ -234,20 +235,21 @@ impl Facts {
         self.current.map(|it| it.ip)
     }
 
-    /// Returns the address of this host that is in the same network as the first answer.
+    /// Returns this host's address on the same network as the first DNS answer.
     fn near_answer(&self) -> Option<IpAddr> {
         let answer = self.usable_answers().next()?;
         self.answer_route
             .filter(|ip| shares_prefix(*ip, answer, NETWORK))
     }
 
-    /// Prefers a candidate that is on a route to the cluster. The present address wins a tie, so
-    /// that the order of an answer does not matter.
+    /// Picks the best candidate, preferring those on a route to the cluster. Ties go to the current
+    /// address, so the order of DNS answers doesn't matter.
     fn best(&self, candidates: impl Iterator<Item = IpAddr>) -> Option<IpAddr> {
         candidates.min_by_key(|ip| (!self.routes.contains(ip), Some(*ip) != self.current_ip()))
     }
 
-    /// Returns whether the host reaches the cluster from this address's subnet, or not at all.
+    /// Returns whether `ip` is in a subnet from which the host reaches the cluster, or there are no
+    /// routes at all.
     fn is_on_route(&self, ip: IpAddr) -> bool {
         let is_near = |source: &IpAddr| shares_prefix(*source, ip, SUBNET);
         self.routes.is_empty() || self.routes.iter().any(is_near)
@@ -258,11 +260,14 @@ impl Facts {
         !ip.is_loopback() || listens_on_loopback && self.peers != Peers::Remote
     }
 
+    /// Decides how far to trust an address that was taken from a route.
+    ///
     /// A name that points elsewhere casts doubt on the address. A missing name must not, since
     /// service discovery often publishes a name only once its node is ready.
     ///
-    /// A permanent refusal of a `Known` address stops the node, so that status requires that no
-    /// name is awaited and that the route has stayed the same after a refusal.
+    /// If a `Known` address is refused permanently, the node stops. That status is therefore only
+    /// given when we aren't waiting for a name, and the address is either the bound one or was
+    /// chosen again after a refusal.
     fn status_of_route(&self, ip: IpAddr) -> AddressStatus {
         if self.usable_answers().next().is_some() {
             Unverified
@@ -282,7 +287,7 @@ impl Facts {
     }
 }
 
-/// Returns whether two addresses have the same prefix, with these lengths for IPv4 and IPv6.
+/// Returns whether two addresses share a prefix of `v4` or `v6` bits, depending on their family.
 pub(super) const fn shares_prefix(one: IpAddr, other: IpAddr, (v4, v6): (u32, u32)) -> bool {
     match (one, other) {
         (IpAddr::V4(one), IpAddr::V4(other)) => {
@@ -304,18 +309,19 @@ mod tests {
         IpAddr::V4(Ipv4Addr::new(a, b, c, d))
     }
 
-    // The host has these addresses.
+    // Addresses assigned to the host.
     const OWN: IpAddr = v4(10, 0, 0, 1);
     const SECOND: IpAddr = v4(10, 0, 0, 100);
     const PUBLIC: IpAddr = v4(198, 51, 100, 1);
     const LOOPBACK: IpAddr = v4(127, 0, 0, 1);
     const DEBIAN: IpAddr = v4(127, 0, 1, 1);
-    // It does not have these.
+    // Addresses that belong elsewhere.
     const STALE: IpAddr = v4(10, 1, 0, 9);
     const FAR: IpAddr = v4(203, 0, 113, 1);
     const INGRESS: IpAddr = v4(203, 0, 113, 7);
 
-    /// One difference from a node that starts without settings, with a contact point next to `OWN`.
+    /// A deviation from the base case: a newly started node with default settings and a contact
+    /// point next to `OWN`.
     #[derive(Clone, Copy, Debug)]
     enum Given {
         Accepted,
@@ -327,7 +333,7 @@ mod tests {
         Hairpin(IpAddr),
         Late,
         Lost(IpAddr),
-        /// The present address is a local one from the name.
+        /// The current address is local and came from the name.
         Named(IpAddr),
         /// The host has no routes.
         Offline,

@@ -1,8 +1,9 @@
-//! [`SelfDial`]: tests whether connections to an address arrive at this node.
+//! Tests whether an address leads back to this node, by dialing it.
 //!
-//! A port forward usually works from the inside too. A previous address is dead, or belongs to
-//! another pod. That pod may test the address of this one at the same time, so a mere connection
-//! proves nothing. Each carries [`MAGIC`] and a token of its process instead.
+//! This tells a port forward, which usually works from the inside too, apart from a stale address
+//! that is dead or now belongs to another pod. Merely seeing a connection arrive proves nothing,
+//! because that other pod could be testing our address at the same moment. Each self-dial therefore
+//! sends [`MAGIC`] followed by a token that identifies the process.
 
 use std::future::pending;
 use std::net::{IpAddr, SocketAddr};
@@ -18,14 +19,14 @@ use phalanx_gossip::member::MemberId;
 use phalanx_gossip::wire::hash::sha256;
 use phalanx_time::Timestamp;
 
-/// The first bytes of a self-dial. They are neither a frame nor TLS.
+/// The prefix of a self-dial, which can't be mistaken for a frame or a TLS record.
 const MAGIC: &[u8; 8] = b"phalanx?";
-/// The length of [`MAGIC`] and the token.
+/// The combined length of [`MAGIC`] and the token.
 const MESSAGE_LEN: usize = 16;
-/// The timeout from the dial to its arrival.
+/// How long to wait for a self-dial to arrive.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Both ends of a self-dial. Clones share the arrivals.
+/// Sends and recognises self-dials. An arrival seen by one clone is reported to all of them.
 #[derive(Clone)]
 pub(crate) struct SelfDial {
     message: [u8; MESSAGE_LEN],
@@ -33,7 +34,7 @@ pub(crate) struct SelfDial {
 }
 
 impl SelfDial {
-    /// Derives the token. It is no secret, but it must differ from those of other processes.
+    /// Derives this process's token, which has to be unique but needn't be secret.
     pub(super) fn new(id: &MemberId, started_at: Timestamp) -> Self {
         let hash = sha256(format!("{id} {}", started_at.as_millis()).as_bytes());
         let mut message = [0; MESSAGE_LEN];
@@ -46,8 +47,9 @@ impl SelfDial {
         }
     }
 
-    /// Returns whether a connection to `addr` arrives at this node. `idle_listener` is the node's
-    /// listener if no task accepts connections yet.
+    /// Returns whether dialing `addr` reaches this node.
+    ///
+    /// During startup, before the accept loop is running, pass the listener as `idle_listener`.
     pub(super) async fn arrives(
         &self,
         runtime: &dyn NodeRuntime,
@@ -61,7 +63,7 @@ impl SelfDial {
             stream.write_all(&self.message).await.ok()?;
             arrivals.changed().await.ok()
         };
-        // A peer that dials in this moment tries again.
+        // Any real peer that connects during this window is dropped and will retry.
         let accept = async {
             while let Some(listener) = idle_listener
                 && let Ok(accepted) = listener.accept().await
@@ -77,7 +79,8 @@ impl SelfDial {
         }
     }
 
-    /// Returns whether an accepted connection is the self-dial of any node. It consumes no bytes.
+    /// Peeks at an accepted connection and returns whether it is a self-dial, from this node or any
+    /// other.
     pub(crate) async fn receive(&self, stream: &dyn AsyncTcpStream) -> bool {
         let mut message = [0; MESSAGE_LEN];
         let has_bytes = stream.peek(&mut message).await.is_ok();

@@ -1,11 +1,11 @@
-//! [`ClockSkew`]: a difference between clocks. It is checked before a certificate is reported as
-//! the cause.
+//! Detects clock skew, so that it isn't misreported as a certificate problem.
 //!
-//! If a contact point checks a join in a dry run, it sends its time. If it refuses our certificate
-//! because of the dates, it sends no time, but the dates give a limit. The certificate is valid by
-//! the clock here, because the node would not start otherwise. Therefore the contact point's clock
-//! is before or after these dates. In the same way, a contact point would not have started with a
-//! certificate that is not valid yet by its own clock.
+//! A contact point includes its current time when it answers a dry run. If it rejects our
+//! certificate's validity dates, we don't get its time, but the dates still give a lower bound on
+//! the skew: the certificate must be valid by our clock, or the node wouldn't have started, so the
+//! contact point's clock must lie outside the validity period. The same reasoning works in reverse,
+//! since a contact point wouldn't have started with a certificate that isn't yet valid by its own
+//! clock.
 
 use std::time::Duration;
 
@@ -14,30 +14,32 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_time::Timestamp;
 use phalanx_trust::VerifyError;
 
-/// The difference between the clocks of two nodes.
+/// The difference between this node's clock and a contact point's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClockSkew {
-    /// True if the clock of this node is ahead.
+    /// Whether this node's clock is the one that is ahead.
     pub ours_is_ahead: bool,
     /// How far the two clocks are apart.
     pub amount: Duration,
-    /// True if the value is exact, because the contact point has sent its time. Otherwise it is the
-    /// least difference, if the clocks are the cause and not a different certificate of a CA.
+    /// Whether `amount` was calculated from the time reported by the contact point.
+    ///
+    /// If not, it is a lower bound, and assumes that the clocks are at fault rather than a
+    /// differing CA certificate.
     pub is_exact: bool,
 }
 
-/// Evidence about the clock of a contact point.
+/// What a dry run revealed about a contact point's clock.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ClockSkewEvidence<'a> {
-    /// The contact point's time.
+    /// The time that the contact point reported.
     PeerClock(Timestamp),
-    /// The contact point's certificate is not valid by the clock here.
+    /// The contact point's certificate is invalid according to our clock.
     PeerCertificate(&'a VerifyError),
-    /// The contact point refuses this node.
+    /// The contact point refused this node.
     Refusal(RefusalCode),
 }
 
-/// Returns the difference between the clocks, if it is large enough to matter.
+/// Infers the clock skew from `evidence`, if it is large enough to matter.
 pub(crate) fn diagnose(
     now: Timestamp,
     ours: Option<&OwnCertificate>,
@@ -81,7 +83,7 @@ pub(crate) fn diagnose(
     }
 }
 
-/// The largest difference that is ignored. It includes the time that the answer takes.
+/// Smaller differences are ignored, which also allows for the reply's transit time.
 const SKEW_MIN: Duration = Duration::from_secs(5);
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -93,7 +95,7 @@ mod tests {
     const NOW: Timestamp = Timestamp::from_secs(1_000_000);
     const HOUR: Duration = Duration::from_secs(3_600);
 
-    /// Each row has the information, the clock that is ahead, and the difference.
+    /// Each row lists the evidence, whose clock is ahead, and by how much.
     #[test]
     fn clock_skew_is_inferred_from_certificate_errors() {
         let ours = OwnCertificate {

@@ -1,9 +1,9 @@
-//! Dry runs of joins, for `phalanx doctor`.
+//! Collects the results of the dry-run joins made by `phalanx doctor`.
 //!
-//! | module | owns |
+//! | module | responsibility |
 //! |---|---|
-//! | `report`, `own_certificate` | the results |
-//! | `clock_skew` | differences between clocks |
+//! | `report`, `own_certificate` | the result types |
+//! | `clock_skew` | detecting clock skew between nodes |
 
 pub(crate) mod clock_skew;
 pub(crate) mod own_certificate;
@@ -27,17 +27,18 @@ use phalanx_protocol::admission::JoinOutcome;
 use phalanx_protocol::membership::DryRunOutcome;
 use phalanx_time::{ErrorChain, Timestamp};
 
-/// The dry runs in progress.
 pub(super) struct DryRunTracker {
     certificate: Option<OwnCertificate>,
-    /// The results of the dials. Each has the failure that is reported if the join gets no further.
+    /// The result of each dial, with the failure to report if the join gets no further.
     dialed: BTreeMap<SocketAddr, (DryRunAttempt, DryRunFailure)>,
     results: mpsc::UnboundedSender<DryRunAttempt>,
 }
 
 impl Driver {
-    /// Runs a node that makes a dry run of a join at each address. Returns the receiver of the
-    /// results. `names` has the contact points that resolve to the addresses.
+    /// Spawns the driver to dry-run a join at each of `addrs`, and returns a receiver for the
+    /// results.
+    ///
+    /// `names` maps each contact point to the addresses it resolved to.
     pub(crate) fn dry_run_joins(
         mut self,
         names: BTreeMap<ContactPoint, Vec<SocketAddr>>,
@@ -56,7 +57,6 @@ impl Driver {
 }
 
 impl DryRunTracker {
-    /// Records the result of a dial.
     pub(super) fn record_dial(
         &mut self,
         now: Timestamp,
@@ -94,7 +94,7 @@ impl DryRunTracker {
         }
     }
 
-    /// Reports the result of a dry run. `refusal` has the facts that the log knows about the
+    /// Sends the result for one address. `refusal` holds whatever the log recorded about the
     /// connection.
     pub(super) fn finish(&mut self, now: Timestamp, join: DryRunOutcome, refusal: LoggedRefusal) {
         let dialed = self.dialed.remove(&join.addr);
@@ -105,7 +105,8 @@ impl DryRunTracker {
             failure.by_us = refusal.by_us;
             failure.detail = refusal.detail;
         } else if failure.step == "secure" && !failure.by_us {
-            // An alert explains little, but the log may know more, such as the CA that the peer lacks.
+            // An alert explains little, but the log may know more, such as which CA the peer is
+            // missing.
             failure.detail = failure.detail.or(refusal.detail);
         }
         if let Some(peer) = join.peer {
@@ -148,8 +149,8 @@ impl DryRunTracker {
                 let has_tls = self.certificate.is_some();
                 failure.detail = Some(code.local_meaning(has_tls).to_owned());
             }
-            // TLS has a single alert for expired and not yet valid, so it can't tell whose clock is
-            // ahead.
+            // TLS uses the same alert for expired and not-yet-valid certificates, so an alert
+            // doesn't tell us whose clock is ahead.
             if !failure.by_us && failure.step != "secure" {
                 evidence = evidence.or(Some(ClockSkewEvidence::Refusal(code)));
             }
@@ -162,7 +163,7 @@ impl DryRunTracker {
         }
         let skew = evidence.and_then(|evidence| self.diagnose(now, evidence));
         attempt.skew = attempt.skew.or(skew);
-        // There is no receiver if the doctor was interrupted.
+        // The receiver is gone if `phalanx doctor` was interrupted.
         let _ = self.results.send(attempt);
     }
 

@@ -1,4 +1,4 @@
-//! [`OwnCertificate`]: the certificate of the node in a dry run.
+//! A summary of the node's own certificate, for dry-run reports.
 
 use phalanx_time::Timestamp;
 use phalanx_trust::{Fingerprint, TlsContext};
@@ -7,13 +7,13 @@ use phalanx_trust::{Fingerprint, TlsContext};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct OwnCertificate {
-    /// SHA-256 of its public key.
+    /// The SHA-256 hash of the public key.
     pub key_sha256: Fingerprint,
-    /// Its subject.
+    /// The certificate's subject.
     pub subject: String,
-    /// The first second at which it is valid.
+    /// The start of the validity period, inclusive.
     pub not_before: Timestamp,
-    /// The last second at which it is valid.
+    /// The end of the validity period, inclusive.
     pub not_after: Timestamp,
 }
 

@@ -1,4 +1,4 @@
-//! [`DryRunReport`]: the results of a dry run, by contact point and address.
+//! The results of a dry run, broken down by contact point and address.
 
 use std::io;
 use std::net::SocketAddr;
@@ -10,76 +10,75 @@ use phalanx_gossip::member::{ClusterOrigin, ContactPoint, MemberId};
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_trust::VerifiedPeer;
 
-/// The results of a dry run of a node's joins.
+/// What would happen if a node tried to join its cluster.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct DryRunReport {
-    /// The member id of the node.
+    /// The node's member id.
     pub id: MemberId,
-    /// The port that was bound for the dry run. It is free again.
+    /// The address the node listens on. The dry run has already released any port it bound.
     pub bound: SocketAddr,
-    /// The address that the node advertises.
+    /// The address the node advertises.
     pub advertised: SocketAddr,
-    /// True if the UDP port is free. It is unknown whether datagrams arrive, because members answer
-    /// only members.
+    /// Whether a UDP port was bound. This doesn't show that datagrams get through, since members
+    /// ignore datagrams from non-members.
     pub udp: bool,
-    /// True if the node is already running, so that this test uses another port.
+    /// Whether the node is already running, in which case the dry run used a different port.
     pub is_running: bool,
-    /// Its certificate, or `None` without TLS.
+    /// The node's certificate, or `None` without TLS.
     pub certificate: Option<OwnCertificate>,
-    /// True if all nodes that answer use the other mode (plaintext instead of TLS, or the reverse),
-    /// and this node would be ready as a separate cluster.
+    /// Whether the node would become ready, as a separate cluster, if every node that responds has
+    /// the opposite TLS setting.
     pub ready_on_tls_mismatch: bool,
-    /// Its contact points in their order, each with the results of its addresses.
+    /// The contact points in the configured order, each with one attempt per address.
     pub contacts: Vec<(ContactPoint, Vec<DryRunAttempt>)>,
 }
 
-/// One address of a contact point.
+/// The result of trying one of a contact point's addresses.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct DryRunAttempt {
-    /// The address, or `None` if the name of the contact point does not resolve.
+    /// The address, or `None` if the contact point's name didn't resolve.
     pub addr: Option<SocketAddr>,
-    /// The encryption of the connection, if there is any.
+    /// The negotiated TLS parameters, if any.
     pub session: Option<TlsParameters>,
-    /// The certificate of the node that answered, if it is trusted.
+    /// The responding node's certificate, if it is trusted.
     pub certificate: Option<VerifiedPeer>,
-    /// The member id of the node that answered, after it was authenticated.
+    /// The responding node's member id, if it was authenticated.
     pub member: Option<MemberId>,
-    /// The cluster of the node that answered. `None` before the node is authenticated, or if it has
-    /// never met another member.
+    /// The responding node's cluster, or `None` if it wasn't authenticated or has never met another
+    /// member.
     pub origin: Option<ClusterOrigin>,
-    /// True if the address is the node's own. This is no failure.
+    /// Whether the address is this node's own, which doesn't count as a failure.
     pub is_itself: bool,
-    /// The reason why the join would fail, or `None`.
+    /// Why the join would fail, or `None` if it would succeed.
     pub failure: Option<DryRunFailure>,
-    /// The difference between the clocks of the two nodes, if it is known and matters.
+    /// The clock skew between the two nodes, if it is known and significant.
     pub skew: Option<ClockSkew>,
 }
 
-/// The reason why a join would fail.
+/// Why a join would fail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DryRunFailure {
-    /// The step that fails: `resolve`, `connect`, `secure` (the TLS handshake), `authenticate`
-    /// (both ends prove their identity), `validate` (the contact point checks the join) or
-    /// `dial back` (it connects to the advertised address).
+    /// The step that failed: `resolve`, `connect`, `secure` (the TLS handshake), `authenticate`
+    /// (both sides prove their identity), `validate` (the contact point checks the join request) or
+    /// `dial back` (the contact point connects to the advertised address).
     pub step: &'static str,
     /// The refusal code.
     pub code: RefusalCode,
-    /// The reason why the contact point could not connect back.
+    /// Why the contact point couldn't dial back.
     pub cause: Option<RefusalCode>,
-    /// The address to which the contact point tried to connect, if that failed.
+    /// The address that the contact point failed to dial back.
     pub dialed_back: Option<SocketAddr>,
-    /// True if this node refuses the other or does not reach it. False if the other node refuses
-    /// this one.
+    /// `true` if this node refused or couldn't reach the peer, and `false` if the peer refused this
+    /// node.
     pub by_us: bool,
-    /// An explanation, if there is one.
+    /// Further details, if available.
     pub detail: Option<String>,
 }
 
 impl DryRunAttempt {
-    /// Creates an attempt without a result.
     pub(crate) const fn new(addr: Option<SocketAddr>) -> Self {
         Self {
             addr,
@@ -93,7 +92,7 @@ impl DryRunAttempt {
         }
     }
 
-    /// Creates the attempt for a contact point whose name does not resolve.
+    /// Creates a failed attempt for a contact point whose name didn't resolve.
     pub(crate) fn unresolved(error: &io::Error) -> Self {
         Self {
             failure: Some(DryRunFailure {
@@ -108,7 +107,7 @@ impl DryRunAttempt {
 }
 
 impl DryRunFailure {
-    /// Creates the failure of a node that has not answered in time.
+    /// Creates the default failure, for a peer that didn't respond in time.
     pub(crate) const fn new() -> Self {
         Self {
             step: "connect",
@@ -122,12 +121,12 @@ impl DryRunFailure {
 }
 
 impl DryRunReport {
-    /// Returns the results of all addresses.
+    /// Iterates over the attempts for all contact points.
     pub fn attempts(&self) -> impl Iterator<Item = &DryRunAttempt> {
         self.contacts.iter().flat_map(|(_, attempts)| attempts)
     }
 
-    /// Returns the other members that have the same key as this node.
+    /// Returns the other members that use the same key as this node.
     pub fn sharing_our_key(&self) -> impl Iterator<Item = &MemberId> {
         let own = self.certificate.as_ref().map(|own| own.key_sha256);
         self.attempts().filter_map(move |attempt| {
@@ -137,7 +136,8 @@ impl DryRunReport {
         })
     }
 
-    /// Returns whether all nodes that answer refuse this one because only one side has TLS.
+    /// Returns whether every node that responded refused this one because only one side has TLS
+    /// enabled.
     #[must_use]
     pub fn is_tls_mode_mismatch(&self) -> bool {
         let mut answered = self
@@ -150,7 +150,7 @@ impl DryRunReport {
             && answered.all(|code| code == Some(RefusalCode::SecurityMismatch))
     }
 
-    /// Returns whether the node can join at every address of every contact point, except its own.
+    /// Returns whether the node could join through every contact point address other than its own.
     #[must_use]
     pub fn is_success(&self) -> bool {
         self.attempts().all(|attempt| attempt.failure.is_none())

@@ -1,4 +1,4 @@
-//! [`MessageChannel`]: sends requests and messages, and opens streams, on one connection.
+//! Sends requests and one-way messages, and opens streams, on a single connection.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,17 +14,18 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_messages::{CallId, EncodedPayload, NewCall, ProtocolViolationError, StreamId};
 use phalanx_time::Timestamp;
 
-/// What the sender of a call waits for.
+/// What the caller waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallKind {
     /// The handler's reply.
     Request,
-    /// Confirmation that a handler's queue has accepted the message.
+    /// An acknowledgement that the message was accepted.
     OneWay,
 }
 
-/// The handle of a connection for messages. Clones belong to the same connection. The connection
-/// stays open without handles.
+/// A handle to a message connection.
+///
+/// Clones refer to the same connection, which stays open even if every handle is dropped.
 #[derive(Clone)]
 pub struct MessageChannel {
     shared: Arc<SharedSession>,
@@ -35,12 +36,15 @@ impl MessageChannel {
         Self { shared }
     }
 
-    /// Sends a request, and waits for the reply for at most `timeout`. Nothing is sent while the
-    /// peer grants no credit. Dropping the future cancels the request at the peer.
+    /// Sends a request and waits up to `timeout` for the reply.
+    ///
+    /// Nothing is sent until the peer has granted enough credit. Dropping the future cancels the
+    /// request on the peer too.
     ///
     /// # Errors
     ///
-    /// [`MessageError`], which also says whether a handler can have seen the call.
+    /// Returns a [`MessageError`], which also indicates whether a handler may have seen the
+    /// request.
     pub async fn request(
         &self,
         subject: &str,
@@ -51,11 +55,12 @@ impl MessageChannel {
             .await
     }
 
-    /// Sends a message, and waits until a handler's queue has accepted it, for at most `timeout`.
+    /// Sends a one-way message and waits up to `timeout` for the peer to accept it.
     ///
     /// # Errors
     ///
-    /// [`MessageError`], which also says whether a handler can have seen the call.
+    /// Returns a [`MessageError`], which also indicates whether a handler may have seen the
+    /// message.
     pub async fn send(
         &self,
         subject: &str,
@@ -67,11 +72,11 @@ impl MessageChannel {
             .map(drop)
     }
 
-    /// Opens a stream, and waits until a handler has accepted it, for at most `timeout`.
+    /// Opens a stream and waits up to `timeout` for a handler to accept it.
     ///
     /// # Errors
     ///
-    /// [`MessageError`], which also says whether a handler can have seen the stream.
+    /// Returns a [`MessageError`], which also indicates whether a handler may have seen the stream.
     pub async fn open_stream(
         &self,
         subject: &str,
@@ -88,12 +93,12 @@ impl MessageChannel {
             id,
         };
         reply.await.unwrap_or(Err(TASK_DROPPED))?;
-        // This has only references, so nothing leaks.
+        // Disarm the guard. It owns no resources, so nothing leaks.
         std::mem::forget(stream);
         Ok(ByteStream::new(Arc::clone(&self.shared), id))
     }
 
-    /// Waits until the calls and streams that the peer has already sent have arrived, or until the
+    /// Waits until all calls and streams that the peer has already sent have arrived, or the
     /// connection closes.
     pub(crate) async fn flush(&self) {
         let flushed = self.shared.flushed.notified();
@@ -106,36 +111,36 @@ impl MessageChannel {
         }
     }
 
-    /// Stops new requests and streams in both directions. The connection ends when all current ones
-    /// have ended.
+    /// Starts a graceful shutdown. Neither side can start new calls or streams, and the connection
+    /// closes once the current ones finish.
     pub fn shutdown(&self) {
         self.shared.with(|state, now| state.session.shutdown(now));
     }
 
-    /// Closes the connection now, without an error.
+    /// Closes the connection immediately, without reporting an error.
     pub fn close(&self) {
         self.close_with(RefusalCode::ConnectionClosed);
     }
 
-    /// Closes the connection now. The peer receives the code.
+    /// Closes the connection immediately, sending `code` to the peer.
     pub fn close_with(&self, code: RefusalCode) {
         self.shared
             .with(|state, now| state.session.close(now, code));
     }
 
-    /// Returns whether new calls and streams are possible.
+    /// Returns whether new calls and streams can be started.
     #[must_use]
     pub fn is_open(&self) -> bool {
         self.shared.lock().session.is_open()
     }
 
-    /// Returns whether both are handles of the same connection.
+    /// Returns whether both handles refer to the same connection.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.shared, &other.shared)
     }
 
-    /// Returns the current use of the connection.
+    /// Returns the connection's current statistics.
     #[must_use]
     pub fn usage(&self) -> ChannelUsage {
         let state = self.shared.lock();
@@ -149,14 +154,14 @@ impl MessageChannel {
         }
     }
 
-    /// Returns when the last stream or inbound call ended. While one is open, this is in the future.
+    /// Returns when the last stream or inbound call finished, or a time in the future if one is
+    /// still open.
     pub(crate) fn served_until(&self) -> Option<Instant> {
         let until = self.shared.lock().session.served_until()?;
         Some(self.shared.instant(until))
     }
 
-    /// Sends a request and waits for the reply, or sends a message and waits until a handler's
-    /// queue has accepted it.
+    /// The shared implementation of `request` and `send`.
     pub(crate) async fn call(
         &self,
         subject: &str,
@@ -201,8 +206,8 @@ impl MessageChannel {
         compressed.map_err(|_| MessageError::timed_out(DeliveryStatus::NotSent))
     }
 
-    /// Decompresses a reply. If that fails, it ends the connection, because this is the peer's
-    /// fault.
+    /// Decompresses a reply. Failure means the peer violated the protocol, so it closes the
+    /// connection.
     async fn decompress(&self, message: EncodedPayload) -> Result<Bytes, MessageError> {
         self.shared.decompress(message).await.map_err(|_| {
             self.shared.with(|state, now| {
@@ -215,7 +220,7 @@ impl MessageChannel {
     }
 }
 
-/// A request whose caller waits. The request is dropped when the caller gives up.
+/// Cancels a call if the caller's future is dropped.
 struct CancelCallGuard<'a> {
     shared: &'a SharedSession,
     id: CallId,
@@ -230,7 +235,7 @@ impl Drop for CancelCallGuard<'_> {
     }
 }
 
-/// A stream that is being opened. It is dropped when the caller gives up.
+/// Abandons a half-opened stream if the caller's future is dropped.
 struct CancelOpenGuard<'a> {
     shared: &'a SharedSession,
     id: StreamId,
@@ -245,6 +250,6 @@ impl Drop for CancelOpenGuard<'_> {
     }
 }
 
-/// The error of calls whose session task was dropped before it completed them.
+/// The error for calls that were still pending when the session task was dropped.
 const TASK_DROPPED: MessageError =
     MessageError::closed(RefusalCode::Unreachable, DeliveryStatus::Unknown);

@@ -1,25 +1,26 @@
-//! Compression that does not delay other messages. Long payloads are compressed in a thread for
-//! slow work.
+//! Compresses and decompresses payloads, moving large ones to a blocking thread so they don't delay
+//! other messages.
 
 use bytes::Bytes;
 
 use crate::runtime::traits::NodeRuntime;
 use phalanx_messages::{Compression, DecompressError, EncodedPayload};
 
-/// The minimum length of a payload that is worth another thread. It takes about a millisecond.
+/// The payload size at which another thread becomes worthwhile. Compressing this much takes about a
+/// millisecond.
 const LONG_LEN_MIN: usize = 64 * 1024;
 
-/// Returns whether it takes long to decompress this message.
+/// Returns whether `message` should be decompressed on a blocking thread.
 pub(super) fn is_long(message: &EncodedPayload) -> bool {
     message.is_compressed() && message.len() >= LONG_LEN_MIN
 }
 
-/// Returns whether it takes long to compress this payload.
+/// Returns whether `payload` should be compressed on a blocking thread.
 pub(super) const fn is_long_payload(payload: &Bytes) -> bool {
     payload.len() >= LONG_LEN_MIN
 }
 
-/// Returns the message for a payload, compressed if possible.
+/// Encodes a payload, compressing it if possible.
 pub(super) async fn compress(
     runtime: &dyn NodeRuntime,
     payload: Bytes,
@@ -31,12 +32,11 @@ pub(super) async fn compress(
     }
     let plain = payload.clone();
     let compressed = move || EncodedPayload::compressed(payload, compression, supported);
-    // There is no result if the runtime is shutting down.
+    // If the runtime is shutting down, fall back to the uncompressed payload.
     let compressed = runtime.run_blocking(compressed).await;
     compressed.unwrap_or_else(|| EncodedPayload::plain(plain))
 }
 
-/// Returns the payload of a message.
 pub(super) async fn decompress(
     runtime: &dyn NodeRuntime,
     message: EncodedPayload,

@@ -1,5 +1,5 @@
-//! [`IncomingCall`]: a request or message of the peer on its way to a handler. [`Responder`]: sends
-//! the reply.
+//! The receiving side of a call: an [`IncomingCall`] waits for a handler, and then turns into a
+//! [`Responder`] for sending the reply.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -15,9 +15,10 @@ use phalanx_messages::{
     CallReceived, DecompressError, EncodedPayload, InboundCallId, ProtocolViolationError,
 };
 
-/// A request or message of the peer that no handler has begun. Until then, or until a queue has
-/// accepted it, its bytes use the peer's window. If it is dropped, it fails like one whose handler
-/// gave no reply.
+/// A request or one-way message from the peer that is waiting for a handler.
+///
+/// Its payload counts against the peer's window until a handler starts on it or a queue accepts it.
+/// Dropping it fails the call, as if the handler had sent no reply.
 pub struct IncomingCall {
     slot: CallSlot,
     subject: String,
@@ -25,28 +26,28 @@ pub struct IncomingCall {
     wants_reply: bool,
     deadline: Instant,
     is_accepted: bool,
-    /// True if the connection keeps the payload meanwhile.
+    /// Whether the payload has been handed to the connection for safekeeping by `park`.
     is_parked: bool,
 }
 
-/// Sends the reply to a request of the peer. If it is dropped without a reply, the request fails.
+/// Sends the reply to a peer's request. Dropping it without replying fails the request.
 pub struct Responder {
     slot: CallSlot,
     wants_reply: bool,
 }
 
-/// The slot of a request in the session, until its last frame.
+/// Holds a call's slot in the session until its final frame is sent.
 struct CallSlot {
     shared: Arc<SharedSession>,
     id: InboundCallId,
     is_finished: bool,
 }
 
-/// What happens to the peer's credit for a call when its handler begins.
+/// When to return a call's credit to the peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Credit {
     Release,
-    /// The credit limits work that is still to come, so it must be released afterwards.
+    /// Keep it for now to limit slow work, and release it once that work is done.
     Hold,
 }
 
@@ -74,34 +75,35 @@ impl IncomingCall {
         &self.subject
     }
 
-    /// Returns the payload's length, in bytes.
+    /// Returns the payload's length in bytes.
     #[must_use]
     pub const fn payload_len(&self) -> usize {
         self.message.len()
     }
 
-    /// Returns whether the caller wants a reply. Otherwise it only waits until a handler accepts
-    /// the message.
+    /// Returns whether the caller expects a reply, rather than just an acknowledgement.
     #[must_use]
     pub const fn wants_reply(&self) -> bool {
         self.wants_reply
     }
 
-    /// Returns the time until which the caller waits.
+    /// Returns when the caller will stop waiting.
     #[must_use]
     pub const fn deadline(&self) -> Instant {
         self.deadline
     }
 
-    /// Returns whether the caller still waits. An accepted one-way message always counts as wanted.
+    /// Returns whether the caller is still waiting. This is always `true` for an accepted one-way
+    /// message.
     #[must_use]
     pub fn is_wanted(&self) -> bool {
         self.is_accepted || self.slot.is_wanted()
     }
 
-    /// Acknowledges a one-way message as queued. The message will be handled even if the connection
-    /// ends. Returns `false` if the caller has gone. In that case, drop the message. For a request,
-    /// this only returns whether the caller still waits.
+    /// Acknowledges a one-way message, committing to handle it even if the connection closes.
+    ///
+    /// Returns `false` if the caller has given up, in which case the message should be dropped. For
+    /// a request, this only checks whether the caller is still waiting.
     pub fn accept(&mut self) -> bool {
         if !self.wants_reply && !self.is_accepted {
             let id = self.slot.id;
@@ -113,11 +115,13 @@ impl IncomingCall {
         self.is_wanted()
     }
 
-    /// Accepts a one-way message into a queue, and returns its credit to the peer. The queue must
-    /// limit its own size. Returns `false` if the caller has gone. In that case, drop the message.
+    /// Accepts a one-way message into a queue and returns its credit to the peer.
     ///
-    /// The peer gives each subject half of its window, but counts only calls that are not accepted
-    /// yet. So a queue that kept its credit would use up the other half.
+    /// The queue is then responsible for bounding its own size. Returns `false` if the caller has
+    /// given up, in which case the message should be dropped.
+    ///
+    /// The peer limits each subject to half of its window, but only counts calls that haven't been
+    /// accepted yet. If queued messages held on to their credit, they could use up the other half.
     pub fn accept_queued(&mut self) -> bool {
         if !self.accept() || !self.is_accepted {
             return false;
@@ -129,9 +133,11 @@ impl IncomingCall {
         true
     }
 
-    /// Marks a message that has to wait for a handler. If the caller gives up meanwhile, the
-    /// payload is dropped at once, and the peer can use the slot and the bytes again. Returns
-    /// `false` if the caller has already gone. In that case, drop the message.
+    /// Parks a message that has to wait for a handler.
+    ///
+    /// If the caller gives up in the meantime, the payload is freed immediately and the peer gets
+    /// its slot and credit back. Returns `false` if the caller has already given up, in which case
+    /// the message should be dropped.
     pub fn park(&mut self) -> bool {
         if self.is_accepted || self.is_parked {
             return true;
@@ -145,24 +151,27 @@ impl IncomingCall {
         self.is_parked
     }
 
-    /// Returns whether it takes long to begin. See [`IncomingCall::begin_long`].
+    /// Returns whether the payload is slow to decompress, and so needs
+    /// [`IncomingCall::begin_long`].
     #[must_use]
     pub fn is_long(&self) -> bool {
         compression::is_long(&self.message)
     }
 
-    /// Begins to handle the message. Returns its payload, and the responder. Returns `None` if the
-    /// caller has gone, or if the payload cannot be decompressed, which ends the connection. This
-    /// also accepts a one-way message.
+    /// Starts handling the call, returning its payload and a responder.
+    ///
+    /// This also accepts a one-way message. Returns `None` if the caller has given up, or if the
+    /// payload can't be decompressed, which closes the connection.
     #[must_use]
     pub fn begin(self) -> Option<(Bytes, Responder)> {
         let (message, responder) = self.open(Credit::Release)?;
         responder.with_payload(message.decode())
     }
 
-    /// Like [`IncomingCall::begin`], but a long decompression does not delay other messages.
+    /// Like [`IncomingCall::begin`], but decompresses large payloads on another thread.
     pub async fn begin_long(self) -> Option<(Bytes, Responder)> {
-        // Otherwise, a few bytes of the peer could start any number of long decompressions.
+        // Hold the credit until decompression finishes. Otherwise the peer could start any number
+        // of slow decompressions with just a few bytes.
         let is_long = self.is_long();
         let credit = if is_long {
             Credit::Hold
@@ -190,7 +199,7 @@ impl IncomingCall {
             state.parked.remove(&id)
         });
         if self.is_parked {
-            // The caller may have gone just now.
+            // The caller may have just given up.
             self.message.bytes = parked?;
         }
         let responder = Responder {
@@ -200,15 +209,15 @@ impl IncomingCall {
         Some((self.message, responder))
     }
 
-    /// Refuses the message for this reason.
+    /// Refuses the call, sending `failure` to the caller.
     pub fn refuse(mut self, failure: RemoteFailure) {
         self.slot.finish(Err(failure));
     }
 }
 
 impl Responder {
-    /// Sends the reply. It is compressed if both ends support that. A one-way message gets no
-    /// reply.
+    /// Sends the reply, compressing it if both sides support that. For a one-way message, the reply
+    /// is discarded.
     pub fn reply(mut self, result: Result<Bytes, RemoteFailure>) {
         let shared = &self.slot.shared;
         let result = match result {
@@ -221,7 +230,7 @@ impl Responder {
                     tokio::spawn(self.reply_long(payload));
                     return;
                 }
-                // A reply that is too long is refused, so it is not compressed first.
+                // An oversized reply is going to be refused anyway, so don't bother compressing it.
                 Ok(if is_compressed {
                     shared.compress_inline(payload)
                 } else {
@@ -239,7 +248,8 @@ impl Responder {
         self.slot.finish(Ok(message));
     }
 
-    /// Ends the connection if the payload cannot be read, because this is the peer's fault.
+    /// Pairs the responder with its payload, or closes the connection if the peer sent an
+    /// undecodable one.
     fn with_payload(self, payload: Result<Bytes, DecompressError>) -> Option<(Bytes, Self)> {
         let Ok(payload) = payload else {
             let shared = &self.slot.shared;
@@ -253,14 +263,15 @@ impl Responder {
         Some((payload, self))
     }
 
-    /// Returns whether the caller wants a reply.
+    /// Returns whether the caller expects a reply.
     #[must_use]
     pub const fn wants_reply(&self) -> bool {
         self.wants_reply
     }
 
-    /// Waits until the caller has gone. It may have cancelled the request, its time may be over, or
-    /// the connection may have ended. For a one-way message, this never returns.
+    /// Waits until the caller gives up, whether by cancelling, timing out or losing the connection.
+    ///
+    /// For a one-way message, this never completes.
     pub async fn cancelled(&self) {
         poll_fn(|cx| {
             if !self.wants_reply {

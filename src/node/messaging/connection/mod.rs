@@ -1,24 +1,24 @@
-//! Connections for messages. One task runs a [`MessageSession`](phalanx_messages::MessageSession)
-//! on a real connection.
+//! Runs a [`MessageSession`](phalanx_messages::MessageSession) on a real connection, using one task
+//! per connection.
 //!
-//! | module | owns |
+//! | module | responsibility |
 //! |---|---|
-//! | `incoming_call` | a request of the peer on its way to a handler, and the reply |
-//! | `channel` | the handle, with the requests and streams that this end begins |
-//! | `compression` | compression that does not delay other messages |
+//! | `incoming_call` | calls from the peer, and their replies |
+//! | `channel` | the handle for starting calls and opening streams |
+//! | `compression` | compressing payloads without delaying other messages |
 //! | `quic_streams` | carrying each byte stream on its own QUIC stream |
-//! | `shared` | the data that handles and the task share, behind one lock |
-//! | `stream` | a byte stream's two halves |
-//! | `task` | reading, writing and flushing, and the callers to wake |
+//! | `shared` | state shared between the handles and the task, behind one lock |
+//! | `stream` | byte streams and their two halves |
+//! | `task` | reading, writing, flushing and waking callers |
 //!
 //! ```text
 //! handles, ByteStream, Responder ──command──> lock { session } ──poll_transmit──> one write, one flush
 //!         oneshot, wakers, inbox <──events─── lock { session } <──handle_bytes─── one read buffer
 //! ```
 //!
-//! A command takes the lock once for a short time, and wakes the task once. A reply needs one
-//! oneshot channel. There is no task per message. No foreign code runs under the lock, neither an
-//! [`IncomingHandler`] nor a waker of the application.
+//! The design keeps the cost per message low: a command briefly takes the lock and wakes the task
+//! once, a reply needs one oneshot channel, and no task is spawned. Application code, whether an
+//! [`IncomingHandler`] or a waker, never runs while the lock is held.
 
 mod channel;
 mod compression;
@@ -52,70 +52,74 @@ pub use phalanx_messages::{
 use shared::SharedSession;
 use task::SessionTask;
 
-/// A connection whose ends are authenticated, as the driver hands it over.
+/// An authenticated connection, as handed over by the driver.
 pub struct MessageIo {
-    /// The byte stream.
+    /// The underlying byte stream.
     pub io: BoxedStream,
-    /// Bytes that were read after the handshake.
+    /// Bytes that were already read past the end of the handshake.
     pub buffered: Vec<u8>,
-    /// Bytes that are written before anything else.
+    /// Bytes to write before anything else.
     pub preamble: Vec<u8>,
-    /// The side of this end.
+    /// Whether this node dialed or accepted the connection.
     pub side: ConnectionSide,
-    /// The QUIC connection, which carries each byte stream separately.
+    /// The QUIC connection, if any, so that each byte stream can use its own QUIC stream.
     pub quic: Option<quic::QuicConnection>,
 }
 
-/// Receives the requests and streams that the peer begins. It runs on the task of the connection,
-/// so it must not block. It may keep them. They use the slots and windows of the peer until they
-/// have ended.
+/// Receives the calls and streams that the peer starts.
+///
+/// These methods run on the connection's task and must not block. They may hold on to a call or
+/// stream, which occupies the peer's slots and windows until it finishes.
 pub trait IncomingHandler: Send + Sync {
-    /// Handles a request or message of the peer.
+    /// Handles a request or one-way message from the peer.
     fn call(&self, call: IncomingCall);
 
-    /// Handles a stream that the peer opens.
+    /// Handles a stream opened by the peer.
     fn stream(&self, stream: OfferedStream);
 
-    /// Learns that the peer no longer responds to a ping, or that its bytes arrive again.
+    /// Called when the peer stops answering pings, and again when data starts arriving.
     fn set_stalled(&self, _is_stalled: bool) {}
 }
 
-/// The reason why a message connection has closed.
+/// Describes why a message connection closed.
 #[derive(Debug)]
 pub struct ChannelClosed {
-    /// The code, and the cause of the end.
+    /// The refusal code and what caused the close.
     pub reason: CloseReason,
-    /// The error of the socket, if there was one.
+    /// The socket error, if there was one.
     pub source: Option<io::Error>,
 }
 
 impl ChannelClosed {
-    /// Returns whether the connection was lost, and neither side has closed it.
+    /// Returns whether the connection was lost, rather than closed by either side.
     #[must_use]
     pub const fn is_loss(&self) -> bool {
         matches!(self.reason.cause, CloseCause::Lost)
     }
 }
 
-/// The current use of a connection.
+/// Statistics for a single connection.
 #[derive(Clone, Copy, Debug)]
 pub struct ChannelUsage {
-    /// The open requests and messages, in both directions.
+    /// Requests and one-way messages in flight, in both directions.
     pub calls: usize,
-    /// The part of `calls` that the peer has started.
+    /// How many of `calls` were started by the peer.
     pub inbound_calls: usize,
-    /// The open streams, in both directions.
+    /// Open streams, in both directions.
     pub streams: usize,
     /// Bytes received so far.
     pub bytes_in: u64,
     /// Bytes sent so far.
     pub bytes_out: u64,
-    /// The last measured round trip. It is measured at the start, and after silence.
+    /// The latest round-trip time, which is measured when the connection opens and after periods of
+    /// silence.
     pub rtt: Option<Duration>,
 }
 
-/// Starts to use a connection for messages. Returns a handle, and the task that runs the connection
-/// and ends with it. The connection breaks if the task is dropped, but not if handles are dropped.
+/// Starts a message session on a connection.
+///
+/// Returns a handle and a future that drives the connection until it closes. Dropping the future
+/// breaks the connection, whereas dropping handles has no effect.
 pub fn open(
     mut opened: MessageIo,
     options: SessionOptions,

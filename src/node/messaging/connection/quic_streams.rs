@@ -1,24 +1,24 @@
-//! Carries each byte stream of a session on its own QUIC stream. The session calls that a *native
-//! stream*.
+//! Carries each of a session's byte streams on its own QUIC stream, which the session calls a
+//! *native stream*.
 //!
-//! The session decides which frames are sent on a stream. Each has an equivalent in QUIC:
+//! The session still decides which frames to send, and this module translates them:
 //!
-//! | frame of the session | in QUIC |
+//! | session frame | QUIC equivalent |
 //! |---|---|
-//! | `Opened` | the end that opened the stream opens one of QUIC, which begins with a zero byte |
-//! | `Data`, `Fin`, `Reset` | the same |
+//! | `Opened` | the opener starts a QUIC stream by sending a zero byte |
+//! | `Data`, `Fin`, `Reset` | stream data, finish and reset |
 //!
-//! The peer's credit comes on the first stream, as over TCP. This end always reads, so unread bytes
-//! wait in the session, where they count against its limits. A `Window` from this module tells the
-//! session how many bytes QUIC has taken.
+//! Credit from the peer arrives on the first stream, just as it does over TCP. This module always
+//! reads from QUIC, so unread bytes are buffered in the session and count against its limits. It
+//! reports how many bytes QUIC has accepted by feeding the session `Window` frames.
 //!
-//! `Stop` also comes on the first stream. With QUIC's own signal, an idle writer would have to wait
-//! in `SendStream::stopped`. quinn does not free that waiter if the stream is reset, until the
-//! connection ends.
+//! `Stop` is also sent on the first stream. Using QUIC's own signal would require idle writers to
+//! wait in `SendStream::stopped`, and if the stream is reset, quinn doesn't free that waiter until
+//! the connection closes.
 //!
-//! Both ends see the streams of one opener in the order of `Opened`. Therefore the order identifies
-//! each stream. A number on the stream would not work, because QUIC drops it if the stream is reset
-//! at once.
+//! QUIC streams are matched to session streams by order, since both sides see each opener's streams
+//! in the order of their `Opened` frames. Sending an id on the stream wouldn't work, because QUIC
+//! discards it if the stream is reset immediately.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
@@ -33,16 +33,16 @@ use phalanx_gossip::wire::hello::ConnectionSide;
 use phalanx_messages::StreamId;
 use phalanx_messages::wire::SessionFrame;
 
-/// The number of streams that QUIC allows beyond twice those that are open, because streams that
-/// have just ended still count there for a moment. QUIC keeps 80 bytes for each that it allows.
+/// Headroom in QUIC's stream limit, on top of twice the number of open streams, since QUIC keeps
+/// counting a closed stream for a moment. Each allowed stream costs 80 bytes.
 const STREAMS_SPARE: usize = 256;
 
-/// The frames of a session for streams that QUIC carries.
+/// Receives the session's outgoing frames for native streams.
 type QuicFrameReceiver = mpsc::UnboundedReceiver<(StreamId, SessionFrame)>;
-/// Passes the peer's frames on such streams to the session.
+/// Delivers frames received on native streams to the session.
 type FrameSink = Arc<dyn Fn(StreamId, SessionFrame) + Send + Sync>;
 
-/// Carries the streams of a session until the future is dropped.
+/// Carries a session's streams until the future is dropped.
 pub(super) async fn run(
     connection: &Connection,
     side: ConnectionSide,
@@ -87,37 +87,38 @@ pub(super) async fn run(
     }
 }
 
-/// Returns whether this side has opened a stream. The dialer's streams have even numbers.
+/// Returns whether `side` opened the stream `id`. The dialer uses even numbers.
 const fn is_opener(side: ConnectionSide, id: u64) -> bool {
     matches!(side, ConnectionSide::Dialer) == id.is_multiple_of(2)
 }
 
-/// The end that opened a stream, and so must write its first byte.
+/// Which side opened a stream, and therefore has to write its first byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum OpenedBy {
     Us,
     Peer,
 }
 
-/// A byte stream and the QUIC stream that carries it.
 struct QuicByteStream {
     id: StreamId,
     connection: Connection,
     send: SendStream,
     recv: RecvStream,
     sink: FrameSink,
-    /// Bytes that QUIC has not taken yet.
+    /// Bytes that QUIC hasn't accepted yet.
     waiting: VecDeque<Bytes>,
-    /// True if the stream must end after the waiting bytes.
+    /// Whether to finish the stream once `waiting` is empty.
     is_finishing: bool,
-    /// True after the QUIC stream was finished or reset.
+    /// Whether the sending half has been finished or reset.
     has_sent: bool,
 }
 
 impl Drop for QuicByteStream {
-    /// quinn finishes a stream that is dropped, so the peer would take a truncated stream for a
-    /// complete one. An open stream is dropped only when its session or the runtime ends. Closing
-    /// the connection first gives the peer the same error as over TCP.
+    /// Closes the connection if the stream is still open, which only happens when the session or
+    /// runtime is shutting down.
+    ///
+    /// quinn finishes a stream on drop, so the peer would otherwise mistake a truncated stream for
+    /// a complete one. This way it sees the same error as over TCP.
     fn drop(&mut self) {
         if !self.has_sent {
             self.connection.close(VarInt::from_u32(0), &[]);
@@ -145,7 +146,7 @@ impl QuicByteStream {
         }
     }
 
-    /// Carries the stream until it has ended in both directions.
+    /// Relays the stream until both directions are closed.
     async fn run(
         mut self,
         mut frames: mpsc::UnboundedReceiver<SessionFrame>,
@@ -153,7 +154,7 @@ impl QuicByteStream {
     ) -> StreamId {
         let mut has_received = false;
         if opened_by == OpenedBy::Us {
-            // QUIC announces a stream to the peer only with its first byte.
+            // The peer doesn't learn about a QUIC stream until its first byte is sent.
             let _ = self.send.write_all(&[0]).await;
         } else {
             let first = self.recv.read_chunk(1, true).await;
@@ -201,7 +202,8 @@ impl QuicByteStream {
         }
     }
 
-    /// Handles received bytes. Returns whether nothing more comes.
+    /// Forwards the result of a read to the session, and returns whether the receiving half is
+    /// done.
     fn handle_chunk(&mut self, chunk: Result<Option<Chunk>, ReadError>) -> bool {
         match chunk {
             Ok(Some(chunk)) => {
@@ -210,7 +212,7 @@ impl QuicByteStream {
             }
             Ok(None) => self.deliver(SessionFrame::Fin),
             Err(ReadError::Reset(code)) => self.deliver(SessionFrame::Reset(code_of(code))),
-            // The connection is lost. The session learns that from its first stream.
+            // The connection was lost, which the session will notice on the first stream.
             Err(_) => {}
         }
         true
@@ -221,7 +223,7 @@ impl QuicByteStream {
     }
 }
 
-/// Returns the code of an application, which has 32 bits.
+/// Converts a QUIC error code to the 32 bits that applications use.
 fn code_of(code: VarInt) -> u32 {
     u32::try_from(code.into_inner()).unwrap_or(u32::MAX)
 }

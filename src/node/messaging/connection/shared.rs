@@ -1,4 +1,4 @@
-//! [`SharedSession`]: the session and the callers that wait for its events, behind one lock.
+//! The lock that guards a session and the callers waiting on it.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,10 +21,10 @@ use phalanx_messages::{
 };
 use phalanx_time::Timestamp;
 
-/// The state that handles and the task share.
+/// State shared between a connection's handles and its task.
 pub(super) struct SharedSession {
     state: Mutex<ChannelState>,
-    /// True if a command woke the task.
+    /// Set when the task is woken by a command rather than by I/O or a timer.
     woken_by_command: AtomicBool,
     started: Instant,
     runtime: Arc<dyn NodeRuntime>,
@@ -38,24 +38,24 @@ pub(super) struct SharedSession {
 
 pub(super) struct ChannelState {
     pub(super) session: MessageSession,
-    /// Receives the session's frames on native streams, if the transport has them.
+    /// Where to send outgoing frames for native streams, if the transport supports them.
     native_sender: Option<mpsc::UnboundedSender<(StreamId, SessionFrame)>>,
     pub(super) calls: BTreeMap<CallId, oneshot::Sender<Result<EncodedPayload, MessageError>>>,
     pub(super) openings: BTreeMap<StreamId, oneshot::Sender<Result<(), MessageError>>>,
     pub(super) responders: BTreeMap<InboundCallId, Waker>,
-    /// The payloads of calls that wait for a handler.
+    /// Payloads of calls that are waiting for a handler.
     pub(super) parked: BTreeMap<InboundCallId, Bytes>,
     pub(super) readers: BTreeMap<StreamId, Waker>,
     pub(super) writers: BTreeMap<StreamId, Waker>,
     pub(super) bytes_in: u64,
     pub(super) bytes_out: u64,
-    /// The task, while it sleeps.
+    /// The task's waker, while it is asleep.
     pub(super) sleeping: Option<Waker>,
-    /// The time at which the task wakes by itself.
+    /// When the task's timer will next fire.
     pub(super) wakes_at: Timestamp,
 }
 
-/// The reaction to an event of the session, which runs without the lock.
+/// An action triggered by a session event, to be performed after releasing the lock.
 pub(super) enum Notification {
     Reply(
         oneshot::Sender<Result<EncodedPayload, MessageError>>,
@@ -108,9 +108,10 @@ impl SharedSession {
         }
     }
 
-    /// Runs a command of a handle. Wakes the task if it has something to do now. The command
-    /// returns the wakers and senders that it replaces, so that they are dropped without the lock,
-    /// because their drop may run foreign code.
+    /// Runs a command under the lock, then wakes the task if there is new work for it.
+    ///
+    /// The command should return any wakers and senders that it replaces. Dropping them can run
+    /// application code, so that must happen outside the lock.
     pub(super) fn with<T>(&self, command: impl FnOnce(&mut ChannelState, Timestamp) -> T) -> T {
         let now = self.now();
         let mut state = self.lock();
@@ -118,14 +119,14 @@ impl SharedSession {
         let task = state.task_to_wake();
         drop(state);
         if let Some(task) = task {
-            // This order ensures that the task sees the flag when it wakes.
+            // Set the flag first, so that the task sees it when it wakes.
             self.woken_by_command.store(true, Ordering::Relaxed);
             task.wake();
         }
         result
     }
 
-    /// Handles a frame of the peer on a native stream.
+    /// Feeds the session a frame received on a native stream.
     #[cfg(feature = "quic")]
     pub(super) fn handle_native_frame(&self, id: StreamId, frame: SessionFrame) {
         self.with(|state, now| {
@@ -153,26 +154,25 @@ impl SharedSession {
 
     pub(super) fn instant(&self, at: Timestamp) -> Instant {
         let since = at.saturating_since(Timestamp::ZERO);
-        // A deadline that the clock cannot represent never comes.
+        // Treat a deadline that the clock can't represent as never.
         self.started
             .checked_add(since)
             .unwrap_or_else(|| self.started + FAR_FUTURE)
     }
 
-    /// Returns whether the compressions of the peer matter for a payload.
+    /// Returns whether `payload` would be compressed, provided the peer supports the algorithm.
     pub(super) fn may_compress(&self, payload: &Bytes) -> bool {
         self.compression != Compression::None && payload.len() >= COMPRESSED_LEN_MIN
     }
 
-    /// Returns whether the peer accepts a reply of this length.
+    /// Returns whether the peer accepts replies of `len` bytes.
     pub(super) fn may_reply(&self, len: usize) -> bool {
         let state = self.lock();
         let peer = state.session.peer();
         peer.is_some_and(|peer| len <= peer.message_len_max as usize)
     }
 
-    /// Returns the message for a payload, after the peer has sent the compressions that it
-    /// supports.
+    /// Encodes a payload, first waiting to learn which compression algorithms the peer supports.
     pub(super) async fn compress(&self, payload: Bytes) -> EncodedPayload {
         let supported = loop {
             let received = self.settings_received.notified();
@@ -184,7 +184,7 @@ impl SharedSession {
         compression::compress(&*self.runtime, payload, self.compression, supported).await
     }
 
-    /// Returns the payload of a message. A long decompression does not delay others.
+    /// Decodes a payload, on a blocking thread if it is large.
     pub(super) async fn decompress(
         &self,
         message: EncodedPayload,
@@ -192,14 +192,14 @@ impl SharedSession {
         compression::decompress(&*self.runtime, message).await
     }
 
-    /// Returns the message for a payload. The peer's settings are known, because it has already
-    /// sent a request.
+    /// Encodes a reply on the current thread. There's no need to wait for the peer's settings,
+    /// since they arrived before its request.
     pub(super) fn compress_inline(&self, payload: Bytes) -> EncodedPayload {
         let supported = self.peer_compressions.get().copied().unwrap_or(0);
         EncodedPayload::compressed(payload, self.compression, supported)
     }
 
-    /// Handles the action for an event. The lock is not held.
+    /// Performs an action. Must be called without holding the lock.
     pub(super) fn perform(&self, action: Notification, inbox: Option<&dyn super::IncomingHandler>) {
         match (action, inbox) {
             (Notification::Reply(caller, result), _) => drop(caller.send(result)),
@@ -226,14 +226,14 @@ impl SharedSession {
 }
 
 impl Notification {
-    /// Returns whether this action is for the application, which may reply at once.
+    /// Returns whether this action calls into the application, which may reply immediately.
     pub(super) const fn is_for_inbox(&self) -> bool {
         matches!(self, Self::Call(_) | Self::Stream(_))
     }
 }
 
 impl ChannelState {
-    /// Moves the session's output into `out`, until about `len_max` bytes wait there.
+    /// Moves the session's output into `out` until it holds roughly `len_max` bytes.
     pub(super) fn poll_transmit(&mut self, now: Timestamp, out: &mut SendBuffer, len_max: usize) {
         if let Some(native_sender) = &self.native_sender {
             while let Some((id, frame)) = self.session.poll_native_frame() {
@@ -248,7 +248,7 @@ impl ChannelState {
         }
     }
 
-    /// Turns the session's events into actions.
+    /// Drains the session's events into `actions`.
     pub(super) fn collect(&mut self, shared: &Arc<SharedSession>, actions: &mut Vec<Notification>) {
         while let Some(event) = self.session.poll_event() {
             let action = match event {
@@ -288,7 +288,8 @@ impl ChannelState {
             actions.extend(action);
         }
         if self.session.close_reason().is_some() {
-            // There will be no settings. The request itself reports the end of the connection.
+            // Wake anyone waiting for settings or a flush, neither of which will arrive now. Their
+            // calls will report the closed connection.
             actions.push(Notification::PeerSettings(0));
             actions.push(Notification::Flushed);
         }

@@ -1,7 +1,8 @@
-//! [`ByteStream`]: an ordered byte stream, and its two halves.
+//! Ordered byte streams between members.
 //!
-//! They implement tokio's `AsyncRead` and `AsyncWrite`. [`StreamReader::read_bytes`] and
-//! [`StreamWriter::write_bytes`] avoid copies. Written bytes are sent without a flush.
+//! [`ByteStream`] and its two halves implement tokio's `AsyncRead` and `AsyncWrite`. To avoid
+//! copying, use [`StreamReader::read_bytes`] and [`StreamWriter::write_bytes`] instead. Written
+//! data is sent without needing a flush.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -17,8 +18,9 @@ use super::shared::SharedSession;
 use super::{RemoteFailure, StreamError};
 use phalanx_messages::{ReadOutcome, StreamId, WriteOutcome};
 
-/// A stream that the peer has opened, and that was not accepted yet. If it is dropped, it is
-/// refused like one whose handler gave no reply.
+/// A stream that the peer has opened but this node hasn't accepted yet.
+///
+/// Dropping it refuses the stream, as if the handler had sent no reply.
 pub struct OfferedStream {
     shared: Arc<SharedSession>,
     id: StreamId,
@@ -26,28 +28,34 @@ pub struct OfferedStream {
     is_answered: bool,
 }
 
-/// A byte stream. If it is dropped before its end, it is reset in both directions. The other end
-/// then reads an error instead of an end.
+/// An ordered, bidirectional byte stream between two members.
+///
+/// Dropping an unfinished stream resets it in both directions, so the peer reads an error rather
+/// than end-of-stream.
 #[derive(Debug)]
 pub struct ByteStream {
     reader: StreamReader,
     writer: StreamWriter,
 }
 
-/// The reading half. If it is dropped before the end, it tells the other end to stop writing.
+/// The read half of a [`ByteStream`].
+///
+/// Dropping it before the end of the stream tells the peer to stop writing.
 pub struct StreamReader {
     handle: Arc<StreamGuard>,
     rest: Bytes,
     has_ended: bool,
 }
 
-/// The writing half. If it is dropped before [`StreamWriter::finish`], it resets the stream.
+/// The write half of a [`ByteStream`].
+///
+/// Dropping it without calling [`StreamWriter::finish`] resets the stream.
 pub struct StreamWriter {
     handle: Arc<StreamGuard>,
     has_ended: bool,
 }
 
-/// Releases the stream when both halves are dropped.
+/// Releases the stream once both halves have been dropped.
 struct StreamGuard {
     shared: Arc<SharedSession>,
     id: StreamId,
@@ -69,7 +77,7 @@ impl OfferedStream {
         &self.subject
     }
 
-    /// Accepts the stream. If the other end has gone meanwhile, reading and writing fail.
+    /// Accepts the stream. If the peer has already given up, reads and writes will fail.
     #[must_use]
     pub fn accept(mut self) -> ByteStream {
         self.is_answered = true;
@@ -78,7 +86,7 @@ impl OfferedStream {
         ByteStream::new(Arc::clone(&self.shared), id)
     }
 
-    /// Refuses the stream for this reason.
+    /// Refuses the stream, sending `failure` to the peer.
     pub fn refuse(mut self, failure: RemoteFailure) {
         self.reject(failure);
     }
@@ -115,40 +123,40 @@ impl ByteStream {
         }
     }
 
-    /// Returns the two halves, which may go to different tasks.
+    /// Splits the stream into read and write halves, which can be moved to different tasks.
     #[must_use]
     pub fn into_split(self) -> (StreamReader, StreamWriter) {
         (self.reader, self.writer)
     }
 
-    /// See [`StreamReader::read_bytes`].
+    /// Reads the next chunk of data. See [`StreamReader::read_bytes`].
     ///
     /// # Errors
     ///
-    /// [`StreamError`].
+    /// Returns [`StreamError`] if the stream was reset or the connection closed.
     pub async fn read_bytes(&mut self) -> Result<Option<Bytes>, StreamError> {
         self.reader.read_bytes().await
     }
 
-    /// See [`StreamWriter::write_bytes`].
+    /// Writes all of `bytes`. See [`StreamWriter::write_bytes`].
     ///
     /// # Errors
     ///
-    /// [`StreamError`].
+    /// Returns [`StreamError`] if the stream can no longer be written to.
     pub async fn write_bytes(&mut self, bytes: Bytes) -> Result<(), StreamError> {
         self.writer.write_bytes(bytes).await
     }
 
-    /// See [`StreamWriter::finish`].
+    /// Closes the sending direction. See [`StreamWriter::finish`].
     ///
     /// # Errors
     ///
-    /// [`StreamError`].
+    /// Returns [`StreamError`] if the peer has stopped reading or the connection has closed.
     pub fn finish(&mut self) -> Result<(), StreamError> {
         self.writer.finish()
     }
 
-    /// Resets the stream in both directions. The other end reads `code`.
+    /// Resets the stream in both directions, sending `code` to the peer.
     pub fn reset(self, code: u32) {
         self.reader.stop(code);
         self.writer.reset(code);
@@ -156,16 +164,19 @@ impl ByteStream {
 }
 
 impl StreamReader {
-    /// Returns the next bytes as they came, or `None` at the end. This method is cancel-safe.
+    /// Reads the next chunk of data as it arrived, or returns `None` at the end of the stream.
+    ///
+    /// This method is cancel-safe.
     ///
     /// # Errors
     ///
-    /// [`StreamError`]. No more bytes will come.
+    /// Returns [`StreamError`] if the stream was reset or the connection closed. No more data will
+    /// arrive after that.
     pub async fn read_bytes(&mut self) -> Result<Option<Bytes>, StreamError> {
         poll_fn(|cx| self.poll_bytes(cx)).await
     }
 
-    /// Stops reading. The other end's writer receives `code`.
+    /// Stops reading, and sends `code` to the peer's writer.
     pub fn stop(mut self, code: u32) {
         self.send_stop(code);
     }
@@ -210,12 +221,15 @@ impl StreamReader {
 }
 
 impl StreamWriter {
-    /// Writes all bytes. Long ones are not copied. Waits while too many bytes are on their way. If
-    /// the future is cancelled, nothing was written.
+    /// Writes all of `bytes`, waiting if too much data is already in flight.
+    ///
+    /// Large buffers are sent without being copied. If the future is cancelled, nothing has been
+    /// written.
     ///
     /// # Errors
     ///
-    /// [`StreamError`]. No more bytes can be written.
+    /// Returns [`StreamError`] if the stream can no longer be written to. Any further writes will
+    /// fail too.
     pub async fn write_bytes(&mut self, bytes: Bytes) -> Result<(), StreamError> {
         let id = self.handle.id;
         let mut bytes = Some(bytes).filter(|bytes| !bytes.is_empty());
@@ -244,20 +258,21 @@ impl StreamWriter {
         .await
     }
 
-    /// Ends the stream in this direction. The other end reads the bytes that were written, and then
-    /// the end. Further calls have no effect.
+    /// Closes the sending direction of the stream.
+    ///
+    /// The peer will read everything written so far, followed by end-of-stream. Calling this again
+    /// has no effect.
     ///
     /// # Errors
     ///
-    /// [`StreamError`] if the other end has stopped reading, or if the connection has ended.
+    /// Returns [`StreamError`] if the peer has stopped reading or the connection has closed.
     pub fn finish(&mut self) -> Result<(), StreamError> {
         self.has_ended = true;
         let id = self.handle.id;
         self.handle.shared.with(|state, _| state.session.finish(id))
     }
 
-    /// Resets the stream in this direction, and drops the bytes that wait. The other end reads
-    /// `code`.
+    /// Resets the sending direction, discarding any unsent data. The peer's reader receives `code`.
     pub fn reset(mut self, code: u32) {
         self.has_ended = true;
         self.send_reset(code);

@@ -1,15 +1,17 @@
-//! [`SessionTask`]: reads, writes and flushes, and wakes callers.
+//! The task that performs a message connection's I/O and wakes its callers.
 //!
-//! * It reads into one buffer, and passes long payloads on without a copy. The buffer adapts its
-//!   length to the last reads, within limits.
-//! * It sends everything that is queued in one vectored write. **Every burst of writes ends with a
-//!   flush.** See [`crate::transport::link`].
-//! * It never stops reading. Credit limits the peer, so a slow application blocks only its own
-//!   callers.
-//! * It sends the output of commands before it reads, and also the reply to a short message,
-//!   because a caller waits for these.
-//! * After a pause of the process, it reads first, and only then lets timers fire. The silence may
-//!   have been its own.
+//! [`SessionTask`] follows a few rules:
+//!
+//! * It reads into a single buffer, whose size adapts to recent reads, and passes large payloads on
+//!   without copying them.
+//! * It sends all queued output in one vectored write, and **every burst of writes ends with a
+//!   flush**. See [`crate::transport::link`] for why.
+//! * It never stops reading. Credit limits what the peer can send, so a slow application only
+//!   blocks its own callers.
+//! * It sends the output of commands, and replies to short messages, before reading more, because a
+//!   caller is waiting for them.
+//! * After the process has been paused, it reads before firing timers, since the silence may have
+//!   been on our side.
 
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
@@ -30,20 +32,19 @@ use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_messages::{CloseCause, CloseReason, SendBuffer};
 use phalanx_time::Timestamp;
 
-/// The minimum number of bytes for one write. A new message waits behind all of them.
+/// The smallest burst size in bytes. A new message has to wait for the current burst to be written.
 const BURST_LEN_MIN: usize = 16 * 1024;
-/// The maximum number of bytes for one write, if the network takes them at once.
+/// The largest burst size in bytes, reached when the network keeps up.
 const BURST_LEN_MAX: usize = 256 * 1024;
-/// A network is slow if it takes longer than this for a burst.
+/// The network is considered slow if a burst takes longer than this to write.
 const BURST_TIME_MAX: Duration = Duration::from_millis(20);
-/// The minimum length of the buffer for reading.
 const READ_LEN_MIN: usize = 16 * 1024;
-/// The maximum length of the buffer for reading. A payload that is passed on without a copy keeps
-/// this much memory in use.
+/// The maximum size of the read buffer. A payload that is passed on without copying can keep this
+/// much memory alive.
 const READ_LEN_MAX: usize = 256 * 1024;
-/// Messages up to this length are answered before more is read.
+/// Messages up to this size are answered before reading any further.
 const SHORT_LEN_MAX: usize = 4 * 1024;
-/// The maximum number of pieces in one write.
+/// The maximum number of slices in one vectored write.
 const PIECES_MAX: usize = 32;
 
 pub(super) struct SessionTask {
@@ -52,24 +53,23 @@ pub(super) struct SessionTask {
     inbox: Arc<dyn IncomingHandler>,
     buffer: BytesMut,
     read_len: usize,
-    /// The number of new bytes that the session has not handled.
+    /// How many bytes have been read but not yet passed to the session.
     unprocessed: usize,
     out: SendBuffer,
-    /// The length of a burst. It grows while the network takes bursts at once.
+    /// The current burst size, which grows as long as the network keeps up.
     burst_len: usize,
-    /// The time since when a whole burst has been waiting.
+    /// When the current full burst started waiting to be written.
     burst_since: Option<Timestamp>,
     needs_flush: bool,
-    /// True if the session has more output.
     has_more: bool,
     sleep: Pin<Box<Sleep>>,
     actions: Vec<Notification>,
 }
 
-/// The error that ended the loop, if it did not come from the session.
+/// The socket error that ended the connection, or `None` if the session ended it.
 type SocketFailure = Option<io::Error>;
 
-/// Whether a round may fire the timers that are due.
+/// Whether a round may fire expired timers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Timers {
     Fire,
@@ -117,11 +117,11 @@ impl SessionTask {
         ChannelClosed { reason, source }
     }
 
-    /// Runs the connection until it has ended and all callers have their replies.
+    /// Drives the connection, completing once it has closed and every caller has its result.
     ///
-    /// This runs one round, or two if the first was for only one message. If there is more to do,
-    /// other tasks run first, because this round may have woken some of them. The task may then
-    /// continue in another thread.
+    /// Each poll runs one round, or two if the first only handled a single message. If there is
+    /// more to do, it yields so that any tasks it has just woken can run first, and may then resume
+    /// on another thread.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<SocketFailure> {
         let mut read = if self.shared.take_woken() {
             Poll::Ready(Ok(()))
@@ -152,8 +152,7 @@ impl SessionTask {
         }
     }
 
-    /// Passes new bytes to the session, handles its events, and writes. Returns how the connection
-    /// has ended, if it has.
+    /// Runs the session and writes its output. Returns `Some` if the connection has closed.
     fn round(
         &mut self,
         cx: &mut Context<'_>,
@@ -170,8 +169,8 @@ impl SessionTask {
         None
     }
 
-    /// Passes new bytes to the session, and handles its events. Returns whether the session has
-    /// ended.
+    /// Feeds new bytes to the session and handles its events. Returns whether the session has
+    /// closed.
     fn drive_session(
         &mut self,
         cx: &Context<'_>,
@@ -202,8 +201,8 @@ impl SessionTask {
             let is_done = has_ended || !self.actions.iter().any(Notification::is_for_inbox);
             if is_done {
                 self.has_more = state.session.has_output();
-                // Most deadlines move before they come. Therefore the timer is only set again if it
-                // must fire earlier, or has fired.
+                // Most deadlines are pushed back before they expire, so only reset the timer if it
+                // needs to fire earlier or has already fired.
                 let next = state.session.next_timeout().unwrap_or(Timestamp::MAX);
                 if next < state.wakes_at || self.sleep.is_elapsed() {
                     state.wakes_at = next;
@@ -218,13 +217,14 @@ impl SessionTask {
             if is_done {
                 return has_ended;
             }
-            // Quick replies of handlers belong to the same write.
+            // Go round again so that immediate replies from handlers end up in the same write.
             now = self.shared.now();
             state = self.shared.lock();
         }
     }
 
-    /// Shortens the bursts on a slow network. New messages then wait behind fewer bytes of streams.
+    /// Adapts the burst size to the network, so that on a slow link new messages wait behind less
+    /// stream data.
     fn adapt_burst(&mut self, now: Timestamp) {
         let Some(since) = self.burst_since else {
             return;
@@ -237,8 +237,8 @@ impl SessionTask {
         }
     }
 
-    /// Waits for the socket, for commands or for a timer, unless there is more to do. Each of these
-    /// wakes the task.
+    /// Sleeps until the socket, a command or the timer wakes the task, or just yields if there is
+    /// more to do.
     fn wait(&mut self, cx: &mut Context<'_>) -> Poll<SocketFailure> {
         let has_more = self.has_more && self.out.len() < self.burst_len;
         if has_more || self.sleep.as_mut().poll(cx).is_ready() {
@@ -247,8 +247,8 @@ impl SessionTask {
         Poll::Pending
     }
 
-    /// Reads the available bytes until the buffer is full, or until a first piece is shorter than
-    /// `short`. `Pending` means that nothing more is available now.
+    /// Reads until the buffer is full, stopping early if the first read returns fewer than `short`
+    /// bytes. Returns `Pending` once the socket is drained.
     fn read(&mut self, cx: &mut Context<'_>, short: usize) -> Poll<io::Result<()>> {
         let mut read = 0;
         let mut is_drained = false;
@@ -272,7 +272,7 @@ impl SessionTask {
             self.read_len = (self.read_len * 2).min(READ_LEN_MAX);
         }
         if is_drained {
-            // An idle connection needs no buffer.
+            // Free the buffer while the connection is idle.
             if self.buffer.is_empty() && self.read_len == READ_LEN_MIN {
                 self.buffer = BytesMut::new();
             }
@@ -281,7 +281,7 @@ impl SessionTask {
         Poll::Ready(Ok(()))
     }
 
-    /// Writes the waiting bytes, and flushes after the last one.
+    /// Writes all buffered output and then flushes.
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.out.is_empty() {
             let mut slices = [IoSlice::new(&[]); PIECES_MAX];
@@ -308,7 +308,7 @@ impl SessionTask {
 }
 
 impl Drop for SessionTask {
-    /// Ends all waiting calls, because the task was dropped.
+    /// Fails any calls that are still pending.
     fn drop(&mut self) {
         let now = self.shared.now();
         let mut state = self.shared.lock();
@@ -326,7 +326,7 @@ const LOST: CloseReason = CloseReason {
     cause: CloseCause::Lost,
 };
 
-/// Returns whether the peer has closed its sending half. This is not an error of the socket.
+/// Returns whether the peer closed its sending half cleanly, which isn't a socket error.
 fn is_clean_eof(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::UnexpectedEof && error.get_ref().is_none()
 }

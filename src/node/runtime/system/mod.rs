@@ -1,4 +1,4 @@
-//! The operating system as the [`NodeRuntime`] of a node, with its sockets, interfaces, routes,
+//! The [`NodeRuntime`] used in production, backed by the operating system's network stack,
 //! resolver, clock, randomness and threads.
 
 mod tcp;
@@ -17,7 +17,7 @@ use super::{SocketOptions, clock};
 use phalanx_time::Timestamp;
 use udp::SystemUdpSocket;
 
-/// The port for looking up a route. Nothing is sent to it.
+/// The port used for route lookups. Nothing is ever sent to it.
 const DISCARD_PORT: u16 = 9;
 
 /// The default runtime, backed by the operating system.
@@ -64,8 +64,8 @@ impl NodeRuntime for SystemRuntime {
         up.map(if_addrs::Interface::ip).collect()
     }
 
-    /// Only an address of this host can be bound. Hosts with virtual IPs often let a socket bind
-    /// any address (`ip_nonlocal_bind`), but then it cannot connect.
+    /// Tries to bind and connect a socket. Binding alone isn't enough, because hosts with virtual
+    /// IPs often allow binding any address (`ip_nonlocal_bind`).
     fn is_local_ip(&self, ip: IpAddr) -> io::Result<bool> {
         match UdpSocket::bind((ip, 0)).and_then(|socket| socket.connect((ip, DISCARD_PORT))) {
             Err(error) if resource_limit_remedy(&error).is_some() => Err(error),
@@ -74,7 +74,7 @@ impl NodeRuntime for SystemRuntime {
         }
     }
 
-    /// Connecting a datagram socket looks up the route and sends nothing.
+    /// Connecting a UDP socket looks up the route without sending anything.
     fn source_ip(&self, target: IpAddr) -> Option<IpAddr> {
         let any: IpAddr = match target {
             IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -131,8 +131,10 @@ async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     }
 }
 
-/// Runs a lookup on a thread that nothing joins. Lookups can't be cancelled, and dropping a tokio
-/// runtime waits for its blocking pool, so a slow one would otherwise delay the process's exit.
+/// Runs a lookup on a detached thread.
+///
+/// Lookups can't be cancelled, and a tokio runtime waits for its blocking pool when dropped, so a
+/// slow lookup there would delay the process's exit.
 async fn run_detached<T: Send + 'static>(
     lookup: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
@@ -143,10 +145,10 @@ async fn run_detached<T: Send + 'static>(
     result.await.map_err(io::Error::other)?
 }
 
-/// Returns the remedy if `error` reports that a system resource is exhausted.
+/// Suggests a remedy if `error` means that a system resource is exhausted.
 pub fn resource_limit_remedy(error: &io::Error) -> Option<&'static str> {
-    // `EMFILE` and `ENFILE` have these numbers on all Unix systems, and Rust has no error kind for
-    // them.
+    // Rust has no `ErrorKind` for `EMFILE` or `ENFILE`, but their numbers are the same on every
+    // Unix.
     match error.raw_os_error() {
         Some(24) if cfg!(unix) => Some(
             "raise this process's open file limit (LimitNOFILE in systemd, nofile in Docker, or \
@@ -160,12 +162,12 @@ pub fn resource_limit_remedy(error: &io::Error) -> Option<&'static str> {
     }
 }
 
-/// Returns an address as IPv4 if a dual-stack socket has mapped it to IPv6.
+/// Converts an IPv4-mapped address from a dual-stack socket back to plain IPv4.
 pub(crate) fn canonical(addr: SocketAddr) -> SocketAddr {
     SocketAddr::new(addr.ip().to_canonical(), addr.port())
 }
 
-/// These tests use the real clock, since they test the operating system's threads.
+/// These tests use the real clock, since they exercise operating system threads.
 #[cfg(test)]
 mod tests {
     use std::sync::mpsc;

@@ -1,4 +1,4 @@
-//! The operating system's TCP sockets.
+//! TCP sockets backed by the operating system.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -12,25 +12,24 @@ use super::canonical;
 use crate::runtime::socket_options::{SocketOptions, set_dual_stack};
 use crate::runtime::traits::{AsyncTcpListener, AsyncTcpStream, BoxedTcpStream};
 
-/// The maximum number of connections that wait to be accepted.
+/// The maximum number of connections waiting to be accepted.
 const BACKLOG: i32 = 1_024;
-/// The longest TCP segment, in bytes. With its headers it fits into 1,280 bytes. Every IPv6 network
-/// must carry such packets, and most tunnels do. On some paths, longer packets are lost without an
-/// error, and Linux does not detect that by default.
+/// The maximum TCP segment size, in bytes.
+///
+/// With headers, a segment fits in 1,280 bytes, which every IPv6 network and most tunnels can
+/// carry. Some paths silently drop larger packets, and by default Linux doesn't detect this.
 #[cfg(target_os = "linux")]
 const SEGMENT_LEN_MAX: u32 = 1_220;
-/// The number of unsent bytes at which the system accepts no more.
+/// The kernel stops accepting writes once this many bytes are waiting to be sent.
 #[cfg(target_os = "linux")]
 const UNSENT_LEN_MAX: u32 = 64 * 1024;
 
-/// Accepts connections of the system at `addr`.
 pub(super) fn listen(addr: SocketAddr, options: &SocketOptions) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(addr), Type::STREAM, Some(Protocol::TCP))?;
     set_dual_stack(&socket, addr)?;
     options.apply(&socket)?;
-    // Without this option, a restarted node could not bind its port for a minute. On Unix, the
-    // option does not let two listeners share a port. On Windows it does, and a restart works
-    // without it.
+    // Without `SO_REUSEADDR`, a restarted node couldn't bind its port for a minute. Skip it on
+    // Windows, where it isn't needed and would let two listeners share a port.
     #[cfg(not(windows))]
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
@@ -39,8 +38,8 @@ pub(super) fn listen(addr: SocketAddr, options: &SocketOptions) -> io::Result<Tc
     TcpListener::from_std(socket.into())
 }
 
-/// Dials `addr`, from `source` if the target is reachable from there. Therefore other nodes see a
-/// node with one bound address at that address.
+/// Connects to `addr`, binding to `source` first if it can reach the target. This way, a node that
+/// listens on a specific address also dials from it.
 pub(super) async fn connect(
     addr: SocketAddr,
     source: IpAddr,
@@ -56,8 +55,8 @@ pub(super) async fn connect(
         socket.bind(SocketAddr::new(source, 0))?;
     }
     let stream = socket.connect(addr).await?;
-    // If no process listens, the system may use the same port for this end. The connection then
-    // leads to itself.
+    // If nothing is listening, the kernel may pick the target port as our ephemeral port and
+    // connect the socket to itself.
     if stream.local_addr()? == addr {
         return Err(io::ErrorKind::ConnectionRefused.into());
     }
@@ -65,23 +64,25 @@ pub(super) async fn connect(
     Ok(stream)
 }
 
-/// Makes the system send at once, and accept no more bytes than it can send soon. Otherwise, a
-/// message would wait behind megabytes of a stream, which takes many seconds on a slow network.
+/// Makes the kernel send data immediately and limits how much it will queue.
+///
+/// Otherwise, a message could get stuck behind megabytes of stream data, which takes many seconds
+/// to send on a slow network.
 fn keep_queues_short(stream: &TcpStream) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     SockRef::from(stream).set_tcp_notsent_lowat(UNSENT_LEN_MAX)?;
-    // Frames are written as a whole, so a delay for small ones gains nothing.
+    // Frames are written whole, so Nagle's algorithm would only add delay.
     stream.set_nodelay(true)
 }
 
-/// Makes both ends send short segments, unless the other end is on this machine. The dialer
-/// announces the length when it connects, and also obeys it.
+/// Caps the segment size on non-loopback connections. The dialer announces the limit while
+/// connecting, so it applies in both directions.
 fn limit_segments(socket: &TcpSocket, addr: SocketAddr) {
     if addr.ip().is_loopback() {
         return;
     }
-    // Other systems refuse this option before a connection exists, or find the length of a path
-    // themselves.
+    // Other systems either reject this option on an unconnected socket or discover the path MTU on
+    // their own.
     #[cfg(target_os = "linux")]
     if let Err(error) = SockRef::from(socket).set_tcp_mss(SEGMENT_LEN_MAX) {
         tracing::debug!(%error, "failed to limit the TCP segment size");
@@ -90,7 +91,7 @@ fn limit_segments(socket: &TcpSocket, addr: SocketAddr) {
     let _ = socket;
 }
 
-/// Returns whether `source` is a single address from which `target` can be reached.
+/// Returns whether `source` is a specific address that can reach `target`.
 fn can_reach(source: IpAddr, target: IpAddr) -> bool {
     !source.is_unspecified()
         && source.is_ipv4() == target.is_ipv4()
@@ -113,8 +114,8 @@ impl AsyncTcpListener for TcpListener {
         context: &mut Context<'_>,
     ) -> Poll<io::Result<(BoxedTcpStream, SocketAddr)>> {
         let (stream, peer) = ready!(Self::poll_accept(self, context))?;
-        // If this fails, the connection is already gone. The first read reports that with a better
-        // error.
+        // This only fails if the connection is already gone, and the first read will report that
+        // more clearly.
         let _ = keep_queues_short(&stream);
         Poll::Ready(Ok((Box::new(stream), canonical(peer))))
     }

@@ -1,4 +1,4 @@
-//! The operating system's UDP sockets.
+//! UDP sockets backed by the operating system.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -12,11 +12,11 @@ use super::canonical;
 use crate::runtime::socket_options::{SocketOptions, set_dual_stack};
 use crate::runtime::traits::AsyncUdpSocket;
 
-/// A datagram socket of the system.
 #[derive(Debug)]
 pub(super) struct SystemUdpSocket {
     socket: UdpSocket,
-    /// The same socket. It does not use tokio's state, which may be older than the last datagram.
+    /// The same socket, bypassing tokio's readiness tracking, which may not have noticed the latest
+    /// datagram yet.
     direct: std::net::UdpSocket,
     dual_stack: bool,
 }
@@ -36,7 +36,7 @@ impl SystemUdpSocket {
         })
     }
 
-    /// Returns `to` in the address family of the socket. A dual-stack socket needs IPv4 addresses
+    /// Converts `to` to the socket's address family, since a dual-stack socket needs IPv4 addresses
     /// in their mapped form.
     fn mapped(&self, to: SocketAddr) -> SocketAddr {
         match to.ip() {

@@ -1,12 +1,11 @@
-//! Dry runs of joins, for `phalanx doctor`.
+//! Tests whether a node could join its cluster, for `phalanx doctor`.
 //!
-//! A dry run starts like a node. It loads the same files, binds the same port, resolves the same
-//! names, and dials every address with the node's own credentials. The same driver runs it. The
-//! only difference is that each contact point validates the join
-//! ([`Membership::dry_run`](phalanx_protocol::membership::Membership::dry_run)) and does not commit
-//! it.
+//! A dry run behaves as much like the real node as possible. It loads the same files, binds the
+//! same port, resolves the same names and runs the same driver, dialing every address with the
+//! node's own credentials. The only difference is that contact points validate the join without
+//! committing it (see [`Membership::dry_run`](phalanx_protocol::membership::Membership::dry_run)).
 //!
-//! `while_running` has the dry runs while the node is already running.
+//! `while_running` handles the case where the real node is already running.
 
 mod while_running;
 
@@ -25,18 +24,19 @@ use crate::config::NodeConfig;
 use crate::error::StartError;
 use while_running::{local_dial_addr, prepare_with_fallback_port, recognize_running_node};
 
-/// The maximum handshake timeout in a dry run. It is short, because an operator is waiting.
+/// Caps the handshake timeout during a dry run, since an operator is waiting for the result.
 const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Makes a dry run of a join through each contact point of a node.
+/// Tries to join through each configured contact point, without actually becoming a member.
 ///
 /// # Errors
 ///
-/// [`StartError`] if the node could not start. A node that is already running is not an error.
+/// Returns [`StartError`] if a node with this configuration would fail to start. It is not an error
+/// for the node to be running already.
 pub async fn dry_run_joins(mut config: NodeConfig) -> Result<DryRunReport, StartError> {
     config.handshake_timeout = config.handshake_timeout.min(DRY_RUN_TIMEOUT);
     let (mut resources, in_use) = prepare_with_fallback_port(&config).await?;
-    // A node waits for its name, but an operator wants to know about it.
+    // A real node would wait for its name to resolve, but the operator should hear about it now.
     resources.address.take_resolve_error()?;
     let runtime = &resources.dial_config.runtime;
     let points = &config.contact_points;

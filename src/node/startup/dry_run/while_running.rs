@@ -1,5 +1,7 @@
-//! Dry runs while the node itself is already running. The node has its port, so the dry run binds
-//! another one. The contact points dial back to the advertised address, and reach the running node.
+//! Supports dry runs alongside a node that is already running.
+//!
+//! Since the running node holds the configured port, the dry run binds a different one. Contact
+//! points still dial back to the advertised address, where they reach the running node.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,8 +16,8 @@ use crate::transport::Transport;
 use crate::transport::tcp::BindError;
 use phalanx_gossip::wire::refusal::RefusalCode;
 
-/// Prepares the resources of a node. If its port is in use, binds any free port, and returns the
-/// error too.
+/// Prepares a node's resources, falling back to any free port if the configured one is in use. The
+/// original bind error is returned as well.
 pub(super) async fn prepare_with_fallback_port(
     config: &NodeConfig,
 ) -> Result<(BoundSockets, Option<BindError>), StartError> {
@@ -33,7 +35,7 @@ pub(super) async fn prepare_with_fallback_port(
     }
 }
 
-/// Returns an address at which this machine reaches its own listener.
+/// Returns an address for dialing the listener at `bound` from this machine.
 pub(super) fn local_dial_addr(bound: SocketAddr) -> SocketAddr {
     let ip = match bound.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
@@ -43,7 +45,8 @@ pub(super) fn local_dial_addr(bound: SocketAddr) -> SocketAddr {
     SocketAddr::new(ip, bound.port())
 }
 
-/// Returns whether the node itself has the port. If so, corrects the results.
+/// Returns whether the port is held by our own running node. If so, clears the failures that this
+/// explains.
 pub(super) fn recognize_running_node(
     runtime: &dyn NodeRuntime,
     in_use: &BindError,

@@ -1,10 +1,12 @@
-//! Writes the log for operators. Each event has one line, and uses the same terms as JSON, metrics
-//! and docs.
+//! Writes the node's log for operators.
 //!
-//! Other nodes can trigger some lines at any rate: outsiders by connecting, and members by failing
-//! and recovering. A [`LogLimiter`] rate-limits those lines. Member events are published even when
-//! their lines are suppressed, so that events and views always agree, and counters are never
-//! limited.
+//! Each event is logged as one line, using the same terms as the JSON output, the metrics and the
+//! documentation.
+//!
+//! Some lines can be triggered at any rate by other nodes, whether by outsiders connecting or by
+//! members repeatedly failing and recovering, so a [`LogLimiter`] rate-limits them. Member events
+//! are still published when their lines are suppressed, so that events and views always agree.
+//! Counters are never limited.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
@@ -23,11 +25,13 @@ use phalanx_time::{ErrorChain, Timestamp};
 use tracing::Level;
 use tracing::field::display;
 
-/// The maximum number of stored refusals. One attempt at all contact points causes fewer.
+/// How many recent refusals to remember. This is more than one round of attempts at all contact
+/// points produces.
 const REFUSALS_MAX: usize = 64;
 
-/// The target of the line with which a refused node stops. A program that prints the
-/// [`StopReason`] itself can switch it off.
+/// The `tracing` target for the line logged when a refusal stops the node.
+///
+/// Applications that print the [`StopReason`] themselves can filter it out.
 #[doc(hidden)]
 pub const STOP_LOG_TARGET: &str = "phalanx_node::stop";
 
@@ -43,31 +47,29 @@ macro_rules! log_at {
     };
 }
 
-/// The log of one node.
 #[derive(Debug)]
 pub(crate) struct NodeLog {
-    /// The id of the node. Each line about an event has it, because a program can run several
-    /// nodes.
+    /// Included in every event line, since one process can run several nodes.
     node: MemberId,
     limiter: LogLimiter<(Level, &'static str, RefusalCode)>,
-    /// Limits each kind of line separately for each member, so that a run of suspicions cannot
-    /// hide a death.
+    /// Limits each kind of line per member, so that a run of suspicions can't hide a death.
     member_limiter: LogLimiter<(Level, &'static str, MemberId)>,
-    /// The latest refusals by this node and by others.
+    /// Recent refusals in either direction, newest first.
     refusals: VecDeque<LoggedRefusal>,
-    /// The codes whose remedies were already logged.
+    /// Codes whose remedy has already been logged.
     explained: BTreeSet<RefusalCode>,
-    /// A refused join that is not logged yet. If it stops the node, one line reports both.
+    /// A refused join whose line is being held back, so that if it stops the node, a single line
+    /// can report both.
     refused_join: Option<Event>,
 }
 
-/// A refusal, with the data that the last line of a node needs.
+/// The details of a refusal, kept for later log lines such as the node's final one.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LoggedRefusal {
     pub(crate) correlation: Option<CorrelationId>,
-    /// True if this node refused the other end.
+    /// Whether this node refused the peer, rather than the other way round.
     pub(crate) by_us: bool,
-    /// The exact error, if this node knows it.
+    /// The underlying error, if known.
     pub(crate) detail: Option<String>,
 }
 
@@ -83,7 +85,7 @@ impl NodeLog {
         }
     }
 
-    /// Logs a failed dial, as far as no refusal will report it.
+    /// Logs a failed dial, mostly at debug level, since refusals are reported separately.
     pub(crate) fn dial_failed(&mut self, now: Timestamp, addr: SocketAddr, error: &LinkError) {
         if let Some(source) = &error.source
             && let Some(remedy) = resource_limit_remedy(source)
@@ -101,8 +103,8 @@ impl NodeLog {
         }
     }
 
-    /// Logs a warning if a node that advertises loopback dials another machine, because that
-    /// machine cannot dial back.
+    /// Warns when a node that advertises a loopback address dials another machine, which won't be
+    /// able to dial back.
     pub(crate) fn warn_if_loopback_advertised(
         &mut self,
         now: Timestamp,
@@ -129,13 +131,12 @@ impl NodeLog {
         }
     }
 
-    /// Logs that the system could not accept a connection.
     pub(crate) fn accept_failed(&mut self, now: Timestamp, error: &io::Error) {
         let remedy = resource_limit_remedy(error).unwrap_or("retrying ten times a second");
         self.resource_exhausted(now, "cannot accept connections", error, remedy);
     }
 
-    /// Logs an error that repeats until an operator fixes it, once a minute.
+    /// Logs, at most once a minute, an error that will keep recurring until an operator fixes it.
     fn resource_exhausted(
         &mut self,
         now: Timestamp,
@@ -152,15 +153,14 @@ impl NodeLog {
         }
     }
 
-    /// Logs that the loop was woken late. A pause of the process can cause that, and also a flood
-    /// of messages.
+    /// Logs a late wakeup, which can be caused by a process pause or by a flood of messages.
     pub(crate) fn woken_late(&mut self, now: Timestamp) {
         if self.allow(now, Level::INFO, "woken late", RefusalCode::Unspecified) {
             tracing::info!("process was paused; catching up on pending messages first");
         }
     }
 
-    /// Logs why a signed identity is refused, unless a refusal has already reported that.
+    /// Logs why a signed identity was rejected, for cases that no refusal event covers.
     pub(crate) fn identity_refused(&mut self, now: Timestamp, error: &str) {
         if self.allow(
             now,
@@ -192,7 +192,7 @@ impl NodeLog {
             return true;
         }
         let mut details = event.details();
-        // Nodes that start together can form several clusters until DNS has all their addresses.
+        // Nodes that start together may form separate clusters until DNS lists all their addresses.
         if let Event::ClustersMerged { older, .. } = event
             && now < older.formed_at() + DNS_GRACE_PERIOD
         {
@@ -211,7 +211,8 @@ impl NodeLog {
                 return true;
             }
         }
-        // The node that refuses has the details, so its operator may be the one to act.
+        // Only the refusing node knows the details, and its operator may be the one who needs to
+        // act, so include the remedy.
         let is_ours = details.by_us == Some(true) && details.severity == Severity::Warning;
         let remedy = details
             .code
@@ -220,8 +221,8 @@ impl NodeLog {
         true
     }
 
-    /// Logs the refused join that [`Self::event`] has held back. Call it when the state machine has
-    /// no more outputs.
+    /// Logs the refused join that [`Self::event`] held back, if any. Call this once the state
+    /// machine has no more outputs.
     pub(crate) fn flush(&mut self) {
         let Some(event) = self.refused_join.take() else {
             return;
@@ -235,7 +236,7 @@ impl NodeLog {
         self.write(&details, remedy);
     }
 
-    /// Logs why the node stops, instead of the refusal that has caused it.
+    /// Logs why the node is stopping, in place of the refusal that caused it.
     fn stopped(
         &mut self,
         code: RefusalCode,
@@ -250,7 +251,7 @@ impl NodeLog {
         tracing::error!(target: STOP_LOG_TARGET, %code, correlation, node = %self.node, "{reason}");
     }
 
-    /// Returns the reason for [`Event::Stopped`], with the known facts about its refusal.
+    /// Builds the stop reason for [`Event::Stopped`], adding any details recorded for the refusal.
     pub(crate) fn stop_reason(
         &self,
         code: RefusalCode,
@@ -267,7 +268,7 @@ impl NodeLog {
         }
     }
 
-    /// Logs an event that the application does not receive.
+    /// Logs, at debug level, an event that isn't delivered to the application.
     pub(crate) fn suppressed_event(&mut self, event: &Event) {
         self.record_dial_back(event);
         let mut details = event.details();
@@ -275,7 +276,7 @@ impl NodeLog {
         self.write(&details, None);
     }
 
-    /// Returns the known facts about the refusal of a connection.
+    /// Looks up the details recorded for a refused connection.
     pub(crate) fn refusal(&self, correlation: Option<CorrelationId>) -> LoggedRefusal {
         let found = self
             .refusals
@@ -303,7 +304,8 @@ impl NodeLog {
         }
     }
 
-    /// Logs how many lines were suppressed in the windows that have ended, at those lines' level.
+    /// Reports how many lines were suppressed in each window that has expired, at the same level as
+    /// the original lines.
     pub(crate) fn report_suppressed(&mut self, now: Timestamp) {
         for ((level, what, code), lines) in self.limiter.take_suppressed(now) {
             log_at!(
@@ -330,13 +332,14 @@ impl NodeLog {
         self.limiter.allow(now, (level, what, code))
     }
 
-    /// Writes one line with the fields of the event, and with the remedy for `refused`.
+    /// Writes an event's log line, including the remedy for `refused` if one is given.
     fn write(&self, details: &EventDetails<'_>, refused: Option<RefusalCode>) {
         let remedy = refused.map(|code| code.help().remedy_and_command());
         let error = details
             .code
             .and_then(|_| self.refusal(details.correlation).detail);
-        // Other events only happen to be reported while the driver handles a connection.
+        // Only nest the line under the current connection's span if it is about that connection.
+        // Other events just happen to occur while it is being handled.
         let parent = details
             .correlation
             .and_then(|_| tracing::Span::current().id());

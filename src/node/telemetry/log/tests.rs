@@ -1,10 +1,10 @@
-//! Tests of the limits on log lines of one kind.
+//! Tests for the rate limits on repeated log lines.
 
 use super::*;
 use crate::telemetry::log_limiter::{LINES_MAX, WINDOW};
 use phalanx_gossip::member::{Lifecycle, MemberRecord, MetadataVersion, ProtocolRange, Role};
 
-/// Returns every event that an unstable member causes.
+/// Returns one of each event that an unstable member can cause.
 fn member_events(id: &str) -> [Event; 6] {
     let by = MemberId::new("1").unwrap();
     let record = MemberRecord {

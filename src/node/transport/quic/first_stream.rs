@@ -1,4 +1,4 @@
-//! [`QuicControlStream`]: the sending half of the QUIC stream that carries calls, credit and pings.
+//! The sending half of a QUIC connection's first stream, which carries calls, credit and pings.
 
 use std::io;
 use std::pin::Pin;
@@ -9,11 +9,11 @@ use tokio::io::AsyncWrite;
 
 use super::QuicConnection;
 
-/// Sends before all byte streams.
+/// A send stream that takes priority over all byte streams.
 ///
-/// quinn applies priorities only to bytes that it has buffered, and all streams share its send
-/// window. On a slow network, byte streams keep that window full. Therefore a part of the window
-/// is reserved for this stream.
+/// Setting a priority isn't enough, because quinn only prioritises data it has already buffered,
+/// and on a slow network byte streams keep the shared send window full. Part of that window is
+/// therefore reserved for this stream.
 pub(super) struct QuicControlStream {
     send: SendStream,
     connection: QuicConnection,
@@ -21,7 +21,7 @@ pub(super) struct QuicControlStream {
 
 impl QuicControlStream {
     pub(super) fn new(send: SendStream, connection: QuicConnection) -> Self {
-        // Byte streams have the priority 0.
+        // Byte streams use the default priority of 0.
         let _ = send.set_priority(1);
         Self { send, connection }
     }

@@ -1,6 +1,6 @@
-//! Gives quinn the socket and the wall clock of a [`NodeRuntime`], and owns quinn's tasks.
+//! Adapts a [`NodeRuntime`]'s socket and wall clock for quinn, and keeps track of quinn's tasks.
 //!
-//! quinn's timers and its monotonic clock are those of tokio, like the node's own.
+//! Like the rest of the node, quinn gets its timers and monotonic time from tokio.
 
 use std::io::{self, IoSliceMut};
 use std::net::SocketAddr;
@@ -19,8 +19,8 @@ use crate::runtime::socket_options::set_dual_stack;
 use crate::runtime::traits::{AsyncUdpSocket, NodeRuntime};
 use phalanx_time::Timestamp;
 
-/// Binds a UDP socket. On the operating system it is quinn's own, which has segmentation offload
-/// and ECN.
+/// Binds a UDP socket. On a real system this is quinn's own socket, which supports segmentation
+/// offload and ECN.
 pub(super) fn bind(
     addr: SocketAddr,
     runtime: &dyn NodeRuntime,
@@ -35,12 +35,12 @@ pub(super) fn bind(
     TokioRuntime.wrap_udp_socket(socket.into())
 }
 
-/// quinn's runtime for tokio, but with tasks that can be ended.
+/// Like quinn's tokio runtime, but able to abort the tasks it spawns.
 #[derive(Debug, Default)]
 pub(super) struct QuicTasks(Mutex<JoinSet<()>>);
 
 impl QuicTasks {
-    /// Aborts all tasks, and waits until they have ended.
+    /// Aborts all tasks and waits for them to exit.
     pub(super) async fn shutdown(&self) {
         let mut tasks = std::mem::take(&mut *self.0.lock());
         tasks.shutdown().await;
@@ -70,7 +70,7 @@ impl Runtime for QuicTasks {
     }
 }
 
-/// The clock by which the tokens of address validation expire.
+/// The clock used to expire address validation tokens.
 pub(super) struct WallClock(pub(super) Arc<dyn NodeRuntime>);
 
 impl TimeSource for WallClock {
@@ -79,7 +79,7 @@ impl TimeSource for WallClock {
     }
 }
 
-/// A socket of a runtime that is not the operating system.
+/// Adapts a socket from a custom runtime, such as a simulation.
 #[derive(Debug)]
 struct RuntimeSocket(Box<dyn AsyncUdpSocket>);
 
@@ -89,7 +89,8 @@ impl quinn::AsyncUdpSocket for RuntimeSocket {
     }
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
-        // An error would end the connection's task, but it only means that a datagram is lost.
+        // Treat a failed send as a lost datagram, since returning the error would kill the
+        // connection's task.
         let _ = self.0.send(transmit.destination, transmit.contents);
         Ok(())
     }
@@ -114,13 +115,13 @@ impl quinn::AsyncUdpSocket for RuntimeSocket {
         self.0.local_addr()
     }
 
-    /// A simulated link drops datagrams above its MTU, so quinn can discover the MTU.
+    /// Simulated links drop datagrams that exceed their MTU, so quinn can use MTU discovery.
     fn may_fragment(&self) -> bool {
         false
     }
 }
 
-/// [`AsyncUdpSocket::send`] never waits.
+/// A poller that is always ready, since [`AsyncUdpSocket::send`] never waits.
 #[derive(Debug)]
 struct AlwaysWritable;
 

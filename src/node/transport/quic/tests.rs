@@ -1,5 +1,7 @@
-//! These tests run on the real clock, because they drive quinn's endpoint on the UDP sockets of the
-//! operating system, and look into its private state.
+//! Tests for the QUIC transport.
+//!
+//! They use the real clock, since they run quinn's endpoint on real UDP sockets and inspect its
+//! private state.
 
 use std::net::UdpSocket;
 
@@ -16,10 +18,10 @@ use phalanx_test_support::TestCa;
 use phalanx_time::Timestamp;
 use phalanx_trust::{ClientAuth, TlsPem};
 
-/// This is longer than anything in these tests takes.
+/// Far longer than any step in these tests should take.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Returns a node that trusts `ca` and has a certificate from `issuer`.
+/// Returns a TLS context that trusts `ca` but whose own certificate was issued by `issuer`.
 fn context_issued_by(ca: &TestCa, issuer: &TestCa, client_auth: ClientAuth) -> TlsContext {
     let certificate = issuer.issue("node");
     let trusted = ca.pem();
@@ -71,7 +73,7 @@ async fn quic_peers_derive_same_exporter() {
             .dial(addr, &[], &dialer_tls, TEST_TIMEOUT)
             .await
             .unwrap();
-        // The other end sees a stream only after the first byte.
+        // The peer doesn't see the stream until its first byte is sent.
         dialed.stream.write_all(b"hello").await.unwrap();
         let mut accepted = accepted.await.unwrap().unwrap();
         let mut received = [0; 5];
@@ -107,20 +109,20 @@ async fn quic_peers_derive_same_exporter() {
     assert_ne!(seen[0].1, seen[1].1);
 }
 
-/// A refused peer learns the same code over QUIC as over TCP.
+/// A refused peer gets the same code over QUIC as it would over TCP.
 #[tokio::test]
 async fn untrusted_quic_client_gets_same_refusal_as_tcp() {
     let ours = TestCa::new("ours");
     let theirs = TestCa::new("theirs");
     let trust = context(&ours, ClientAuth::Required);
-    // The untrusted dialer trusts our CA.
+    // The dialer trusts our CA, but we don't trust the dialer's.
     let untrusted = context_issued_by(&ours, &theirs, ClientAuth::Required);
     let (listener, addr) = endpoint(&trust);
     let (dialer, _) = endpoint(&untrusted);
     let accepted = spawn_accept(&listener, &trust);
     let code = match dialer.dial(addr, &[], &untrusted, TEST_TIMEOUT).await {
         Err(error) => error.code,
-        // At the dialer, TLS was complete before the listener had verified the certificate.
+        // The dialer finished its TLS handshake before the listener had verified its certificate.
         Ok(mut dialed) => {
             let _ = dialed.stream.write_all(b"hello").await;
             let error = dialed
@@ -175,7 +177,8 @@ async fn untrusted_listener_receives_refusal_code() {
     );
 }
 
-/// Returns the dialer's and the listener's errors for a handshake that the dialer fails.
+/// Runs a handshake in which the dialer rejects the listener, and returns the dialer's and the
+/// listener's errors.
 async fn refuse_listener(trust: &TlsContext, listener_trust: &TlsContext) -> [LinkError; 2] {
     let (listener, addr) = endpoint(listener_trust);
     let accepted = spawn_accept(&listener, listener_trust);
@@ -184,7 +187,8 @@ async fn refuse_listener(trust: &TlsContext, listener_trust: &TlsContext) -> [Li
     [dialed, accepted.await.unwrap()].map(|result| result.err().unwrap())
 }
 
-/// quinn puts the text of the verifier's error into the frame that closes the connection.
+/// quinn copies the verifier's error message into the close frame, so that message mustn't reveal
+/// anything.
 #[tokio::test]
 async fn quic_refusal_reveals_no_details_to_the_peer() {
     let trust = context(&TestCa::new("ours"), ClientAuth::None);
@@ -229,7 +233,7 @@ async fn outdated_certificate_is_a_transient_refusal_over_quic_and_tcp() {
     }
 }
 
-/// Returns the first datagram of a dialer.
+/// Captures the first datagram that a dialer sends.
 async fn initial(trust: &TlsContext) -> Vec<u8> {
     let silent = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let (dialer, _) = endpoint(trust);
@@ -243,7 +247,7 @@ async fn initial(trust: &TlsContext) -> Vec<u8> {
     bytes
 }
 
-/// No state is stored for a source before its address is validated.
+/// The listener must keep no state for a client until its address is validated.
 #[tokio::test]
 async fn initial_packet_gets_stateless_retry() {
     let trust = context(&TestCa::new("ours"), ClientAuth::None);
@@ -257,13 +261,13 @@ async fn initial_packet_gets_stateless_retry() {
     let received = timeout(TEST_TIMEOUT, socket.recv_from(&mut reply)).await;
     let (len, _) = received.unwrap().unwrap();
     assert!(len < bytes.len(), "{len} bytes for {}", bytes.len());
-    // This is a long header with the type Retry (RFC 9000 §17.2.5).
+    // A long header of type Retry (RFC 9000 §17.2.5).
     assert_eq!(reply[0] & 0xF0, 0xF0);
     assert_eq!(listener.inner.open_connections(), 0);
     assert!(!accepted.is_finished(), "nobody has knocked");
 }
 
-/// No reply to an unvalidated address is longer than the packet that caused it.
+/// Replies to an unvalidated address must never be larger than the packet that triggered them.
 #[tokio::test]
 async fn invalid_packets_are_not_amplified() {
     let trust = context(&TestCa::new("ours"), ClientAuth::None);
@@ -289,7 +293,7 @@ async fn invalid_packets_are_not_amplified() {
         socket.set_nonblocking(true).unwrap();
         socket
     });
-    // All answers to earlier packets were sent before this handshake is complete.
+    // Once this handshake completes, any replies to the earlier packets will have been sent.
     let accepted = spawn_accept(&listener, &trust);
     let (dialer, _) = endpoint(&trust);
     let mut dialed = dialer.dial(addr, &[], &trust, TEST_TIMEOUT).await.unwrap();
@@ -306,7 +310,7 @@ async fn invalid_packets_are_not_amplified() {
     }
 }
 
-/// A resumed handshake would skip the verifier.
+/// A resumed handshake would bypass the verifier.
 #[tokio::test]
 async fn quic_session_resumption_is_disabled() {
     let trust = context(&TestCa::new("ours"), ClientAuth::None);
@@ -329,7 +333,7 @@ async fn quic_session_resumption_is_disabled() {
         send.write_all(b"hello").await.unwrap();
         let mut accepted = accepted.await.unwrap().unwrap();
         accepted.stream.read_exact(&mut [0; 5]).await.unwrap();
-        // All messages that could follow a handshake have arrived before this answer.
+        // Any post-handshake messages will have arrived before this reply.
         accepted.stream.write_all(b"hello").await.unwrap();
         recv.read_exact(&mut [0; 5]).await.unwrap();
     }
@@ -364,8 +368,8 @@ async fn silent_peer_hits_handshake_timeout() {
     let dialed = dialer.dial(silent.local_addr().unwrap(), &[], &trust, soon);
     let error = dialed.await.err().unwrap();
     assert_eq!(error.code, RefusalCode::HandshakeTimeout);
-    // This dialer opens no stream. On a slow machine, the listener can give up before the dial is
-    // complete. That proves nothing about the stream, so the next round gives it more time.
+    // This dialer never opens a stream. On a slow machine, the listener may time out before the
+    // dial even completes, which proves nothing, so retry with a longer timeout.
     for limit in [soon, 10 * soon, 100 * soon] {
         let (listener, addr) = endpoint(&trust);
         let accepting = {
@@ -385,7 +389,7 @@ async fn silent_peer_hits_handshake_timeout() {
     panic!("no dial was complete");
 }
 
-/// A link over QUIC delivers its last frame before it ends, like a link over TCP.
+/// As over TCP, a link must deliver its last frame before closing.
 #[tokio::test]
 async fn refusal_frame_arrives_before_close() {
     let trust = context(&TestCa::new("ours"), ClientAuth::None);

@@ -1,18 +1,18 @@
-//! [`TokenKey`]: encrypts the tokens of address validation, as quinn's default key does.
+//! A seedable replacement for the key that quinn uses to encrypt address validation tokens.
 //!
-//! The default key is random. A dialer that has given up parses the token in a late Retry packet as
-//! frames, so its bytes decide what the dialer sends next. Therefore a simulation must seed the key.
-//! quinn accepts a key of either aws-lc-rs or ring, depending on the features that other crates
-//! enable, so this module implements its traits itself.
+//! quinn's default key is random, which breaks deterministic simulation: a dialer that has given up
+//! parses the token in a late Retry packet as frames, so the token's bytes affect what it sends
+//! next. We implement quinn's traits ourselves because the key type it accepts comes from either
+//! aws-lc-rs or ring, depending on which features other crates enable.
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce};
 use aws_lc_rs::hkdf::{HKDF_SHA256, Prk, Salt};
 use quinn::crypto::{AeadKey, CryptoError, HandshakeTokenKey};
 
-/// The secret from which the key of each token is derived.
+/// The master secret from which each token's key is derived.
 pub(super) struct TokenKey(Prk);
 
-/// The key of one token. It encrypts only once, so its nonce can be constant.
+/// The key for a single token. It only ever encrypts once, so a constant nonce is safe.
 struct SingleUseKey(LessSafeKey);
 
 impl TokenKey {

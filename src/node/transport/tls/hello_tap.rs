@@ -1,4 +1,4 @@
-//! [`ClientHelloTap`]: a stream that derives the correlation id from the ClientHello that it sends.
+//! Derives a dialed connection's correlation id by watching the ClientHello as it is written.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -9,10 +9,11 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use phalanx_gossip::wire::correlation_id::CorrelationId;
 
-/// The number of first bytes that may be the beginning of a ClientHello.
+/// How many bytes to record from the start of the stream.
 const HELLO_PREFIX_LEN: usize = 64;
 
-/// The correlation id of a connection, as soon as it is known. Clones share it.
+/// A slot for a connection's correlation id, shared between clones and filled in once the id is
+/// known.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SharedCorrelationId(Arc<OnceLock<CorrelationId>>);
 
@@ -22,13 +23,13 @@ impl SharedCorrelationId {
     }
 
     pub(crate) fn set(&self, correlation: CorrelationId) {
-        // The first value counts.
+        // The first value wins.
         let _ = self.0.set(correlation);
     }
 }
 
-/// A dialed stream. If its first written bytes are a ClientHello, it fills its
-/// [`SharedCorrelationId`].
+/// Wraps a dialed stream, filling in its [`SharedCorrelationId`] if the first bytes written are a
+/// ClientHello.
 #[derive(Debug)]
 pub(crate) struct ClientHelloTap<S> {
     stream: S,

@@ -1,17 +1,23 @@
-//! The two TLS handshakes, and the [`RefusalCode`] for each of their errors.
+//! Client and server TLS handshakes, with a [`RefusalCode`] for everything that can go wrong.
 //!
-//! `trust` has the rules for certificates. A handshake returns a [`LinkSecurity`] with the exporter
-//! value, to which proofs are bound, and the certificate of the peer.
+//! The certificate rules themselves live in `phalanx-trust`. A successful handshake yields a
+//! [`LinkSecurity`] containing the peer's certificate hash and the exporter value that proofs are
+//! bound to.
 //!
-//! **Refusals.** A refused certificate fails the handshake. The refusing node learns the exact
-//! reason from its [`PeerVerdict`], while the refused node only gets a TLS alert, which
-//! `alert_code` turns into a coarser code. TLS 1.3 clients finish their handshake before the
-//! server has seen their certificate, so their alert arrives on the established connection.
+//! # Refusals
 //!
-//! **Other programs.** Every node offers the application protocol [`ALPN`], and only the hellos
-//! negotiate a version. So a peer without it is not a node. As a server, it causes the transient
-//! `ProtocolViolation`, because a node may get its address later. As a client, it is usually a
-//! monitor that reads the certificate, and counts as a port check.
+//! A rejected certificate fails the handshake. The refusing node learns the exact reason from its
+//! [`PeerVerdict`], while the refused node only gets a TLS alert, which `alert_code` turns into a
+//! coarser code. TLS 1.3 clients finish their handshake before the server has seen their
+//! certificate, so for them the alert arrives on the established connection.
+//!
+//! # Peers that aren't nodes
+//!
+//! Every node offers the same [`ALPN`] protocol, leaving version negotiation to the hellos, so a
+//! peer that doesn't offer it can't be a node. If that peer is a server, the result is
+//! `ProtocolViolation`, which is transient because a node may take over the address later. If it is
+//! a client, it is usually a monitoring tool reading the certificate, and is treated as a port
+//! check.
 
 pub(super) mod hello_tap;
 pub mod parameters;
@@ -38,19 +44,19 @@ pub use phalanx_gossip::wire::hello::LinkSecurity;
 use phalanx_gossip::wire::refusal::RefusalCode;
 use phalanx_trust::{ALPN, CertRefusal, PeerVerdict, TlsContext, VerifyError};
 
-/// The label with which both ends derive the value that proofs are bound to (RFC 8446 §7.5). There
-/// is no context.
+/// The TLS exporter label (RFC 8446 §7.5) from which both sides derive the value that proofs are
+/// bound to. No context value is used.
 pub const EXPORTER_LABEL: &[u8] = b"EXPORTER-phalanx-hello-v1";
 
 const HANDSHAKE_READ_LEN: usize = 4096;
 
-/// Performs the listener's side of the handshake. If the future is cancelled, the connection is
-/// dropped.
+/// Performs the server side of the TLS handshake. Cancelling the future drops the connection.
 ///
 /// # Errors
 ///
-/// [`LinkError`], after the peer has had time to read the reason. `None` if the client is not a
-/// node. It gets the certificate, or the alert that TLS requires.
+/// Returns a [`LinkError`] if the handshake fails, after giving the peer time to read the reason.
+/// The error is `None` if the client isn't a node, in which case it only gets our certificate or
+/// whatever alert TLS requires.
 pub async fn accept(
     stream: BoxedTcpStream,
     trust: &TlsContext,
@@ -82,13 +88,14 @@ pub async fn accept(
     }
 }
 
-/// Performs the dialer's side of the handshake. `peer` is the dialed address, and `hosts` are the
-/// names that resolve to it. No server name is sent for an address. If the future is cancelled, the
-/// connection is dropped.
+/// Performs the client side of the TLS handshake. Cancelling the future drops the connection.
+///
+/// `peer` is the dialed address and `hosts` lists the names that resolved to it. Since the server
+/// name is an IP address, no SNI is sent.
 ///
 /// # Errors
 ///
-/// [`LinkError`], after the peer has had time to read the reason.
+/// Returns a [`LinkError`] if the handshake fails, after giving the peer time to read the reason.
 pub async fn connect<S: AsyncStream + 'static>(
     mut stream: S,
     peer: IpAddr,
@@ -114,11 +121,11 @@ pub async fn connect<S: AsyncStream + 'static>(
     finish(wrapped.await.map_err(failed)?.into(), trust, &verdict).await
 }
 
-/// Drives a client's handshake to its end, including any alert.
+/// Drives a client handshake to completion, including sending any alert.
 ///
-/// tokio-rustls drops the connection when a handshake fails, and with it the negotiated protocol.
-/// We need that to tell an untrusted node, which is a permanent error, from a web server that
-/// happens to hold a node's future address.
+/// We can't leave this to tokio-rustls, which drops the connection on failure and with it the
+/// negotiated protocol. That protocol is how we tell an untrusted node, which is a permanent error,
+/// from a web server that happens to hold a node's future address.
 async fn run_handshake(
     connection: &mut ClientConnection,
     stream: &mut impl AsyncStream,
@@ -159,8 +166,8 @@ async fn flush_records(
     stream.flush().await
 }
 
-/// Returns the code with which a certificate is refused. If a reason has no code of its own, the
-/// code is [`RefusalCode::CertificateRejected`].
+/// Maps a certificate verification error to a refusal code, falling back to
+/// [`RefusalCode::CertificateRejected`] if there is no specific one.
 #[must_use]
 pub const fn certificate_code(error: &VerifyError) -> RefusalCode {
     match error {
@@ -193,8 +200,10 @@ pub const fn certificate_code(error: &VerifyError) -> RefusalCode {
     }
 }
 
-/// Returns the code for an error on an established connection. If a server requires client
-/// certificates, its decision arrives only at that time.
+/// Maps an error on an established connection to a refusal code, if it came from TLS or QUIC.
+///
+/// This is needed because a server's verdict on a client certificate only arrives after the
+/// client's handshake has finished.
 #[must_use]
 pub fn established_code(error: &io::Error) -> Option<RefusalCode> {
     tls_error(error)
@@ -218,7 +227,8 @@ pub fn code_seen_by_peer(refusal: &CertRefusal) -> RefusalCode {
     alert_code(refusal.alert())
 }
 
-/// Returns the exact error if a handshake failed because this node refused the certificate.
+/// Returns the precise error if the handshake failed because this node rejected the peer's
+/// certificate.
 pub(crate) fn certificate_failure(verdict: &PeerVerdict) -> Option<LinkError> {
     let refusal = verdict.get()?.err()?;
     let code = refusal_code(&refusal);
@@ -231,8 +241,8 @@ pub(crate) fn certificate_failure(verdict: &PeerVerdict) -> Option<LinkError> {
     Some(LinkError::new(code, source))
 }
 
-/// The peer has new certificate files, but presents its previous certificate until all members
-/// would trust the new one.
+/// The peer has new certificate files, but is still presenting its old certificate until all
+/// members would accept the new one.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the peer is still presenting its old, untrusted certificate; its new certificate will be \
@@ -240,7 +250,7 @@ pub(crate) fn certificate_failure(verdict: &PeerVerdict) -> Option<LinkError> {
 )]
 struct OutdatedCertError(#[source] VerifyError);
 
-/// The key exchange is not safe against quantum computers, but the settings require that.
+/// The settings require a post-quantum key exchange, but a classical one was negotiated.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "security.requirePostQuantum (require_post_quantum in Rust) is enabled, but the {0} key \
@@ -248,7 +258,7 @@ struct OutdatedCertError(#[source] VerifyError);
 )]
 struct NotPostQuantumError(&'static str);
 
-/// The server does not respond as a node does, with TLS or without.
+/// The server didn't respond like a node, whether with or without TLS.
 #[derive(Debug, thiserror::Error)]
 #[error("the service at this address is not a Phalanx node")]
 struct NotANodeError(#[source] Option<io::Error>);
@@ -258,7 +268,7 @@ fn not_a_node(source: Option<io::Error>) -> LinkError {
     LinkError::new(RefusalCode::ProtocolViolation, error)
 }
 
-/// Checks what a successful handshake negotiated.
+/// Validates the negotiated parameters after a successful handshake.
 async fn finish<S: AsyncStream + 'static>(
     stream: TlsStream<S>,
     trust: &TlsContext,
@@ -283,7 +293,7 @@ async fn finish<S: AsyncStream + 'static>(
     })
 }
 
-/// Refuses the peer with the code, and sends nothing else.
+/// Sends the peer a refusal containing only `code`, and closes the connection.
 async fn refuse(
     mut stream: TlsStream<impl AsyncStream>,
     code: RefusalCode,
@@ -298,8 +308,8 @@ async fn refuse(
     LinkError::new(code, error)
 }
 
-/// Returns the properties of a connection. rustls accepts a peer that offers no application
-/// protocol, but this function refuses it.
+/// Extracts a connection's negotiated parameters. rustls accepts peers that don't use ALPN, so they
+/// are rejected here.
 fn negotiated<Data>(
     connection: &ConnectionCommon<Data>,
     trust: &TlsContext,
@@ -324,17 +334,18 @@ fn leaf_hash(state: &CommonState) -> Option<[u8; 32]> {
     Some(sha256(leaf))
 }
 
-/// Waits until the peer has had time to read the last data, which is a TLS alert or a refusal. The
-/// shutdown flushes them.
+/// Flushes the final TLS alert or refusal, and gives the peer time to read it.
 async fn close(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
     if stream.shutdown().await.is_ok() {
         drain(stream).await;
     }
 }
 
-/// Returns the code for an error of the dialer's handshake. A node without TLS answers the
-/// ClientHello with one fixed alert. A node with TLS can refuse a certificate only after the
-/// dialer's handshake has ended, so such an alert comes from another program.
+/// Maps an error in the dialer's handshake to a refusal code.
+///
+/// A plaintext node answers a ClientHello with one particular alert. A TLS node can only reject our
+/// certificate after our handshake has finished, so a certificate alert at this stage must come
+/// from some other program.
 fn dialer_code(error: &io::Error) -> RefusalCode {
     match tls_error(error) {
         Some(rustls::Error::AlertReceived(AlertDescription::UnexpectedMessage)) => {
@@ -361,12 +372,12 @@ fn listener_code(error: &io::Error) -> RefusalCode {
         Some(rustls::Error::NoCertificatesPresented) => RefusalCode::CertificateRequired,
         Some(rustls::Error::NoApplicationProtocol) => RefusalCode::ProtocolViolation,
         Some(_) => RefusalCode::HandshakeFailed,
-        // The connection was lost before the end of the handshake.
+        // The connection was lost mid-handshake.
         None => RefusalCode::Unreachable,
     }
 }
 
-/// Returns the code for an alert from the peer.
+/// Maps an alert received from the peer to a refusal code.
 pub(crate) fn alert_code(alert: AlertDescription) -> RefusalCode {
     match alert {
         AlertDescription::BadCertificate => RefusalCode::BadCertificate,
@@ -384,8 +395,7 @@ pub(crate) fn alert_code(alert: AlertDescription) -> RefusalCode {
     }
 }
 
-/// Returns whether the peer itself caused the error, by an alert or by the error code of a closed
-/// QUIC connection.
+/// Returns whether the peer reported this error, either in a TLS alert or as a QUIC close code.
 pub(crate) fn is_alert(error: &io::Error) -> bool {
     matches!(tls_error(error), Some(rustls::Error::AlertReceived(_)))
         || quic::closed_code(error).is_some()

@@ -1,10 +1,10 @@
-//! [`TlsParameters`]: the encryption of one TLS connection.
+//! Describes how a TLS connection is encrypted.
 
 use std::fmt;
 
 use rustls::{CipherSuite, CommonState, NamedGroup, ProtocolVersion};
 
-/// The encryption of a TLS connection.
+/// The protocol version, key exchange and cipher suite negotiated for a TLS connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TlsParameters {
     version: ProtocolVersion,
@@ -13,7 +13,7 @@ pub struct TlsParameters {
 }
 
 impl TlsParameters {
-    /// Returns the encryption of a connection, or `None` before its handshake is complete.
+    /// Returns a connection's parameters, or `None` if they haven't been negotiated yet.
     pub(crate) fn of(state: &CommonState) -> Option<Self> {
         Some(Self {
             version: state.protocol_version()?,
@@ -22,8 +22,8 @@ impl TlsParameters {
         })
     }
 
-    /// Returns the encryption of a QUIC connection. quinn does not report it, but only one key
-    /// exchange and one cipher suite are possible.
+    /// Returns the parameters for a QUIC connection. quinn doesn't expose them, but only one key
+    /// exchange and one cipher suite are enabled.
     #[cfg(feature = "quic")]
     pub(crate) const fn quic() -> Self {
         Self {
@@ -33,8 +33,8 @@ impl TlsParameters {
         }
     }
 
-    /// Returns whether the key exchange is a hybrid with ML-KEM. If so, a quantum computer cannot
-    /// decrypt a recording of the connection.
+    /// Returns whether a hybrid ML-KEM key exchange was used, which protects recorded traffic from
+    /// being decrypted by a quantum computer.
     #[must_use]
     pub const fn is_post_quantum(&self) -> bool {
         matches!(
@@ -43,7 +43,7 @@ impl TlsParameters {
         )
     }
 
-    /// Returns the version of TLS, such as `TLS 1.3`.
+    /// Returns the protocol version, such as `TLS 1.3`.
     #[must_use]
     pub fn version(&self) -> &'static str {
         match self.version {
@@ -52,13 +52,13 @@ impl TlsParameters {
         }
     }
 
-    /// Returns the name of the key exchange group in TLS, such as `X25519MLKEM768`.
+    /// Returns the name of the key exchange group, such as `X25519MLKEM768`.
     #[must_use]
     pub fn key_exchange(&self) -> &'static str {
         self.key_exchange.as_str().unwrap_or("unknown")
     }
 
-    /// Returns the name of the cipher suite in TLS, such as `TLS13_AES_256_GCM_SHA384`.
+    /// Returns the name of the cipher suite, such as `TLS13_AES_256_GCM_SHA384`.
     #[must_use]
     pub fn cipher_suite(&self) -> &'static str {
         self.cipher_suite.as_str().unwrap_or("unknown")

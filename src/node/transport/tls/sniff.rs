@@ -1,16 +1,17 @@
-//! Separates TLS from plaintext. The first byte of an accepted connection decides, and the wrong
-//! kind gets one fixed answer.
+//! Tells TLS from plaintext by peeking at the first byte of an accepted connection.
 //!
-//! | node | first byte | answer |
+//! A client using the wrong mode gets a fixed response:
+//!
+//! | node | first byte | response |
 //! |---|---|---|
-//! | TLS | 0x16, a TLS handshake record | the handshake |
-//! | TLS | [`FRAME_MAGIC`] | the frame `Refused(SecurityMismatch)`, then half-close and drain |
+//! | TLS | 0x16, a TLS handshake record | the TLS handshake |
+//! | TLS | [`FRAME_MAGIC`] | a `Refused(SecurityMismatch)` frame, then half-close and drain |
 //! | plaintext | [`FRAME_MAGIC`] | frames |
 //! | plaintext | 0x16 | [`UNEXPECTED_MESSAGE`], then half-close and drain |
-//! | either | anything else | none; the connection is closed like any other port check |
+//! | either | anything else | none; treated as a port check and closed |
 //!
-//! No TLS 1.3 server answers a valid ClientHello with that alert. Therefore a TLS dialer knows its
-//! meaning (RFC 8446 §6.2).
+//! No TLS 1.3 server would answer a valid ClientHello with that alert (RFC 8446 §6.2), so a TLS
+//! dialer that receives it knows it has reached a plaintext node.
 
 use std::io;
 
@@ -22,31 +23,32 @@ use phalanx_gossip::wire::correlation_id::{CONNECTION_PREFIX_LEN, CorrelationId}
 use phalanx_gossip::wire::frame::{FRAME_MAGIC, Frame};
 use phalanx_gossip::wire::refusal::RefusalCode;
 
-/// The content type of a TLS handshake record, the first byte of every TLS connection (RFC 8446
-/// §5.1).
+/// The content type of a TLS handshake record, which is the first byte of every TLS connection (RFC
+/// 8446 §5.1).
 pub const TLS_HANDSHAKE: u8 = 0x16;
-/// A plaintext TLS record with the fatal alert `unexpected_message` (10).
+/// A plaintext TLS record containing the fatal `unexpected_message` alert (10).
 pub const UNEXPECTED_MESSAGE: [u8; 7] = [0x15, 0x03, 0x03, 0x00, 0x02, 0x02, 0x0A];
 
-/// The protocol of a client, according to its first byte.
+/// The protocol a client appears to be speaking, judging by its first bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SniffedProtocol {
-    /// As much of [`FRAME_MAGIC`] as has arrived. The client probably sends frames.
+    /// The bytes received so far match [`FRAME_MAGIC`], so the client is probably sending frames.
     Frames,
-    /// The client has closed the connection without sending anything.
+    /// The client closed the connection without sending anything.
     Nothing,
     /// Neither frames nor TLS.
     Other,
-    /// TLS.
+    /// A TLS handshake.
     Tls,
 }
 
-/// Waits for the first byte. It stays in the socket with the bytes that came with it. If there are
-/// enough bytes, they also give the connection its id.
+/// Waits for the first bytes and identifies the protocol, without consuming anything.
+///
+/// Also returns the connection's correlation id, if enough bytes have arrived to derive it.
 ///
 /// # Errors
 ///
-/// The error of the socket.
+/// Returns an error if reading from the socket fails.
 pub async fn first_byte(
     stream: &dyn AsyncTcpStream,
 ) -> io::Result<(SniffedProtocol, Option<CorrelationId>)> {
@@ -64,12 +66,13 @@ pub async fn first_byte(
     Ok((protocol, CorrelationId::from_prefix(&prefix[..len])))
 }
 
-/// Answers a dialer whose first byte belongs to [`FRAME_MAGIC`], for a node with TLS. If the second
-/// byte belongs to it too, sends the refusal. Returns the code under which the dialer is counted.
+/// Refuses a plaintext dialer on behalf of a TLS node, and returns the code to count it under.
+///
+/// The refusal is only sent if both bytes of [`FRAME_MAGIC`] match.
 ///
 /// # Errors
 ///
-/// The error of the socket, if the connection ends before the second byte.
+/// Returns an error if the connection closes before the second byte arrives.
 pub async fn refuse_plaintext(mut stream: BoxedTcpStream) -> io::Result<RefusalCode> {
     let mut magic = [0; FRAME_MAGIC.len()];
     stream.read_exact(&mut magic).await?;
@@ -81,13 +84,13 @@ pub async fn refuse_plaintext(mut stream: BoxedTcpStream) -> io::Result<RefusalC
     Ok(RefusalCode::SecurityMismatch)
 }
 
-/// Answers a ClientHello, for a plaintext node.
+/// Refuses a TLS dialer on behalf of a plaintext node.
 pub async fn refuse_tls(stream: BoxedTcpStream) {
     send_and_close(stream, &UNEXPECTED_MESSAGE).await;
 }
 
-/// Sends the last bytes and closes the connection. If writing fails, the peer is gone, so nothing
-/// more is done.
+/// Sends `bytes` and closes the connection gracefully. If the write fails, the peer is already
+/// gone.
 async fn send_and_close(mut stream: BoxedTcpStream, bytes: &[u8]) {
     if stream.write_all(bytes).await.is_ok() && stream.shutdown().await.is_ok() {
         drain(stream).await;

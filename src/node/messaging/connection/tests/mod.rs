@@ -1,5 +1,7 @@
-//! The task of a message connection, over pipes in virtual time. Two tests use the real clock: one
-//! for the half-close of a TCP socket, and one for races between threads.
+//! Tests for the message connection task.
+//!
+//! Most run over in-memory pipes in virtual time. Two need the real clock: one for half-closing a
+//! TCP socket, and one for races between threads.
 
 use std::io::IoSlice;
 use std::sync::Mutex;
@@ -19,7 +21,7 @@ use phalanx_time::Timestamp;
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Passes requests and streams to the test. Some subjects have a fixed reply.
+/// Forwards calls and streams to the test, apart from a few subjects with canned replies.
 struct TestHandler {
     calls: mpsc::UnboundedSender<IncomingCall>,
     streams: mpsc::UnboundedSender<OfferedStream>,
@@ -469,7 +471,7 @@ async fn concurrent_calls_and_streams_lose_no_data() {
     );
 }
 
-/// Commands are handled before anything is read, and timers fire after that.
+/// The task handles commands before reading, and only fires timers after both.
 #[tokio::test(start_paused = true)]
 async fn heartbeat_timeout_fires_despite_busy_callers() {
     let options = SessionOptions {
@@ -497,7 +499,7 @@ async fn heartbeat_timeout_fires_despite_busy_callers() {
         loop {
             let call = channel.request("echo", Bytes::new(), TEST_TIMEOUT);
             let _ = timeout(Duration::ZERO, call).await;
-            // The runtime is never idle, so its clock does not advance by itself.
+            // The runtime is never idle, so its clock won't auto-advance.
             advance(Duration::from_millis(1)).await;
         }
     };
@@ -528,8 +530,7 @@ async fn bulk_stream_barely_delays_request_on_slow_link() {
     );
     let carried = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&carried);
-    // In one direction, it carries 1 KiB in 2 ms. In the other direction, it carries everything at
-    // once.
+    // The link carries 1 KiB every 2 ms in one direction, and is unthrottled in the other.
     tokio::spawn(async move {
         let mut from = [0; 1024];
         let mut to = [0; 1024];
