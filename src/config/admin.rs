@@ -1,4 +1,4 @@
-//! [`AdminConfig`]: the configuration of the management port.
+//! Configuration types for the management port.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -6,37 +6,37 @@ use std::path::PathBuf;
 use phalanx_node::JoinTokenSource;
 use phalanx_trust::TlsConfig;
 
-/// The management port.
+/// Configuration for the management port.
 ///
-/// Build it with `..AdminConfig::default()`, because later versions add fields.
+/// Later versions may add fields, so construct it with `..AdminConfig::default()`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdminConfig {
-    /// The host name or IP address on which it listens, without brackets.
+    /// The host name or IP address to listen on, without brackets.
     pub address: String,
-    /// The port, or 0 for a free one. `None` if there is only the metrics port.
+    /// The port to listen on, or 0 to pick a free port. `None` leaves only the metrics port open.
     pub port: Option<u16>,
-    /// Another port for `/metrics` only. With it, machines that read metrics need not reach the
-    /// rest.
+    /// A separate port for `/metrics` and health checks, so that scrapers don't need access to the
+    /// rest of the API.
     pub metrics: Option<MetricsPort>,
-    /// The token that requests must have, if there is one.
+    /// The bearer token that clients must present, if any.
     pub token: Option<JoinTokenSource>,
-    /// True if metrics need no token.
+    /// Whether metrics can be read without the token.
     pub metrics_public: bool,
-    /// TLS 1.3 for every connection, or `None` for plain HTTP.
+    /// Enables TLS 1.3 for all connections. `None` serves plain HTTP.
     pub tls: Option<AdminTlsConfig>,
 }
 
 impl AdminConfig {
-    /// Returns whether there are CAs for client certificates. Then metrics need a certificate or
-    /// the token on every address, unless they are public.
+    /// Returns whether client CAs are configured. If so, reading metrics requires a client
+    /// certificate or the token on any address, unless metrics are public.
     #[doc(hidden)]
     #[must_use]
     pub fn has_client_ca(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.clients.is_some())
     }
 
-    /// Returns the setting that is missing before the management port may use `ip`, or `None`.
-    /// Loopback needs nothing.
+    /// Returns the setting that must be configured before the management port may listen on `ip`,
+    /// if any. Loopback addresses are always allowed.
     #[doc(hidden)]
     #[must_use]
     pub fn missing_auth(&self, ip: IpAddr) -> Option<&'static str> {
@@ -44,8 +44,8 @@ impl AdminConfig {
         (!is_protected).then_some("management.server.token")
     }
 
-    /// Returns the setting that is missing before the metrics port may use `ip`, or `None`. Metrics
-    /// need a token or a certificate, unless they are public.
+    /// Returns the setting that must be configured before the metrics port may listen on `ip`, if
+    /// any. Metrics must either be public or be protected by a token or client certificates.
     #[doc(hidden)]
     #[must_use]
     pub fn missing_metrics_auth(&self, ip: IpAddr) -> Option<&'static str> {
@@ -57,7 +57,7 @@ impl AdminConfig {
 }
 
 impl Default for AdminConfig {
-    /// Returns port 9600 on loopback, without a token.
+    /// Listens on loopback port 9600, with no token.
     fn default() -> Self {
         Self {
             address: "127.0.0.1".to_owned(),
@@ -70,30 +70,31 @@ impl Default for AdminConfig {
     }
 }
 
-/// A separate port that serves only metrics.
+/// A separate port that serves only metrics and health checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetricsPort {
-    /// The host name or IP address on which it listens, without brackets.
+    /// The host name or IP address to listen on, without brackets.
     pub address: String,
-    /// The port, or 0 for a free one.
+    /// The port to listen on, or 0 to pick a free port.
     pub port: u16,
 }
 
-/// The certificate of the management port. No file has been opened yet.
+/// TLS configuration for the management port. The files aren't opened until the server is bound.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdminTlsConfig {
-    /// The paths of the certificate and its key.
+    /// The server's certificate and private key files.
     pub trust: TlsConfig,
-    /// The clients that can read metrics with a certificate instead of the token. Without this, no
-    /// client is asked for a certificate.
+    /// Lets clients read metrics by presenting a certificate instead of the token. If `None`,
+    /// client certificates aren't requested.
     pub clients: Option<ClientCertConfig>,
 }
 
-/// The certificates of clients of the management port. No file has been opened yet.
+/// Client certificate authentication for the management port. The CA file isn't opened until the
+/// server is bound.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientCertConfig {
-    /// The PEM file with their CAs.
+    /// A PEM file containing the CAs that issue client certificates.
     pub authorities: PathBuf,
-    /// True if every client needs a certificate.
+    /// Whether to reject clients that don't present a certificate.
     pub is_required: bool,
 }

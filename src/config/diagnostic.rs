@@ -1,4 +1,4 @@
-//! [`Diagnostic`]: an error or a warning about a setting.
+//! Errors and warnings produced while loading the configuration.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -17,30 +17,30 @@ pub enum ConfigError {
     #[error("cannot read configuration file {}", file.display())]
     #[doc(hidden)]
     Read {
-        /// The file, as an absolute path.
+        /// The file's absolute path.
         file: PathBuf,
-        /// The error of the system.
+        /// The underlying I/O error.
         #[source]
         cause: io::Error,
     },
-    /// The file is not YAML.
+    /// The file is not valid YAML.
     #[error("{}:{at}: invalid YAML: {message}", file.display())]
     #[doc(hidden)]
     Syntax {
-        /// The path of the file.
+        /// The file's path.
         file: PathBuf,
-        /// The position of the error.
+        /// Where the error occurred.
         at: FilePosition,
-        /// The text of the parser.
+        /// The parser's error message.
         message: String,
     },
-    /// One or more settings are wrong; all of them are listed.
+    /// One or more settings are invalid.
     #[error("{}", lines(problems))]
     #[doc(hidden)]
     Settings {
-        /// The problems, at least one.
+        /// Every problem found. Never empty.
         problems: Vec<Diagnostic>,
-        /// Warnings that may explain them.
+        /// Warnings that may help explain the problems.
         warnings: Vec<Diagnostic>,
     },
 }
@@ -49,16 +49,16 @@ phalanx_time::debug_as_text! {
     ConfigError;
 }
 
-/// An error or a warning about a setting.
+/// An error or warning about a setting.
 #[derive(Clone, Debug)]
 pub struct Diagnostic {
-    /// The source of the setting.
+    /// Where the setting came from.
     pub source: SettingSource,
-    /// The setting, or `None` for an unknown name.
+    /// The affected setting, or `None` if the name is unknown.
     pub setting: Option<&'static SettingKey>,
-    /// The problem. Secrets are masked.
+    /// A description of the problem, with secrets masked.
     pub text: String,
-    /// The remedy. It is empty if nothing needs to be done.
+    /// How to fix the problem, or an empty string if no action is needed.
     pub remedy: String,
 }
 
@@ -101,22 +101,22 @@ fn lines(problems: &[Diagnostic]) -> String {
     lines.join("\n")
 }
 
-/// The errors and warnings so far, and the state that later checks need.
+/// Collects errors and warnings during loading, along with the state needed by later checks.
 #[derive(Debug, Default)]
 pub(super) struct Diagnostics {
     pub(super) errors: Vec<Diagnostic>,
     pub(super) warnings: Vec<Diagnostic>,
-    /// Unknown names, which are judged once it is known whether the TLS switch is set.
+    /// Unknown names, held back until we know whether the TLS switch is set.
     pub(super) unknown: Vec<UnknownName>,
-    /// Whether every unknown name is an error.
+    /// Whether to treat all unknown names as errors.
     pub(super) denies_unknown: bool,
-    /// The source of a contact point with a join token, even if another source overrides it.
+    /// Where a contact point with a join token was set, even if it was later overridden.
     pub(super) contact_token: Option<SettingSource>,
-    /// True if there is a setting only for this kind of node.
+    /// Whether any setting specific to this role was found.
     pub(super) has_own_section: bool,
-    /// A setting for the other kind of node.
+    /// Where the first setting for the other role was found.
     pub(super) other_section: Option<SettingSource>,
-    /// Warnings about access control for the other kind of node, by the path of this node's key
-    /// with the same meaning. They apply only if this node has no such setting.
+    /// Warnings about protections configured for the other role, keyed by the path of this role's
+    /// equivalent setting. Each is only reported if that setting is missing.
     pub(super) other_access_control: BTreeMap<&'static str, Diagnostic>,
 }

@@ -1,19 +1,21 @@
-//! [`ConfigDraft`]: the configuration while the settings are applied to it.
+//! The partially built configuration that settings are applied to.
 
 use crate::admin::{AdminConfig, AdminTlsConfig};
 use phalanx_gossip::member::{MemberId, Role};
 use phalanx_node::NodeConfig;
 use phalanx_trust::{SystemRoots, TlsConfig};
 
-/// The options of a node and of its management port. Each row of the table of settings writes its
-/// value here, in the order of the table. `validate` then checks them.
+/// The node and management port configuration, before validation.
+///
+/// Each row of the settings table writes its value here in table order, and `validate` then checks
+/// the result.
 #[derive(Debug)]
 pub(super) struct ConfigDraft {
     pub(super) node: NodeConfig,
-    /// The certificates for TLS between nodes, if it is on.
+    /// The cluster's TLS settings, only used if TLS is enabled.
     pub(super) trust: TlsConfig,
     pub(super) admin: AdminConfig,
-    /// The certificate for TLS on the management port, if it is on.
+    /// The management port's TLS settings, only used if HTTPS is enabled.
     pub(super) admin_tls: AdminTlsConfig,
 }
 

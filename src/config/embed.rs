@@ -1,4 +1,4 @@
-//! [`load_builder`]: the daemon's configuration for an embedding application.
+//! Lets an application configure its embedded node the same way as the daemon.
 
 use std::path::Path;
 
@@ -7,14 +7,13 @@ use crate::load::{environment, load};
 use phalanx_gossip::member::Role;
 use phalanx_node::NodeBuilder;
 
-/// Loads the settings that `phalanx broker` or `phalanx gateway` would use, and returns a builder
-/// to continue with.
+/// Loads the settings that `phalanx broker` or `phalanx gateway` would use into a node builder.
 ///
 /// `ZEEBE_…` environment variables override the YAML `file`, and later calls on the builder
-/// override both, except that contact points and metadata are added to the loaded ones. Warnings,
-/// such as unknown settings, are logged with `tracing`.
+/// override both, except that contact points and metadata are added to the loaded values. Warnings,
+/// such as those about unknown settings, are logged with `tracing`.
 ///
-/// The daemon's defaults apply, so a broker has the member id `0` unless you set another one. The
+/// The daemon's defaults apply, so a broker's member id is `0` unless you change it. The
 /// `management.server` settings are validated, but no management port is opened.
 ///
 /// # Errors

@@ -1,22 +1,20 @@
-//! Loads the settings of a node from a YAML file and the environment. Names and defaults are
-//! Zeebe's.
+//! Loads a node's settings from a YAML file and the environment, using Zeebe's names and defaults.
 //!
-//! [`load()`] returns a [`NodeConfig`](phalanx_node::NodeConfig), the [`ResolvedSettings`] with
-//! their [`SettingSource`]s, and warnings. If it fails, the [`ConfigError`] lists all problems.
-//! This package does not open certificates, keys or tokens.
+//! [`load()`] returns a [`NodeConfig`](phalanx_node::NodeConfig) along with any warnings and the
+//! [`ResolvedSettings`], which record each value's [`SettingSource`]. Every value it returns is
+//! within its documented range. If loading fails, the [`ConfigError`] lists all the problems rather
+//! than just the first. This package never opens certificate, key or token files.
 //!
-//! | module | owns |
+//! | module | responsibility |
 //! |---|---|
-//! | `spelling`, `value` | the spellings of keys; the types of values and their parsers |
-//! | `admin`, `draft` | the configuration types that the settings fill |
-//! | [`schema`] | every key with its type and default |
-//! | `diagnostic`, `lint` | errors and warnings; detection of likely mistakes |
+//! | `spelling`, `value` | key spellings, value types and their parsers |
+//! | `admin`, `draft` | the configuration types that settings are written to |
+//! | [`schema`] | every key, with its type and default |
+//! | `diagnostic`, `lint` | errors, warnings and checks for likely mistakes |
 //! | [`source`] | raw values from YAML and the environment |
-//! | `settings` | precedence between sources, and the parsed values |
-//! | `validate` | checks that involve several settings |
-//! | `load`, `embed`, `reload` | the entry points; start here |
-//!
-//! As an invariant, [`load()`] returns no value outside its documented range.
+//! | `settings` | precedence between sources, and parsed values |
+//! | `validate` | checks that span several settings |
+//! | `load`, `embed`, `reload` | the entry points (start here) |
 //!
 //! Run the tests with `cargo test -p phalanx-config`.
 

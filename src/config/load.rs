@@ -1,4 +1,4 @@
-//! [`load`]: reads the sources, resolves each setting, and validates the result.
+//! Loads a configuration by reading each source, resolving the settings and validating the result.
 
 use std::path::{self, Path};
 use std::sync::Arc;
@@ -16,22 +16,23 @@ use crate::value::kind::ValueKind;
 use phalanx_gossip::member::Role;
 use phalanx_node::NodeConfig;
 
-/// The result of [`load`].
+/// A validated configuration, as returned by [`load`].
 #[derive(Clone, Debug)]
 pub struct LoadedConfig {
-    /// The configuration of the node.
+    /// The node's configuration.
     pub node: NodeConfig,
-    /// The management port, unless it is off.
+    /// The management port's configuration, or `None` if it is disabled.
     pub admin: Option<AdminConfig>,
-    /// Every value with its source.
+    /// Every setting's value and where it came from.
     pub settings: ResolvedSettings,
-    /// The warnings for the operator.
+    /// Warnings to show to the operator.
     pub warnings: Vec<Diagnostic>,
 }
 
 impl LoadedConfig {
-    /// Returns warnings about files in the settings that do not exist on this machine. The node may
-    /// be meant for another one.
+    /// Returns a warning for each configured file that doesn't exist.
+    ///
+    /// These aren't errors, since the configuration may be intended for another machine.
     #[must_use]
     pub fn missing_files(&self) -> Vec<Diagnostic> {
         let has_tls = self.node.tls.is_some();
@@ -49,15 +50,15 @@ impl LoadedConfig {
     }
 }
 
-/// Reads the configuration of a node of `section` from `file` and `environment`. The environment
-/// overrides the file.
+/// Loads the configuration for the role given by `section`, with `environment` overriding `file`.
 ///
-/// Settings of the other section have no effect. Unknown names cause warnings, or errors if they
-/// concern security.
+/// Settings for the other role have no effect. Unknown names produce warnings, or errors if they
+/// look security-related.
 ///
 /// # Errors
 ///
-/// [`ConfigError`] if the file cannot be read or is not YAML, or with all wrong settings.
+/// Returns [`ConfigError`] if the file can't be read or isn't valid YAML, or if any settings are
+/// invalid. The error lists every invalid setting.
 ///
 /// # Examples
 ///
@@ -78,11 +79,11 @@ pub fn load(
     load_with_flags(section, file, environment, &[])
 }
 
-/// Like [`load`], but with flags of the command line, which override the environment.
+/// Like [`load`], but also applies command-line flags, which override the environment.
 ///
 /// # Errors
 ///
-/// As [`load`].
+/// Fails in the same cases as [`load`].
 pub fn load_with_flags(
     section: Role,
     file: Option<&Path>,
@@ -98,9 +99,11 @@ pub fn load_with_flags(
     resolve(section, &from_file, &variables, flags, diagnostics)
 }
 
-/// Like [`load`], but from mappings that are anywhere in `file`. Later ones override earlier ones.
+/// Like [`load`], but reads already parsed mappings from anywhere in `file`, with later mappings
+/// overriding earlier ones.
 ///
-/// This is for scenarios, which must not pass because of a typo, so every unknown name is an error.
+/// This is meant for simulation scenarios. Every unknown name is an error, so that a typo can't
+/// make a scenario pass.
 pub fn load_mappings(
     section: Role,
     file: &Path,
@@ -125,7 +128,7 @@ fn resolve(
 ) -> Result<LoadedConfig, ConfigError> {
     let from_environment = reader::read_variables(variables, section, &mut diagnostics);
     let from_flags = reader::read_flags(flags, section, &mut diagnostics);
-    // Unlike a blank variable, a blank flag does not give way to the next source.
+    // A flag replaces the matching variable even if the flag is blank.
     let has_flag = |raw: &RawSettingValue| from_flags.iter().any(|it| it.key.path == raw.key.path);
     let mut overrides = from_environment;
     overrides.retain(|raw| !has_flag(raw));
@@ -154,7 +157,7 @@ fn resolve(
             warnings,
         });
     }
-    // If a value is wrong, the checks used its default, so their warnings mean nothing.
+    // Validation substituted defaults for the invalid values, so its warnings would be misleading.
     warnings.truncate(source_warnings);
     Err(ConfigError::Settings {
         problems: errors,
@@ -162,7 +165,7 @@ fn resolve(
     })
 }
 
-/// Returns the environment of this process. Bytes that are not UTF-8 are replaced.
+/// Returns this process's environment variables, replacing any invalid UTF-8.
 pub fn environment() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os().map(|(name, value)| {
         let text = |part: std::ffi::OsString| part.to_string_lossy().into_owned();
@@ -182,7 +185,7 @@ fn parse_file(file: &Path) -> Result<YamlNode, ConfigError> {
     })
 }
 
-/// Returns the settings in several trees from `file`. Later trees override earlier ones.
+/// Merges the settings from several trees in `file`, with later trees taking precedence.
 fn read_trees(
     section: Role,
     file: &Path,

@@ -1,4 +1,4 @@
-//! [`ReloadableConfig`]: the settings of a running node, which can be reloaded from their file.
+//! Reloads a running node's settings from its configuration file.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,15 +15,15 @@ use phalanx_node::TlsSource;
 use phalanx_node::{Node, ReloadError, ReloadOutcome, TrustOverlap};
 use phalanx_trust::Secret;
 
-/// The settings of a running node, and their file.
+/// A running node's settings, and the file to reload them from.
 ///
-/// [`ReloadableConfig::default`] is for a node that was configured in code. It has no settings and
-/// no file.
+/// For a node configured in code, use [`ReloadableConfig::default`], which has neither settings nor
+/// a file.
 #[derive(Debug, Default)]
 pub struct ReloadableConfig {
     location: Option<ConfigLocation>,
     current: Mutex<Arc<ResolvedSettings>>,
-    /// Locked during a reload, so that an older read never replaces a newer one.
+    /// Held throughout a reload, so that an older read can't overwrite a newer one.
     reloading: tokio::sync::Mutex<()>,
 }
 
@@ -38,32 +38,32 @@ struct ConfigLocation {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConfigReloadOutcome {
-    /// The present certificates, or `None` if the node has no certificate files.
+    /// The certificates now in use, or `None` if the node has no certificate files.
     pub trust: Option<ReloadOutcome>,
-    /// The keys of new settings that the node uses now.
+    /// The keys of the changed settings that took effect.
     pub applied: Vec<String>,
-    /// The keys of new settings that need a restart.
+    /// The keys of the changed settings that won't take effect until a restart.
     pub needs_restart: Vec<String>,
 }
 
-/// The reason why a configuration was not reloaded. The node keeps its settings and certificates.
+/// Error returned when a reload fails. The node keeps its current settings and certificates.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigReloadError {
-    /// The file or the environment has an error.
+    /// The file or the environment is invalid.
     #[error("invalid configuration; keeping the current settings and certificates")]
     Config(#[from] ConfigError),
-    /// The node has no certificate files to load, and the changed settings need a restart.
+    /// There are no certificate files to reload, and the changed settings require a restart.
     #[error("no certificate files to reload, and the changed settings need a restart: {0}")]
     NeedsRestart(String),
-    /// The certificates cannot be loaded.
+    /// The certificates could not be loaded.
     #[error(transparent)]
     Trust(#[from] ReloadError),
 }
 
 impl ReloadableConfig {
-    /// Creates the configuration that [`load_with_flags`] read from `section`, `file`, `flags` and
-    /// the environment of this process.
+    /// Wraps settings that [`load_with_flags`] loaded from `section`, `file`, `flags` and this
+    /// process's environment.
     #[must_use]
     #[doc(hidden)]
     pub fn new(
@@ -83,20 +83,22 @@ impl ReloadableConfig {
         }
     }
 
-    /// Returns the present settings.
+    /// Returns the settings currently in effect.
     #[must_use]
     #[doc(hidden)]
     pub fn settings(&self) -> Arc<ResolvedSettings> {
         Arc::clone(&self.current.lock())
     }
 
-    /// Reads the file again, and applies certificates, their rules and contact points. The result
-    /// lists all other new settings, which need a restart. With [`TrustOverlap::Skip`], it
-    /// behaves like [`Node::reload_tls_without_overlap`].
+    /// Rereads the file and applies changes to the certificates, certificate rules and contact
+    /// points.
+    ///
+    /// Any other changes need a restart and are listed in the outcome. With [`TrustOverlap::Skip`],
+    /// certificates are reloaded as in [`Node::reload_tls_without_overlap`].
     ///
     /// # Errors
     ///
-    /// [`ConfigReloadError`]. Nothing has changed.
+    /// Returns [`ConfigReloadError`] if the reload fails, in which case nothing has changed.
     #[doc(hidden)]
     pub async fn reload(
         &self,
@@ -142,10 +144,12 @@ impl ReloadableConfig {
             return Err(ConfigError::Settings { problems, warnings }.into());
         }
         let changed = current.changed(&settings);
-        // A join token in a contact point is for the whole node, and a new one needs a restart.
+        // A join token in a contact point applies to the whole node, so changing it requires a
+        // restart.
         let has_same_token = contact_token(&current) == contact_token(&settings);
         let is_contacts = |key: &str| CONTACT_POINTS.matches(key) && has_same_token;
-        // TLS can't be switched at run time, so the settings that depend on it must wait too.
+        // TLS can't be toggled at run time, so if the switch changed, the other TLS settings must
+        // wait for the restart too.
         let has_same_switch = !changed.iter().any(|key| key.ends_with(".security.enabled"));
         let is_applied = |key: &str| (has_same_switch && is_reloadable(key)) || is_contacts(key);
         let has_new_contacts = changed.iter().any(|key| is_contacts(key));
@@ -188,23 +192,22 @@ impl ReloadableConfig {
     }
 }
 
-/// The end of the key with the contact points.
 const CONTACT_POINTS: KeySuffix = suffix!(".initialContactPoints");
 
-/// Returns the join token in the contact points, if they have one.
+/// Returns the join token embedded in the contact points, if any.
 fn contact_token(settings: &ResolvedSettings) -> Option<&Secret> {
     let mut contacts = settings.by_suffix(CONTACT_POINTS).contacts();
     contacts.find_map(|(contact, _)| contact.token.as_ref())
 }
 
-/// Returns whether a running node can change this TLS setting. A test compares this with the
-/// options that the setting changes.
+/// Returns whether `key` is a TLS setting that can change at run time. A test checks this against
+/// the options each setting affects.
 fn is_reloadable(key: &str) -> bool {
     let (_, name) = key.split_once(".security.").unwrap_or_default();
     RELOADABLE.iter().any(|reloaded| name.starts_with(reloaded))
 }
 
-/// The prefixes of the reloadable settings below `security`.
+/// Prefixes of the reloadable settings under `security`.
 const RELOADABLE: [&str; 11] = [
     "certificateChain",
     "clientAuth",
@@ -259,7 +262,7 @@ mod tests {
                 continue;
             };
             let value = match name {
-                // These replace the two files, so they cannot be set beside them.
+                // Skip the switch, and the settings that would conflict with the two PEM paths.
                 "enabled" | "certificateChain" | "privateKey" => continue,
                 name if name.starts_with("keyStore.") => continue,
                 "clientAuth" => "required",

@@ -1,4 +1,4 @@
-//! [`ResolvedSettings`]: the value of every setting, with its source.
+//! Resolves each setting's final value and records where it came from.
 
 use serde::Serialize;
 
@@ -11,46 +11,44 @@ use crate::value::kind::{SettingValue, ValueKind, is_wildcard};
 use crate::value::{MASK, contact_point};
 use phalanx_gossip::member::Role;
 
-/// The longest value in an error, in characters. Longer ones are shortened.
+/// Values longer than this many characters are truncated in error messages.
 const SHOWN_LEN_MAX: usize = 80;
 
-/// The value of every setting of a section, in the order of the documentation. A node that was
-/// configured in code has none.
+/// All of a role's settings, in documentation order. Empty for a node configured in code.
 #[derive(Clone, Debug, Default)]
 pub struct ResolvedSettings {
     settings: Vec<Setting>,
-    /// The settings that are unset because of a bare YAML key, each with its source.
+    /// Settings left unset by a bare YAML key, along with where that key appears.
     bare_keys: Vec<(&'static SettingKey, SettingSource)>,
 }
 
-/// A line of `phalanx config show`: a scalar, an element of a list, or an empty list.
+/// One line of `phalanx config show`, representing a scalar, a list element or an empty list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct SettingEntry {
-    /// The path with dots. An element of a list ends with its number in brackets.
+    /// The dotted path, followed by an index in brackets for a list element.
     pub key: String,
-    /// The value in the form in which it is shown.
+    /// The value to display.
     pub value: DisplayValue,
-    /// The source of the value.
+    /// Where the value came from.
     pub source: SettingSource,
 }
 
-/// A value in the form in which it is printed.
+/// A setting's value in a form that is safe to print.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 pub enum DisplayValue {
-    /// A list without elements.
+    /// An empty list.
     EmptyList([(); 0]),
-    /// A secret, which is not printed.
+    /// A placeholder shown instead of a secret.
     Masked(&'static str),
-    /// There is no value and no default.
+    /// The setting is unset and has no default.
     None,
-    /// A value that is not secret.
+    /// A value that can be shown as is.
     Value(SettingValue),
 }
 
 impl ResolvedSettings {
-    /// Returns the values of a section. The environment overrides the file, and the file overrides
-    /// the default.
+    /// Resolves a role's settings, preferring the environment, then the file, then the default.
     pub(super) fn resolve(
         section: Role,
         file: &[RawSettingValue],
@@ -83,12 +81,12 @@ impl ResolvedSettings {
         }
     }
 
-    /// Returns all settings.
+    /// Returns an iterator over all settings.
     pub fn iter(&self) -> impl Iterator<Item = &Setting> {
         self.settings.iter()
     }
 
-    /// Returns all settings so that they can be printed, with a line for each element of a list.
+    /// Returns all settings in printable form, with a separate entry for each list element.
     pub fn entries(&self) -> impl Iterator<Item = SettingEntry> {
         self.settings.iter().flat_map(Setting::entries)
     }
@@ -103,7 +101,7 @@ impl ResolvedSettings {
         u32::try_from(size).ok()
     }
 
-    /// Returns the keys with other values in `new`, which must have the same section.
+    /// Returns the keys whose values differ in `new`, which must be for the same role.
     pub(super) fn changed(&self, new: &Self) -> Vec<String> {
         let values = |setting: &Setting| -> Vec<SettingValue> {
             setting
@@ -120,8 +118,8 @@ impl ResolvedSettings {
             .collect()
     }
 
-    /// Returns a problem for each setting that a bare key in `new` would clear. That is how a
-    /// template renders a missing value.
+    /// Returns an error for each setting that a bare key in `new` would clear, since bare keys are
+    /// what a template produces when a value is missing.
     pub(super) fn validate_reload(&self, new: &Self) -> Vec<Diagnostic> {
         let changed = self.changed(new);
         new.bare_keys
@@ -134,8 +132,7 @@ impl ResolvedSettings {
             .collect()
     }
 
-    /// Returns these settings, but with the values of `new` for all keys that `is_selected`
-    /// accepts.
+    /// Copies the values from `new` for every key that matches `is_selected`.
     pub(super) fn with_values_from(
         mut self,
         new: &Self,
@@ -157,7 +154,7 @@ impl ResolvedSettings {
         found.unwrap_or_else(|| panic!("{suffix:?} belongs to the other role"))
     }
 
-    /// Returns the setting at `path`, which must be the path of one of this role's keys.
+    /// Returns the setting at `path`, which must belong to this role.
     pub(super) fn by_path(&self, path: &str) -> &Setting {
         let found = self.iter().find(|setting| setting.key.path == path);
         found.unwrap_or_else(|| panic!("this role has no key {path}"))
@@ -165,14 +162,13 @@ impl ResolvedSettings {
 }
 
 impl Setting {
-    /// Returns the value in a source. If the value is wrong, this adds a problem and returns the
-    /// default.
+    /// Parses a raw value. If it is invalid, records an error and falls back to the default.
     fn new(raw: &RawSettingValue, diagnostics: &mut Diagnostics) -> Self {
         let RawSettingValue { key, source, .. } = raw;
         let texts = raw.texts();
         let is_for_binding = |(text, _): &(&str, &SettingSource)| is_wildcard(text.trim());
         if key.path.ends_with("dvertisedHost") && texts.iter().any(is_for_binding) {
-            // Zeebe configurations commonly have this value.
+            // Only warn, because this is common in Zeebe configurations.
             let text = "is ignored because a wildcard address cannot be advertised";
             let warning = Diagnostic::new(Some(key), source, text, "");
             diagnostics.warnings.push(warning);
@@ -258,7 +254,8 @@ impl Setting {
     }
 }
 
-/// Adds a problem if an empty variable would discard the contact points that carry the join token.
+/// Records an error if an empty variable would discard the contact points that carry the join
+/// token.
 fn check_lost_token(
     variable: &RawSettingValue,
     in_file: &RawSettingValue,
@@ -294,8 +291,7 @@ fn blank_warning(blank: &RawSettingValue, in_file: Option<&RawSettingValue>) -> 
     Some(Diagnostic::new(Some(key), source, text, ""))
 }
 
-/// Warns of a duration without a unit that is far below the default, because seconds were probably
-/// meant.
+/// Warns about a unitless duration far below the default, which was probably meant as seconds.
 fn missing_unit_warning(
     key: &'static SettingKey,
     text: &str,
@@ -313,9 +309,9 @@ fn missing_unit_warning(
     })
 }
 
-/// Parses `text`. An error has the message and the remedy.
+/// Parses `text`, returning a message and a remedy if it is invalid.
 fn parse(key: &SettingKey, text: &str) -> Result<SettingValue, (String, String)> {
-    // A secret may contain `$(`, but one that is only a `$(NAME)` reference would be easy to guess.
+    // A secret may contain `$(`, but an unexpanded `$(NAME)` reference would be easy to guess.
     let is_reference = text.trim().starts_with("$(") && text.trim().ends_with(')');
     if key.spec.is_secret && !is_reference {
         return Ok(SettingValue::Secret(text.into()));
@@ -348,7 +344,7 @@ fn parse(key: &SettingKey, text: &str) -> Result<SettingValue, (String, String)>
     ))
 }
 
-/// Returns `value` for an error. Secrets are masked, and long values are shortened.
+/// Prepares `value` for an error message by masking secrets and truncating long values.
 fn for_error_message(key: &SettingKey, value: &str) -> String {
     if inline_secrets::must_mask(key, value) {
         return MASK.to_owned();

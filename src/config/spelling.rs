@@ -1,7 +1,7 @@
-//! Converts between the spellings of a key.
+//! Converts between a key's different spellings.
 
-/// Normalizes a name to its letters and digits, in lower case. The result is equal for a path and
-/// each spelling of its variable.
+/// Reduces a name to its lower-case letters and digits, so that a path and all of its variable
+/// spellings compare equal.
 pub(crate) fn normalize(name: &str) -> String {
     name.chars()
         .filter(char::is_ascii_alphanumeric)
@@ -9,7 +9,7 @@ pub(crate) fn normalize(name: &str) -> String {
         .collect()
 }
 
-/// Returns the variable of a path, without extra underscores.
+/// Converts a dotted path to its environment variable, without splitting camel-case words.
 #[must_use]
 pub fn variable(path: &str) -> String {
     path.replace('-', "").replace('.', "_").to_ascii_uppercase()

@@ -15,8 +15,10 @@ use phalanx_protocol::crypto::JoinToken;
 use phalanx_protocol::membership::VOTERS_MAX;
 use phalanx_trust::{Secret, TlsConfig};
 
-/// Pairs of settings for the same thing. Only one of each pair may be set. With TLS, a node without
-/// a key store needs one of each of the first two pairs.
+/// Pairs of mutually exclusive settings.
+///
+/// Order matters, because a node with TLS enabled and no key store must set one setting from each
+/// of the first two pairs.
 const EXCLUSIVE: [[KeySuffix; 2]; 10] = [
     [
         suffix!(".security.certificateChainPath"),
@@ -51,7 +53,7 @@ const EXCLUSIVE: [[KeySuffix; 2]; 10] = [
     [suffix!(".ssl.keyStore"), suffix!(".ssl.certificate")],
 ];
 
-/// Adds a warning if all settings are for the other kind of node.
+/// Warns if only the other role has been configured.
 pub(super) fn check_sources(section: Role, diagnostics: &mut Diagnostics) {
     if !diagnostics.has_own_section
         && let Some(source) = &diagnostics.other_section
@@ -65,8 +67,9 @@ pub(super) fn check_sources(section: Role, diagnostics: &mut Diagnostics) {
     }
 }
 
-/// Returns the configuration of a node and of its management port, unless that is off. It checks
-/// everything, so that the operator sees all problems at once.
+/// Builds the configuration for the node and, if enabled, its management port.
+///
+/// Validation continues after an error, so that the operator sees every problem in one go.
 pub(super) fn build_config(
     section: Role,
     settings: &ResolvedSettings,
@@ -93,7 +96,7 @@ pub(super) fn build_config(
         if validator.setting(suffix!(".zone")).is_set()
             && validator.setting(suffix!(".voters")).texts().is_empty()
         {
-            // Each zone numbers its own brokers, so the size does not determine their ids.
+            // Broker ids include their zone, so the voters can't be derived from the cluster size.
             node.voters.clear();
         }
         validator.cluster_size(&node);
@@ -108,7 +111,7 @@ pub(super) fn build_config(
     validator.quic_port(&node);
     node.cluster_size = node.cluster_size.max(node.ready_members);
     node.explicit_plaintext = !switch.bool() && !switch.source.is_default();
-    // The management port refuses the same certificates as the nodes.
+    // Revocations apply to the management port too.
     let revoked_certificates = trust.revoked_certificates.clone();
     admin_tls.trust.revoked_certificates = revoked_certificates;
     if switch.bool() {
@@ -135,7 +138,6 @@ struct ConfigValidator<'a> {
 }
 
 impl<'a> ConfigValidator<'a> {
-    /// Returns the setting whose path has this suffix.
     fn setting(&self, suffix: KeySuffix) -> &'a Setting {
         self.settings.by_suffix(suffix)
     }
@@ -162,7 +164,7 @@ impl<'a> ConfigValidator<'a> {
         }
     }
 
-    /// Returns the node id, with the zone before it if each zone numbers its brokers from 0.
+    /// Returns the broker's member id, which is its node id prefixed with the zone if one is set.
     fn broker_id(&mut self) -> Option<MemberId> {
         let zone = self.setting(suffix!(".zone"));
         let node_id = self.setting(suffix!(".nodeId")).int();
@@ -177,9 +179,11 @@ impl<'a> ConfigValidator<'a> {
             .ok()
     }
 
-    /// Adds warnings. Zeebe does not compare these settings. A broker with too high a number is
-    /// probably a mistake. One broker of a cluster may have no contact point, but if none has one,
-    /// each forms its own cluster.
+    /// Warns if the node id is out of range for the cluster size, or if a multi-broker cluster has
+    /// no contact points.
+    ///
+    /// Neither is an error. Zeebe doesn't check them, and it is fine for one broker to have no
+    /// contact points, although if none has any, each will form its own cluster.
     fn cluster_size(&mut self, node: &NodeConfig) {
         let size = self.setting(suffix!(".clusterSize"));
         let node_id = self.setting(suffix!(".nodeId"));
@@ -210,8 +214,8 @@ impl<'a> ConfigValidator<'a> {
         }
     }
 
-    /// Adds ten times the offset to each port. 0 stands for a free port and stays 0. The port of a
-    /// flag stays too, because flags override all other settings.
+    /// Shifts each port by ten times the offset. Port 0 (pick a free port) is left alone, as are
+    /// ports set by flags, which override all other settings.
     fn shift_ports(&mut self, node: &mut NodeConfig) {
         let offset = self.setting(suffix!(".portOffset"));
         for (suffix, port) in [
@@ -234,8 +238,10 @@ impl<'a> ConfigValidator<'a> {
         }
     }
 
-    /// Checks schemes and tokens. A scheme does not switch TLS on, so a scheme that disagrees with
-    /// the switch is a mistake. A token in a contact point is for the whole node.
+    /// Validates the schemes and join tokens in the contact points.
+    ///
+    /// A scheme doesn't enable TLS, so one that contradicts the TLS switch is an error. An embedded
+    /// token applies to the whole node.
     fn contact_points(&mut self, node: &mut NodeConfig) {
         let contacts = self.setting(suffix!(".initialContactPoints"));
         let switch = self.setting(suffix!(".security.enabled"));
@@ -280,8 +286,9 @@ impl<'a> ConfigValidator<'a> {
         }
     }
 
-    /// Warns about access control that only the other kind of node has, which is an error for the
-    /// TLS switch. Brokers and gateways may share a file, so settings for both are no mistake.
+    /// Reports protections configured only for the other role, as an error for the TLS switch and
+    /// as a warning otherwise. Configuring both roles is fine, since brokers and gateways may share
+    /// a file.
     fn other_access_control(&mut self, node: &NodeConfig) {
         let is_given = |setting: &Setting| !setting.source.is_default();
         let mut settings = self.settings.iter();
@@ -301,7 +308,7 @@ impl<'a> ConfigValidator<'a> {
         }
     }
 
-    /// Collects the metadata, beginning with the zone of a broker.
+    /// Builds the initial metadata, which includes a broker's zone.
     fn metadata(&mut self, node: &mut NodeConfig) {
         let setting = self.setting(suffix!(".cluster.metadata"));
         let zone = (node.role == Role::Broker).then(|| self.setting(suffix!(".zone")));
@@ -347,8 +354,10 @@ impl<'a> ConfigValidator<'a> {
         }
     }
 
-    /// Checks TLS. With it, a node needs a certificate and its key. Without it, no setting may
-    /// require it, and a setting that it makes void causes a warning.
+    /// Checks the cluster's TLS settings.
+    ///
+    /// With TLS enabled, the node needs a certificate and a key. With it disabled, settings that
+    /// require TLS are errors, and those that merely have no effect are warnings.
     fn security(&mut self, node: &NodeConfig) {
         let switch = self.setting(suffix!(".security.enabled"));
         if !switch.bool() {
@@ -370,7 +379,7 @@ impl<'a> ConfigValidator<'a> {
         } else if !self.setting(suffix!(".keyStore.filePath")).is_set() {
             for pair in &EXCLUSIVE[..2] {
                 let [path, text] = pair.map(|suffix| self.setting(suffix));
-                // A wrong value is reported on its own.
+                // An invalid value has already been reported, so don't also report it as missing.
                 let is_wrong = |error: &Diagnostic| {
                     let setting = error.setting;
                     setting.is_some_and(|setting| setting.path == path.key.path)
@@ -384,8 +393,8 @@ impl<'a> ConfigValidator<'a> {
         }
     }
 
-    /// Returns the certificate of the management port: two files or a key store.
-    /// Returns `None` if nothing is set or TLS is off.
+    /// Returns the management port's TLS configuration, or `None` if TLS is disabled or not
+    /// configured. It requires either a pair of PEM files or a key store.
     fn management_tls(&mut self, mut tls: AdminTlsConfig) -> Option<AdminTlsConfig> {
         let [enabled, certificate, key, store, authorities] = [
             suffix!(".ssl.enabled"),
@@ -416,7 +425,7 @@ impl<'a> ConfigValidator<'a> {
         Some(tls)
     }
 
-    /// Reports that client certificates are required, but cannot be verified.
+    /// Reports an error if client certificates are required but there is no CA to verify them.
     fn missing_client_ca(&mut self) {
         let client_auth = self.setting(suffix!(".ssl.clientAuth"));
         let authorities = self.setting(suffix!(".ssl.trustCertificate"));
@@ -430,8 +439,8 @@ impl<'a> ConfigValidator<'a> {
         }
     }
 
-    /// Reports client CAs that protect nothing. Without TLS and a token, that is an error, because
-    /// the metrics would be open.
+    /// Reports client CAs that have no effect. This is an error if there is neither TLS nor a
+    /// token, as the metrics would be unprotected.
     fn unused_client_ca(&mut self, admin: &AdminConfig) {
         let authorities = self.setting(suffix!(".ssl.trustCertificate"));
         if !authorities.is_set() || admin.has_client_ca() {
@@ -453,8 +462,8 @@ impl<'a> ConfigValidator<'a> {
         }
     }
 
-    /// Refuses addresses that other machines can reach without a token. A name is checked when it
-    /// is resolved.
+    /// Rejects unauthenticated listeners on non-loopback addresses. Host names are checked later,
+    /// once they have been resolved.
     fn admin_auth(&mut self, admin: &AdminConfig) {
         let token = self.setting(suffix!(".server.token"));
         if token.is_set() {
@@ -481,7 +490,7 @@ impl<'a> ConfigValidator<'a> {
         }
     }
 
-    /// Reports a QUIC port that gossip uses too, because the system would refuse the second socket.
+    /// Rejects a QUIC port that clashes with the gossip port, since binding it would fail.
     fn quic_port(&mut self, node: &NodeConfig) {
         let has_both = node.transport == Transport::Quic && node.udp;
         let port = node.bind_port;
@@ -495,8 +504,7 @@ impl<'a> ConfigValidator<'a> {
         }
     }
 
-    /// Adds problems for equal ports on the same address, because the system would refuse the
-    /// second one.
+    /// Rejects listeners that share an address and port, since the second would fail to bind.
     fn same_ports(&mut self, node: &NodeConfig, admin: &AdminConfig) {
         let node_port = match node.role {
             Role::Broker => suffix!(".internalApi.port"),

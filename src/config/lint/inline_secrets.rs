@@ -1,5 +1,6 @@
-//! Detects file contents in settings that expect a path. They may be secrets, so no message prints
-//! them.
+//! Detects file contents pasted into a setting that expects a path.
+//!
+//! The contents may be secret, so they must never appear in a message.
 
 use std::path::Path;
 
@@ -7,17 +8,17 @@ use crate::schema::{self, SettingKey};
 use crate::value::kind::ValueKind;
 use phalanx_trust::is_inline_pem_or_der;
 
-/// The longest name of a file, in bytes.
+/// The maximum length of a file name, in bytes.
 const NAME_LEN_MAX: usize = 255;
-/// The length from which a text of random characters counts as a secret.
+/// Random-looking strings at least this long are treated as secrets.
 const RANDOM_LEN_MIN: usize = 24;
 
-/// Returns whether `text`, a value for `key`, must not be printed.
+/// Returns whether `text` must be masked when printed as the value of `key`.
 pub(crate) fn must_mask(key: &SettingKey, text: &str) -> bool {
     key.spec.is_secret || is_inline_pem_or_der(text) || is_file_content(key, text)
 }
 
-/// Returns whether `text` is the content of a file, although `key` needs its path or another value.
+/// Returns whether `text` looks like file contents where `key` expects a path or some other value.
 pub(crate) fn is_file_content(key: &SettingKey, text: &str) -> bool {
     match key.spec.kind {
         _ if key.spec.is_secret => false,
@@ -27,7 +28,7 @@ pub(crate) fn is_file_content(key: &SettingKey, text: &str) -> bool {
     }
 }
 
-/// Returns the remedy for the content of a file as the value of `key`.
+/// Returns the advice to give when `key` was set to a file's contents.
 pub(crate) fn remedy(key: &SettingKey) -> String {
     match (inline_key(key), key.spec.kind) {
         (Some(text), _) => format!("use {text} for inline values, or check that the file exists"),
@@ -36,7 +37,7 @@ pub(crate) fn remedy(key: &SettingKey) -> String {
     }
 }
 
-/// Returns the setting for the content of the file itself.
+/// Returns the inline counterpart of a path setting, such as `privateKey` for `privateKeyPath`.
 fn inline_key(key: &SettingKey) -> Option<&'static SettingKey> {
     let name = ["Path", "File"]
         .iter()
@@ -49,7 +50,7 @@ fn is_path(key: &SettingKey, text: &str) -> bool {
     if is_too_long || text.contains(char::is_control) || is_inline_pem_or_der(text) {
         return false;
     }
-    // Base64 may begin like a path, but it rarely ends like one.
+    // Base64 can start with a slash too, but paths rarely end in `=`.
     if text.starts_with(['/', '.', '~']) && !text.ends_with('=') {
         return true;
     }
@@ -57,7 +58,7 @@ fn is_path(key: &SettingKey, text: &str) -> bool {
     !(holds_secret || is_random(text)) || Path::new(text).exists()
 }
 
-/// Returns whether `text` looks like a random number in hexadecimal digits or base64.
+/// Returns whether `text` looks like random bytes encoded as hex or base64.
 fn is_random(text: &str) -> bool {
     let has = |predicate: fn(&u8) -> bool| text.as_bytes().iter().any(predicate);
     let all = |predicate: fn(&u8) -> bool| text.as_bytes().iter().all(predicate);

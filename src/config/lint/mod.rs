@@ -1,4 +1,4 @@
-//! Detects likely mistakes: unknown names, and secrets given in place of paths.
+//! Detects likely mistakes, such as unknown names or secrets given in place of paths.
 
 pub(crate) mod inline_secrets;
 mod other_role;

@@ -9,7 +9,7 @@ use crate::value::kind::ValueKind;
 use phalanx_gossip::member::Role;
 
 impl Diagnostics {
-    /// Records a key of the other role if it enables a protection.
+    /// Records a warning if one of the other role's keys enables a protection.
     pub(crate) fn check_other_role_key(
         &mut self,
         other: &SettingKey,

@@ -1,9 +1,9 @@
-//! Decides what to do about a name that isn't in the schema.
+//! Decides what to do about names that aren't in the schema.
 //!
-//! Unknown names normally cause a warning, since files and environments written for Zeebe contain
-//! many settings that Phalanx has no use for. Names that concern security are errors instead:
-//! nodes tend to share their configuration, so they would all drop the protection and still form
-//! a cluster.
+//! An unknown name is normally just a warning, since configurations written for Zeebe contain many
+//! settings that Phalanx has no use for. Security-related names are errors instead. Nodes tend to
+//! share their configuration, so a typo would disable the protection on all of them and the cluster
+//! would still form.
 
 use super::wording::suggestion;
 use crate::diagnostic::{Diagnostic, Diagnostics};
@@ -11,17 +11,17 @@ use crate::schema::{self, SettingKey, SettingKeySpelling, normalize};
 use crate::source::origin::SettingSource;
 use phalanx_gossip::member::Role;
 
-// Names in these tables are normalized: lower case, without separators.
+// Names in these tables are normalized to lower case without separators.
 
 /// Products whose settings may have been meant to enable TLS.
 const PRODUCTS: [&str; 3] = ["zeebe", "camunda", "spring"];
-/// Sections in which every key must be known.
+/// Sections where any unknown key is an error.
 const SECURITY_SECTIONS: [&str; 3] = [
     "zeebebrokernetworksecurity",
     "zeebegatewayclustersecurity",
     "managementserverssl",
 ];
-/// Sections in which any mention of a token refers to one of ours.
+/// Sections where any name containing "token" is assumed to mean one of our token settings.
 const OWN_SECTIONS: [&str; 4] = [
     "zeebebrokercluster",
     "zeebebrokernetwork",
@@ -30,9 +30,10 @@ const OWN_SECTIONS: [&str; 4] = [
 ];
 /// Zeebe's settings for TLS and authentication between its gateway and its clients.
 const CLIENT_SECURITY_SECTIONS: [&str; 2] = ["zeebegatewaysecurity", "zeebebrokergatewaysecurity"];
-/// Zeebe's listeners for its clients, whose `host` and `port` aren't misplaced settings of ours.
+/// Zeebe's client-facing listeners. Their `host` and `port` must not be mistaken for misplaced
+/// Phalanx settings.
 const CLIENT_NETWORK_SECTIONS: [&str; 2] = ["zeebegatewaynetwork", "zeebebrokergatewaynetwork"];
-/// Spring settings that bring in further settings, possibly including the TLS switch.
+/// Spring settings that import more configuration, which could include the TLS switch.
 const SPRING_SOURCES: [&str; 5] = [
     "springapplicationjson",
     "springconfigadditionallocation",
@@ -40,7 +41,7 @@ const SPRING_SOURCES: [&str; 5] = [
     "springconfiglocation",
     "springconfigname",
 ];
-/// The words that make up section names, used to recognize a setting in the wrong section.
+/// The words that make up section names, used to recognise a setting in the wrong section.
 const SECTION_WORDS: [&str; 14] = [
     "broker",
     "camunda",
@@ -57,7 +58,7 @@ const SECTION_WORDS: [&str; 14] = [
     "tls",
     "zeebe",
 ];
-/// Words that produce "ssl" by accident in names such as `processLimit` and `accessLog`.
+/// Words that happen to form "ssl" in names such as `processLimit` and `accessLog`.
 const FALSE_SSL_WORDS: [&str; 4] = ["access", "address", "class", "process"];
 /// The maximum edit distance that counts as a typo.
 const TYPO_DISTANCE_MAX: usize = 2;
@@ -133,8 +134,9 @@ impl UnknownName {
         sections.any(|section| self.normalized.starts_with(section))
     }
 
-    /// Returns whether the name is in a security section, even if the section is misspelled. A
-    /// misspelled TLS switch doesn't count, as it can't be lost once the real one is set.
+    /// Returns whether the name is in a security section, even a misspelled one.
+    ///
+    /// A misspelled TLS switch doesn't count, because it is harmless once the real switch is set.
     fn is_in_security_section(&self) -> bool {
         let is_inside = |key: &SettingKey| {
             let name = normalize(&key.path);
@@ -174,8 +176,8 @@ impl UnknownName {
         key.expect("every section has both token settings")
     }
 
-    /// Returns whether the name mentions TLS, could hide the TLS switch or is a misspelling of it.
-    /// Our own TLS settings count even if their `zeebe` prefix is missing.
+    /// Returns whether the name mentions TLS, could import the TLS switch or is a misspelling of
+    /// the switch. Phalanx's own TLS settings count even without their `zeebe` prefix.
     fn may_enable_tls(&self, intended: Option<&SettingKey>) -> bool {
         let is_ours = intended.is_some_and(|key| key.security_name().is_some());
         self.is_in(&SPRING_SOURCES)
@@ -184,7 +186,7 @@ impl UnknownName {
     }
 
     fn mentions_tls(&self) -> bool {
-        // Separators are kept so that letters can't combine across words.
+        // Keep the separators so that letters from adjacent words can't form a match.
         let name = self.name.to_ascii_lowercase();
         let name = FALSE_SSL_WORDS
             .iter()
@@ -197,7 +199,8 @@ impl UnknownName {
         roles.find(|role| self.normalized.contains(role.as_str()))
     }
 
-    /// Returns the keys of the management server or of the role that the name refers to.
+    /// Returns the keys the name could have meant, which belong to either the management server or
+    /// the role it mentions.
     fn candidate_keys(&self, role: Role) -> impl Iterator<Item = &'static SettingKey> {
         let is_management = self.is_in(&["management", "server"]);
         let section = (!is_management).then(|| self.named_role().unwrap_or(role));
@@ -206,7 +209,7 @@ impl UnknownName {
             .filter(move |key| key.section == section)
     }
 
-    /// Returns the key that this name would be if it were in the right section.
+    /// Returns the key this name would match if it were in the right section.
     fn misplaced_key(&self, role: Role) -> Option<&'static SettingKey> {
         if self.is_in(&CLIENT_NETWORK_SECTIONS) {
             return None;
@@ -223,7 +226,8 @@ impl UnknownName {
             let sections = name.strip_suffix(&normalize(last_part));
             sections.is_some_and(|sections| strip_sections(sections).is_empty())
         };
-        // Of several matches, such as the ports, the one with a default is the most common.
+        // If several keys match, as with ports, prefer the one with a default since it is the most
+        // commonly used.
         let rank = |key: &&SettingKey| {
             let distance = strsim::osa_distance(name, &normalize(&key.path));
             (key.spec.default.is_empty(), distance)

@@ -1,9 +1,9 @@
-//! Spells the names of settings in diagnostics as the user spelled them.
+//! Formats setting names in diagnostics the way the user wrote them.
 
 use crate::schema::SettingKey;
 use crate::source::origin::SettingSource;
 
-/// Returns the name as the prefix of a message, unless the source already shows it.
+/// Returns the name for use as a message prefix, or an empty string if the source already shows it.
 pub(crate) fn name_prefix(source: &SettingSource, name: &str) -> String {
     match source {
         SettingSource::Environment { variable } if variable == name => String::new(),
@@ -11,7 +11,7 @@ pub(crate) fn name_prefix(source: &SettingSource, name: &str) -> String {
     }
 }
 
-/// Spells `key` as a variable or as a path, whichever the user wrote at `source`.
+/// Spells `key` as a variable or a path, matching the style used at `source`.
 pub(crate) fn suggestion<'k>(source: &SettingSource, key: &'k SettingKey) -> &'k str {
     match source {
         SettingSource::Environment { variable } if !variable.contains('.') => &key.variable,

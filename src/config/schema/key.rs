@@ -12,52 +12,52 @@ use crate::value::kind::{SettingValue, ValueKind};
 use phalanx_gossip::member::Role;
 use phalanx_trust::Secret;
 
-/// A key: one row of the table under one prefix.
+/// A configuration key, formed by combining a row of the settings table with a prefix.
 #[derive(Debug)]
 pub struct SettingKey {
-    /// The path with dots, such as `zeebe.broker.network.security.enabled`.
+    /// The dotted path, such as `zeebe.broker.network.security.enabled`.
     pub path: String,
-    /// The environment variable without extra underscores, such as
+    /// The environment variable in its compact spelling, such as
     /// `ZEEBE_BROKER_NETWORK_SECURITY_ENABLED`.
     pub variable: String,
-    /// The kind of node that reads it, or `None` for all.
+    /// The role that reads this key, or `None` if both roles do.
     pub section: Option<Role>,
-    /// Its row.
+    /// The table row that defines this key.
     pub spec: &'static SettingSpec,
 }
 
-/// The properties of a key, without its prefix.
+/// A row of the settings table, which defines a setting independently of its prefix.
 #[derive(Clone, Copy, Debug)]
 pub struct SettingSpec {
-    /// The path below the prefix.
+    /// The path relative to the prefix.
     pub name: &'static str,
-    /// The type of the value, or of each element of a list.
+    /// The value's type, or the element type for a list.
     pub kind: ValueKind,
-    /// True for a list.
+    /// Whether the setting takes a list of values.
     pub is_list: bool,
-    /// The default. An empty text means none, or the empty list.
+    /// The default value. An empty string means no default, or an empty list.
     pub default: &'static str,
-    /// True if the value is never printed.
+    /// Whether the value is secret and must never be printed.
     pub is_secret: bool,
-    /// The meaning, in one line.
+    /// A one-line description.
     pub help: &'static str,
-    /// Writes the value into the options.
+    /// Applies the value to the draft configuration.
     pub(crate) write: fn(&mut ConfigDraft, &Setting),
 }
 
-/// A key, its value, and the source of the value.
+/// A key together with its parsed value and where that value came from.
 #[derive(Clone, Debug)]
 pub struct Setting {
-    /// The definition of the key in the schema.
+    /// The key's definition in the schema.
     pub key: &'static SettingKey,
-    /// The value, or the elements of a list, each with its own source. It may be empty.
+    /// The value or list elements, each with its own source. Empty if the setting has no value.
     pub values: Vec<(SettingValue, SettingSource)>,
-    /// The source. For a list, it is that of the first element.
+    /// Where the value came from. For a list, this is the first element's source.
     pub source: SettingSource,
 }
 
 impl SettingKey {
-    /// Returns the variable with an underscore before each capital of the path.
+    /// Returns the variable's alternative spelling, with underscores between camel-case words.
     #[must_use]
     pub fn underscore_variable(&self) -> String {
         let mut name = String::with_capacity(self.variable.len() + 4);
@@ -71,44 +71,42 @@ impl SettingKey {
         name
     }
 
-    /// Returns a short description of the value, such as `list of host:port`.
+    /// Describes the accepted values, for example as `list of host:port`.
     #[must_use]
     pub fn accepted_values(&self) -> String {
         let list = if self.spec.is_list { "list of " } else { "" };
         format!("{list}{}", self.spec.kind)
     }
 
-    /// Returns whether a node of `section` reads the key.
     pub(crate) fn is_read_by(&self, section: Role) -> bool {
         self.section.is_none_or(|owner| owner == section)
     }
 
-    /// Returns whether the key switches TLS between nodes on.
+    /// Returns whether this is the key that enables TLS between nodes.
     pub(crate) fn is_tls_switch(&self) -> bool {
         self.path.ends_with(".security.enabled")
     }
 
-    /// Returns whether the key switches gossip over UDP on.
     pub(crate) fn is_udp_switch(&self) -> bool {
         self.path.ends_with(".udpEnabled")
     }
 
-    /// Returns whether the key is a list of identity rules.
     pub(crate) const fn is_identity_rule(&self) -> bool {
         matches!(self.spec.kind, ValueKind::IdentityRule(_))
     }
 
-    /// Returns whether the key is a security setting or a token, for which an empty string is an
-    /// error. Templates and compose files render a missing secret that way.
+    /// Returns whether the key is a security setting or a token. These reject empty strings, which
+    /// is what templates and compose files produce when a secret is missing.
     pub(crate) fn is_security_setting(&self) -> bool {
         self.security_name().is_some() || self.spec.name.starts_with("ssl.") || self.guards_access()
     }
 
-    /// Returns whether a node may be less secure if the value of the key is lost. Such a value must
-    /// not get lost silently, whether through a bare key or by being set only for the other role.
+    /// Returns whether losing this key's value could make the node less secure.
     ///
-    /// All settings for TLS count, so that a new one does too. The exceptions cannot get lost
-    /// silently: the switch has its own checks, and a node does not start without its credentials.
+    /// These values must never be dropped silently, whether through a bare key or by being set only
+    /// for the other role. TLS settings count by default, so new ones are covered automatically.
+    /// The exceptions are the TLS switch, which has its own checks, and the credentials, without
+    /// which the node won't start.
     pub(crate) fn guards_access(&self) -> bool {
         if let Some(name) = self.security_name() {
             let exceptions = ["enabled", "certificateChain", "keyStore", "privateKey"];
@@ -120,14 +118,14 @@ impl SettingKey {
             || self.is_udp_switch()
     }
 
-    /// Returns whether the key has an effect only with TLS between nodes.
+    /// Returns whether the key only takes effect when TLS is enabled between nodes.
     pub(crate) fn needs_tls(&self) -> bool {
         let without_tls = ["enabled", "dialBack", "handshakeTimeout", "reloadInterval"];
         let name = self.security_name();
         name.is_some_and(|name| !without_tls.contains(&name))
     }
 
-    /// Returns the remedy for an empty value, including how to remove the setting on purpose.
+    /// Returns the advice for an empty value, including how to clear the setting on purpose.
     pub(crate) const fn empty_value_remedy(&self) -> &'static str {
         if self.is_identity_rule() {
             "set a value, or use [] for no rules"
@@ -136,34 +134,34 @@ impl SettingKey {
         }
     }
 
-    /// Returns whether `text` means the same as the default of the key.
+    /// Returns whether `text` parses to the key's default value.
     pub(crate) fn is_default(&self, text: &str) -> bool {
         let SettingSpec { kind, default, .. } = self.spec;
         !default.is_empty() && kind.parse(text.trim()) == kind.parse(default)
     }
 
-    /// Returns the path below `security`, if the key is in that section.
+    /// Returns the path relative to `security`, if the key is in that section.
     pub(crate) fn security_name(&self) -> Option<&str> {
         Some(self.path.split_once(".security.")?.1)
     }
 
-    /// Returns whether falling back to the default by accident deserves a warning: TLS would be
-    /// off, or every broker would be node 0.
+    /// Returns whether accidentally falling back to the default deserves a warning, because it
+    /// would disable TLS or make every broker node 0.
     pub(crate) fn has_risky_default(&self) -> bool {
         self.is_tls_switch() || self.path == "zeebe.broker.cluster.nodeId"
     }
 }
 
 impl fmt::Display for SettingKey {
-    /// Writes the key as in a file, and its variable.
+    /// Writes the dotted path followed by the variable name.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ({})", self.path, self.variable)
     }
 }
 
-/// Typed access for the options. The kinds of the schema make the other cases impossible.
+/// Typed accessors. The schema fixes each key's kind, so a type mismatch is unreachable.
 impl Setting {
-    /// Returns whether there is a value.
+    /// Returns whether the setting has a value, which may be its default.
     #[must_use]
     pub fn is_set(&self) -> bool {
         !self.values.is_empty()
@@ -173,7 +171,7 @@ impl Setting {
         matches!(self.values[..], [(SettingValue::Bool(true), _)])
     }
 
-    /// Returns the element of `all` with the index of the chosen word.
+    /// Returns the element of `all` at the same index as the selected choice.
     pub(crate) fn one_of<T, const N: usize>(&self, all: [T; N]) -> T {
         let (ValueKind::Choice(words), text) = (self.key.spec.kind, self.text()) else {
             unreachable!("{self:?}")
@@ -210,7 +208,7 @@ impl Setting {
             .expect("the schema only allows valid ports")
     }
 
-    /// Returns the port, or `None` for -1.
+    /// Returns the port, or `None` if it is disabled with -1.
     pub(crate) fn port_unless_off(&self) -> Option<u16> {
         u16::try_from(self.int()).ok()
     }
@@ -222,7 +220,7 @@ impl Setting {
         }
     }
 
-    /// Returns a size in memory. Sizes above the address space become the largest possible one.
+    /// Returns the size as a `usize`, saturating if it doesn't fit.
     pub(crate) fn bytes(&self) -> usize {
         usize::try_from(self.size()).unwrap_or(usize::MAX)
     }
@@ -234,7 +232,7 @@ impl Setting {
         }
     }
 
-    /// Returns the text of any value. It is empty if there is none.
+    /// Returns the value as a string, which is empty if the setting has no value.
     pub(crate) fn text(&self) -> String {
         self.texts().pop().unwrap_or_default()
     }
@@ -250,7 +248,6 @@ impl Setting {
         self.text().into()
     }
 
-    /// Returns the contact points, each with its source.
     pub(crate) fn contacts(&self) -> impl Iterator<Item = (&ContactUrl, &SettingSource)> {
         self.values.iter().map(move |(value, source)| match value {
             SettingValue::ContactPoint(contact) => (contact, source),

@@ -1,7 +1,8 @@
-//! The table of settings, with every name that Phalanx reads.
+//! The schema of every setting that Phalanx reads.
 //!
-//! Variables, suggestions, `phalanx config env`, the options of a node and the tables of the
-//! reference come from it. A row can belong to several sections. Names and defaults are Zeebe's.
+//! A single table drives variable names, typo suggestions, `phalanx config env`, the node's
+//! configuration and the reference documentation. The same row can appear under several prefixes.
+//! Names and defaults follow Zeebe.
 
 mod key;
 mod suffix;
@@ -18,7 +19,7 @@ pub(crate) use suffix::{KeySuffix, suffix};
 use phalanx_gossip::member::Role;
 use table::{GROUPS, OLD_NAMES, SettingGroup};
 
-/// One normalized spelling of a key.
+/// A normalized name that refers to a key.
 pub(super) struct SettingKeySpelling {
     pub(super) normalized: String,
     pub(super) key: &'static SettingKey,
@@ -28,11 +29,11 @@ pub(super) struct SettingKeySpelling {
 #[derive(Clone, Copy)]
 pub(super) struct SettingKeyMatch {
     pub(super) key: &'static SettingKey,
-    /// The number of an element of a list.
+    /// The element index, if the name refers to a list element.
     pub(super) index: Option<usize>,
 }
 
-/// Returns every key, in the order of the documentation.
+/// Returns every key, in documentation order.
 pub fn keys() -> &'static [SettingKey] {
     static KEYS: LazyLock<Vec<SettingKey>> = LazyLock::new(|| {
         let in_group = |group: &'static SettingGroup| {
@@ -44,7 +45,7 @@ pub fn keys() -> &'static [SettingKey] {
     &KEYS
 }
 
-/// Returns the keys that a node of this section reads.
+/// Returns the keys that apply to the given role.
 pub fn keys_of(section: Role) -> impl Iterator<Item = &'static SettingKey> {
     keys().iter().filter(move |key| key.is_read_by(section))
 }
@@ -55,7 +56,7 @@ pub fn find_key(name: &str) -> Option<&'static SettingKey> {
     find(name).map(|found| found.key)
 }
 
-/// Returns the names of all keys.
+/// Returns every accepted name, including old aliases.
 pub(super) fn names() -> &'static [SettingKeySpelling] {
     static NAMES: LazyLock<Vec<SettingKeySpelling>> = LazyLock::new(|| {
         let current = keys().iter().map(|key| (key.path.as_str(), key));
@@ -92,22 +93,22 @@ pub(super) fn keys_below(path: &str) -> impl Iterator<Item = &'static SettingKey
         .filter(move |key| key.variable.starts_with(&prefix))
 }
 
-/// Returns the key at `path`, which must have the spelling of the table.
+/// Returns the key at `path`, which must be spelled exactly as in the table.
 ///
 /// # Panics
 ///
-/// If the table does not have the key.
+/// Panics if there is no such key.
 pub(super) fn key(path: &str) -> &'static SettingKey {
     let found = keys().iter().find(|key| key.path == path);
     found.unwrap_or_else(|| panic!("the schema has no key {path}"))
 }
 
-/// Returns the key of the setting `name` for TLS between nodes of `section`.
+/// Returns a role's key for the cluster TLS setting called `name`.
 pub(super) fn security_key(section: Role, name: &str) -> &'static SettingKey {
     key(&format!("{}.{name}", security(section)))
 }
 
-/// Returns the section with the TLS settings of nodes of `section`.
+/// Returns the prefix of a role's cluster TLS settings.
 pub(super) const fn security(section: Role) -> &'static str {
     match section {
         Role::Broker => "zeebe.broker.network.security",
@@ -138,7 +139,7 @@ mod tests {
         for name in names() {
             let earlier = words.insert(&name.normalized, &name.key.path);
             assert_eq!(earlier, None, "{}", name.key.path);
-            // `a_1` would be element 1 of the list `a`.
+            // A trailing digit would be read as a list index, as in `a_1`.
             assert!(!name.normalized.ends_with(|c: char| c.is_ascii_digit()));
         }
     }

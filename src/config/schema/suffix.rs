@@ -1,4 +1,4 @@
-//! [`KeySuffix`] names a setting in code, and is checked against the table at compile time.
+//! Lets code refer to settings by names that are checked against the table at compile time.
 
 use super::table::GROUPS;
 

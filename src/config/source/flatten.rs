@@ -1,26 +1,25 @@
-//! Flattens a YAML tree into paths and scalars. Keys may be nested or have dots.
+//! Flattens a YAML tree into paths and scalars, so that nested and dotted keys are equivalent.
 
 use super::origin::FilePosition;
 use super::yaml::{YamlContent, YamlNode};
 
-/// A scalar of a YAML tree, with its path. The path of a list's element ends with its number in
+/// A leaf of a YAML tree and its path. For a list element, the path ends with its index in
 /// brackets.
 pub(crate) struct YamlLeaf<'n> {
     pub(crate) path: String,
-    /// The text. It is empty for null, and for a mapping or a list without elements.
+    /// The scalar's text. Empty for null and for empty mappings and lists.
     pub(crate) text: &'n str,
-    /// True for `[]`.
     pub(crate) is_empty_list: bool,
-    /// True for a key without a value, but not for `""`.
+    /// True for a key with no value, but not for `""`.
     pub(crate) is_null: bool,
     /// True for any scalar, including `""`.
     pub(crate) is_scalar: bool,
     pub(crate) at: FilePosition,
-    /// The position of its name, or of the element of a list.
+    /// The position of the leaf's key, or of the leaf itself if it is a list element.
     pub(crate) name_at: FilePosition,
 }
 
-/// Returns the leaves of a tree in the order of the file.
+/// Returns a tree's leaves in file order.
 pub(crate) fn leaves(root: &YamlNode) -> Vec<YamlLeaf<'_>> {
     let mut leaves = Vec::new();
     add(root, root.at, String::new(), &mut leaves);
@@ -36,7 +35,7 @@ fn add<'n>(
     let text = match &node.content {
         YamlContent::Mapping(entries) if !entries.is_empty() => {
             for (name, child) in entries {
-                // A message may have the name, and has only one line.
+                // The name may end up in a message, which must stay on one line.
                 let text = name.text.replace(char::is_control, "?");
                 let path = match path.as_str() {
                     "" => text,

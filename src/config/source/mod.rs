@@ -9,15 +9,14 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-/// The longest file that [`read_text`] accepts, in bytes.
 const FILE_LEN_MAX: u64 = 16 << 20;
 
-/// Reads a text file that a user has named. Its length has a limit, because the path may lead to
-/// something without an end, such as `/dev/zero`.
+/// Reads a user-supplied text file, with a size limit in case the path points to something endless
+/// like `/dev/zero`.
 ///
 /// # Errors
 ///
-/// If the file cannot be read, is not UTF-8, or is longer than 16 MiB.
+/// Returns an error if the file can't be read, isn't valid UTF-8 or is larger than 16 MiB.
 pub fn read_text(file: &Path) -> io::Result<String> {
     let mut text = String::new();
     let len = File::open(file)?

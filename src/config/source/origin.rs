@@ -1,4 +1,4 @@
-//! [`SettingSource`]: the source of a value.
+//! Tracks where each setting's value came from.
 
 use std::fmt;
 use std::path::Path;
@@ -7,41 +7,40 @@ use std::sync::Arc;
 use serde::ser::SerializeStruct;
 use serde::{Serialize, Serializer};
 
-/// The source of a value. Later ones override earlier ones: default, file, environment, flag.
+/// Where a value came from. Variants are listed in order of increasing precedence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SettingSource {
-    /// The default of Phalanx.
+    /// The built-in default.
     Default,
     /// The configuration file.
     File {
-        /// The path of the file.
+        /// The file's path.
         file: Arc<Path>,
-        /// The position of the value.
+        /// Where the value appears in the file.
         at: FilePosition,
     },
     /// An environment variable.
     Environment {
-        /// The name of the variable, exactly as it was set.
+        /// The variable's name, exactly as it was set.
         variable: String,
     },
-    /// A flag of the command line.
+    /// A command-line flag.
     Flag {
         /// The flag, such as `--bind`.
         flag: &'static str,
     },
 }
 
-/// A position in a text file. Both numbers count from 1.
+/// A position in a text file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FilePosition {
-    /// The number of the line in the file.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// The column, in characters.
+    /// The column in characters, starting at 1.
     pub column: usize,
 }
 
 impl SettingSource {
-    /// Returns the source of a value at `at` in `file`.
     pub(crate) fn file(file: &Arc<Path>, at: FilePosition) -> Self {
         Self::File {
             file: Arc::clone(file),
@@ -49,20 +48,19 @@ impl SettingSource {
         }
     }
 
-    /// Returns the source of the value of `variable`.
     pub(crate) fn environment(variable: &str) -> Self {
         Self::Environment {
             variable: variable.to_owned(),
         }
     }
 
-    /// Returns whether the value is from a file.
+    /// Returns whether the value came from a file.
     #[must_use]
     pub fn is_file(&self) -> bool {
         matches!(self, Self::File { .. })
     }
 
-    /// Returns whether the value is from an environment variable.
+    /// Returns whether the value came from an environment variable.
     #[must_use]
     pub fn is_variable(&self) -> bool {
         matches!(self, Self::Environment { .. })
@@ -87,7 +85,7 @@ impl fmt::Display for SettingSource {
 }
 
 impl Serialize for SettingSource {
-    /// Always writes the same four fields. Those without a meaning are null.
+    /// Always writes the same four fields, using null for those that don't apply.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let (kind, file, line, variable) = match self {
             Self::Default => ("default", None, None, None),

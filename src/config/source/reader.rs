@@ -1,6 +1,6 @@
-//! [`ConfigSourceReader`]: finds the keys of a section in a file or in an environment.
+//! Matches the names in a file or the environment to a role's keys.
 //!
-//! Case, dots, dashes and underscores in names are ignored. Numbered names are list elements.
+//! Matching ignores case, dots, dashes and underscores. A trailing number selects a list element.
 
 use std::collections::BTreeMap;
 
@@ -14,31 +14,30 @@ use crate::value::kind::ValueKind;
 use phalanx_gossip::member::Role;
 use phalanx_trust::is_inline_pem_or_der;
 
-/// Environment variables by name.
 pub(crate) type EnvVars = BTreeMap<String, String>;
 
-/// The daemon's logger reads this variable, so it isn't unknown.
+/// The variable that sets the daemon's log level. The logger reads it directly, so it isn't
+/// reported as unknown.
 pub const LOG_LEVEL_VARIABLE: &str = "ZEEBE_LOG_LEVEL";
 
-/// The unparsed value of a key in one source.
+/// A key's unparsed value from a single source.
 #[derive(Clone, Debug)]
 pub(crate) struct RawSettingValue {
     pub(crate) key: &'static SettingKey,
     pub(crate) source: SettingSource,
-    /// The whole text under `None`, or the elements of a list by their numbers, each with its
-    /// source.
+    /// The value's text and source. List elements are keyed by index, and a whole value by `None`.
     texts: BTreeMap<Option<usize>, (String, SettingSource)>,
     pub(crate) syntax: ValueSyntax,
 }
 
-/// The way in which a value is written.
+/// How a value was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ValueSyntax {
     /// `[]`.
     EmptyList,
-    /// A YAML key without a value.
+    /// A bare YAML key, with no value.
     Null,
-    /// The key isn't written at all, but a section containing it is a bare YAML key.
+    /// The key itself is absent, but an enclosing section is a bare YAML key.
     NullSection,
     /// A YAML scalar.
     Scalar,
@@ -52,7 +51,7 @@ impl RawSettingValue {
         !self.has_value() && (self.is_bare() || !self.key.spec.is_list)
     }
 
-    /// Returns whether the key, or a section containing it, is a YAML key without a value.
+    /// Returns whether the key or an enclosing section is a bare YAML key.
     pub(crate) fn is_bare(&self) -> bool {
         matches!(self.syntax, ValueSyntax::Null | ValueSyntax::NullSection)
     }
@@ -62,7 +61,8 @@ impl RawSettingValue {
         self.texts().iter().any(|(text, _)| !text.trim().is_empty())
     }
 
-    /// Returns the text of a scalar, or the elements of a list. The list may be one text.
+    /// Returns a scalar's text or a list's elements, splitting the list if it was written as one
+    /// string.
     pub(crate) fn texts(&self) -> Vec<(&str, &SettingSource)> {
         let mut texts = Vec::new();
         for (index, (text, source)) in &self.texts {
@@ -70,10 +70,11 @@ impl RawSettingValue {
                 texts.push((text.as_str(), source));
                 continue;
             }
-            // Rules and tokens may have commas. The lines of a private key must stay together, so
-            // that it is recognised and masked.
+            // Rules and tokens may contain commas, and a private key must stay in one piece to be
+            // recognised and masked.
             let is_contact = self.key.spec.kind == ValueKind::ContactPoint && !text.contains('@');
-            // A file has its own syntax for lists. A split `.*,prod` would match all names.
+            // Never split a rule from a file, which has its own list syntax. Splitting `.*,prod`
+            // would match every name.
             let is_one_rule = self.key.is_identity_rule() && self.syntax != ValueSyntax::Variable;
             let is_one =
                 is_inline_pem_or_der(text) || is_one_rule || (index.is_some() && !is_contact);
@@ -87,7 +88,7 @@ impl RawSettingValue {
         texts
     }
 
-    /// Returns the first missing number of a list.
+    /// Returns the first missing list index, if any.
     fn gap(&self) -> Option<usize> {
         let mut gaps = self
             .texts
@@ -99,7 +100,7 @@ impl RawSettingValue {
     }
 }
 
-/// Returns the values of `overrides`, and those of `base` for all other keys.
+/// Merges two sets of values, falling back to `base` where `overrides` is missing or blank.
 pub(crate) fn overlay(
     mut overrides: Vec<RawSettingValue>,
     base: Vec<RawSettingValue>,
@@ -117,7 +118,6 @@ pub(crate) fn overlay(
     overrides
 }
 
-/// Returns the values in the environment.
 pub(crate) fn read_variables(
     variables: &EnvVars,
     section: Role,
@@ -129,7 +129,7 @@ pub(crate) fn read_variables(
         .iter()
         .filter(|(name, _)| !is_service_link(name) && *name != LOG_LEVEL_VARIABLE)
         .collect();
-    // Of several spellings, the one with the fewest underscores wins.
+    // If a key is set under several spellings, the one with the fewest underscores wins.
     variables.sort_by_key(|(name, _)| name.len());
     for (name, value) in variables {
         let source = SettingSource::environment(name);
@@ -152,18 +152,17 @@ fn check_java_options(variables: &EnvVars, diagnostics: &mut Diagnostics) {
     }
 }
 
-/// A setting from a flag of the command line.
+/// A setting supplied as a command-line flag.
 #[derive(Clone, Debug)]
 pub struct FlagValue {
     /// The flag, such as `--bind`.
     pub flag: &'static str,
-    /// The key with dots, such as `zeebe.broker.cluster.nodeId`.
+    /// The dotted key, such as `zeebe.broker.cluster.nodeId`.
     pub key: String,
-    /// The value, in the syntax of an environment variable.
+    /// The value, written as it would be in an environment variable.
     pub value: String,
 }
 
-/// Returns the values of the flags.
 pub(crate) fn read_flags(
     flags: &[FlagValue],
     section: Role,
@@ -177,7 +176,7 @@ pub(crate) fn read_flags(
     reader.finish()
 }
 
-/// Returns whether Kubernetes has made this variable for a service, such as
+/// Returns whether this is a variable that Kubernetes injects for a Service, such as
 /// `MANAGEMENT_SERVER_SERVICE_HOST` or `ZEEBE_GATEWAY_PORT_26500_TCP`.
 fn is_service_link(name: &str) -> bool {
     let has_port = name.split_once("_PORT_").is_some_and(|(_, rest)| {
@@ -205,7 +204,7 @@ impl<'a> ConfigSourceReader<'a> {
         }
     }
 
-    /// Returns the values in a tree. `source_at` returns the source of a position.
+    /// Reads all values in a tree, using `source_at` to turn positions into sources.
     pub(crate) fn read_tree(
         mut self,
         root: &YamlNode,
@@ -243,7 +242,7 @@ impl<'a> ConfigSourceReader<'a> {
         self.finish()
     }
 
-    /// Reads the text at `source` with the name at `name_source`.
+    /// Reads one name and value. `source` locates the value, and `name_source` the name.
     fn read_entry(
         &mut self,
         name: &str,
@@ -294,7 +293,7 @@ impl<'a> ConfigSourceReader<'a> {
     }
 
     fn read_unknown(&mut self, name: &str, text: &str, source: &SettingSource) {
-        // Kubernetes sets such a variable for every service.
+        // Kubernetes injects a variable like this for every Service.
         if name.ends_with("_PORT") && text.contains("://") {
             return;
         }
@@ -315,8 +314,8 @@ impl<'a> ConfigSourceReader<'a> {
         self.diagnostics.errors.push(error);
     }
 
-    /// Adds a value, or an element to its list. If a key is given under two spellings, the first
-    /// one that isn't blank wins.
+    /// Adds a value or list element. If a key appears under two spellings, the first non-blank
+    /// value wins.
     fn add(&mut self, raw: RawSettingValue) {
         let key = raw.key;
         let Some(existing) = self
@@ -349,7 +348,7 @@ impl<'a> ConfigSourceReader<'a> {
         }
     }
 
-    /// Returns the value of each key in the source.
+    /// Returns the collected values, reporting any gaps in list indices.
     pub(crate) fn finish(self) -> Vec<RawSettingValue> {
         for raw in &self.values {
             if let Some(gap) = raw.gap() {

@@ -1,8 +1,8 @@
-//! Reads YAML into a tree with the position of each part. No other module uses the YAML crate.
+//! Parses YAML into a tree that records each node's position.
 //!
-//! Scalars stay texts (`007`, `1_000`, `on`), because their meaning depends on the key. The number
-//! of nodes and the length of their texts have limits, because a mistake with aliases could fill
-//! the memory.
+//! Scalars such as `007`, `1_000` and `on` are kept as strings, because their meaning depends on
+//! the key. The tree's total size is limited, since careless use of aliases could otherwise exhaust
+//! memory. This is the only module that uses the YAML crate.
 
 use std::collections::BTreeMap;
 
@@ -10,54 +10,53 @@ use granit_parser::{Event, Parser, ScalarStyle, ScanError, Span, StrInput};
 
 use super::origin::FilePosition;
 
-/// A node of the tree.
+/// A node in a YAML tree.
 #[derive(Clone, Debug)]
 pub struct YamlNode {
-    /// Its position.
+    /// Where the node starts.
     pub at: FilePosition,
-    /// Its content.
+    /// The node's value.
     pub content: YamlContent,
 }
 
-/// The content of a node.
+/// The value of a YAML node.
 #[derive(Clone, Debug)]
 pub enum YamlContent {
-    /// Keys and values in the order of the file.
+    /// A mapping, with its entries in file order.
     Mapping(Vec<(YamlKey, YamlNode)>),
-    /// No value: nothing, `~` or `null`, without quotes.
+    /// A missing value, or an unquoted `~` or `null`.
     Null,
-    /// A text.
+    /// A scalar, kept as a string.
     Scalar(String),
     /// A list.
     Sequence(Vec<YamlNode>),
 }
 
-/// A key of a mapping.
+/// A mapping key.
 #[derive(Clone, Debug)]
 pub struct YamlKey {
-    /// Its position.
+    /// Where the key starts.
     pub at: FilePosition,
-    /// Its text.
+    /// The key's name.
     pub text: String,
 }
 
-/// The reason why a text is not a tree.
+/// Error returned when the input can't be parsed as YAML.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct YamlSyntaxError {
-    /// The position of the error.
+    /// Where the error occurred.
     pub at: FilePosition,
-    /// The text of the parser.
+    /// The parser's error message.
     pub message: String,
 }
 
 /// The maximum size of a tree, in bytes. Aliases count each time they are used.
 const SIZE_MAX: usize = 16 << 20;
-/// The memory of a node without its text.
+/// The bytes charged for each node, excluding its text.
 const NODE_SIZE: usize = 168;
-/// The maximum nesting depth.
 const DEPTH_MAX: usize = 64;
 
-/// Returns the tree of a text with one document. An empty text is null.
+/// Parses a single YAML document. Empty input is parsed as null.
 pub fn parse(text: &str) -> Result<YamlNode, YamlSyntaxError> {
     YamlTreeBuilder::new(text).document()
 }
@@ -97,7 +96,7 @@ impl<'t> YamlTreeBuilder<'t> {
         Ok(root.unwrap_or_else(empty))
     }
 
-    /// Returns the node that begins with `event`.
+    /// Builds the node that starts with `event`.
     fn node(
         &mut self,
         event: Event<'t>,
@@ -123,7 +122,7 @@ impl<'t> YamlTreeBuilder<'t> {
             content,
         };
         if anchor > 0 {
-            // The copy needs the same memory again, and anchors may be nested.
+            // Charge for the stored copy too, since nested anchors could multiply it.
             self.charge(node.size(), span)?;
             self.anchors.insert(anchor, node.clone());
         }
@@ -143,7 +142,7 @@ impl<'t> YamlTreeBuilder<'t> {
     fn mapping(&mut self, depth: usize) -> Result<YamlContent, YamlSyntaxError> {
         let mut entries = Vec::new();
         let mut merged = Vec::new();
-        // The first line of each key.
+        // The line where each key was first defined.
         let mut lines = BTreeMap::new();
         loop {
             let name = match self.next()? {
@@ -171,7 +170,7 @@ impl<'t> YamlTreeBuilder<'t> {
                 entries.push((name, value));
             }
         }
-        // The mapping's own entries come first, then those that were merged earlier.
+        // The mapping's own entries take precedence, followed by merged entries in order.
         merged.retain(|(name, _)| lines.insert(name.text.clone(), name.at.line).is_none());
         entries.append(&mut merged);
         Ok(YamlContent::Mapping(entries))
@@ -196,7 +195,7 @@ impl<'t> YamlTreeBuilder<'t> {
         }
     }
 
-    /// Returns the next event that is not a comment.
+    /// Returns the next event, skipping comments.
     fn next(&mut self) -> Result<(Event<'t>, Span), YamlSyntaxError> {
         loop {
             match self.events.next_event() {
@@ -210,7 +209,7 @@ impl<'t> YamlTreeBuilder<'t> {
 }
 
 impl YamlNode {
-    /// Returns the memory of the tree.
+    /// Estimates the tree's memory usage, in bytes.
     fn size(&self) -> usize {
         let below = match &self.content {
             YamlContent::Mapping(entries) => entries
@@ -238,7 +237,7 @@ impl From<ScanError> for YamlSyntaxError {
     }
 }
 
-/// Adds the entries of a mapping, or of a list of mappings, under `<<`.
+/// Applies a `<<` merge key, whose value is a mapping or a list of mappings.
 fn merge(merged: &mut Vec<(YamlKey, YamlNode)>, value: YamlNode) -> Result<(), YamlSyntaxError> {
     match value.content {
         YamlContent::Mapping(entries) => {
@@ -253,7 +252,6 @@ fn merge(merged: &mut Vec<(YamlKey, YamlNode)>, value: YamlNode) -> Result<(), Y
     }
 }
 
-/// Returns the content of a scalar.
 fn scalar(text: &str, style: ScalarStyle) -> YamlContent {
     let is_null = style == ScalarStyle::Plain && matches!(text, "~" | "null" | "Null" | "NULL");
     if is_null {
@@ -294,7 +292,7 @@ fn syntax(span: &Span, message: &str) -> YamlSyntaxError {
 mod tests {
     use super::*;
 
-    /// Returns the tree as one line. Scalars are quoted, and each has its position.
+    /// Renders the tree on one line, showing each quoted scalar with its position.
     fn render(node: &YamlNode) -> String {
         match &node.content {
             YamlContent::Mapping(entries) => {
@@ -379,7 +377,7 @@ mod tests {
             text += &format!("a{level}: &a{level} [{items}]\n");
         }
         assert_eq!(parse(&text).unwrap_err().message, TOO_LARGE);
-        // A long text counts each time it is used, and so does a key.
+        // Long strings and keys are charged every time they are used.
         let long = "x".repeat(1 << 20);
         for (first, alias) in [
             (format!("&a {long}"), "*a"),
@@ -392,7 +390,7 @@ mod tests {
         assert_eq!(parse(&deep).unwrap_err().message, TOO_LARGE);
     }
 
-    /// If each key was compared with all others, this would take minutes.
+    /// This would take minutes if duplicate detection were quadratic.
     #[test]
     fn yaml_with_many_keys_parses_quickly() {
         let keys: String = (0..45_000).map(|key| format!("  key-{key}: 1\n")).collect();

@@ -1,6 +1,7 @@
-//! No security setting is lost silently, for example through an empty text.
+//! Checks that security settings can't be lost silently, for example by being set to an empty
+//! string.
 //!
-//! The test of a reload runs on the real clock, because a thread reads the changed file.
+//! The reload tests use the real clock because the file is read on a separate thread.
 
 use std::fs;
 use std::path::Path;
@@ -16,7 +17,7 @@ use phalanx_trust::IdentityRuleKind;
 const RULES: &str = "zeebe.broker.network.security.peerIdentity.commonName";
 const BLANKS: [&str; 3] = ["", "  ", "\n"];
 
-/// Returns each key that guards access, with the kind of node that reads it.
+/// Returns every key that guards access, paired with the role that reads it.
 fn guards() -> Vec<(Role, &'static SettingKey)> {
     let parts = [
         ".token",
@@ -232,7 +233,7 @@ fn ineffective_admin_client_ca_causes_error_or_warning() {
 #[test]
 fn access_control_only_for_other_role_warns() {
     const TOKEN: &str = "8d6bff1b2c0e4a7f93";
-    // Each row has a broker's key, a gateway's key with the same meaning, and a value.
+    // Each row lists a broker key, the equivalent gateway key and a value.
     let rows = [
         ("cluster.token", "cluster.token", TOKEN),
         ("cluster.tokenFile", "cluster.tokenFile", "/token"),
@@ -354,7 +355,7 @@ async fn reload_rejects_emptied_security_setting() {
         );
         assert_eq!(configuration.settings().by_path(RULES).texts(), ["a"]);
     }
-    // Removal on purpose stays possible, and other bare keys do not matter.
+    // Clearing the rules on purpose still works, and unrelated bare keys are harmless.
     for yaml in [
         format!("{RULES}: []"),
         "management.server.token:".to_owned(),

@@ -1,5 +1,5 @@
-//! Tests of [`load`] as a whole, and of the files in the repository that repeat the schema. These
-//! are the example and the table of variables.
+//! End-to-end tests for [`load`], plus checks that the example configuration and the variable
+//! reference match the schema.
 
 mod access_control;
 mod syntax;
@@ -29,20 +29,20 @@ const TABLE: &str = concat!(
 );
 const SECTIONS: [Role; 2] = [Role::Broker, Role::Gateway];
 
-/// Loads variables. Each is written as `NAME=value`, and there are spaces between them.
+/// Loads a space-separated list of `NAME=value` variables.
 fn load_with(section: Role, variables: &str) -> Result<LoadedConfig, ConfigError> {
     let variables = variables.split(' ').filter_map(|it| it.split_once('='));
     let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
     load(section, None, variables.map(owned))
 }
 
-/// Returns the warnings, one per line.
 fn warning_lines(loaded: &LoadedConfig) -> String {
     let lines: Vec<_> = loaded.warnings.iter().map(ToString::to_string).collect();
     lines.join("\n")
 }
 
-/// Loads a file and variables. Returns the non-default values as `path=value`, and the warnings.
+/// Loads a file and variables, returning the non-default values as `path=value` along with the
+/// warnings.
 fn load_values(
     section: Role,
     yaml: &str,
@@ -70,7 +70,7 @@ fn load_yaml(
     load(section, Some(&file), variables.iter().map(owned))
 }
 
-/// Returns the warnings or the errors, one per line.
+/// Returns the warnings, or the errors if loading fails, one per line.
 fn diagnostics_for(variables: &str) -> String {
     let problems = match load_with(Role::Broker, variables) {
         Ok(loaded) => return warning_lines(&loaded),
@@ -127,7 +127,7 @@ fn conflicting_settings_are_rejected() {
     let metrics = "MANAGEMENT_SERVER_METRICS_PORT=9600";
     let quic = "ZEEBE_BROKER_NETWORK_TRANSPORT=quic ZEEBE_BROKER_NETWORK_QUIC_PORT";
     for (variables, error) in [
-        // Without an error, TLS would be off although somebody asks for it.
+        // These must fail, or TLS would silently stay off despite being requested.
         (
             "MANAGEMENT_SERVER_SSL_ENABLED=true",
             "server.ssl.certificate ",
@@ -141,7 +141,7 @@ fn conflicting_settings_are_rejected() {
             "MANAGEMENT_SERVER_ADDRESS=0.0.0.0",
             "(MANAGEMENT_SERVER_TOKEN)",
         ),
-        // A scheme must agree with the switch.
+        // A contact point's scheme must match the TLS switch.
         (format!("{tls} {contacts}=tls://a:1").as_str(), ""),
         (format!("{tls} {contacts}=a:1").as_str(), ""),
         (format!("{contacts}=TCP://a:1").as_str(), ""),
@@ -154,7 +154,7 @@ fn conflicting_settings_are_rejected() {
             format!("{contacts}=http://a:1").as_str(),
             "without the http:// prefix",
         ),
-        // A cluster has only one token.
+        // There can only be one join token.
         (format!("{contacts}=12345678@a:1,12345678@b:1").as_str(), ""),
         (
             format!("{contacts}=12345678@a:1,123456789@b:1").as_str(),
@@ -169,7 +169,7 @@ fn conflicting_settings_are_rejected() {
             format!("{tls} ZEEBE_BROKER_NETWORK_SECURITY_KEYSTORE_FILEPATH=a.p12").as_str(),
             "remove one of them",
         ),
-        // The ports of one node must differ.
+        // A node can't use the same port twice.
         (metrics, "MANAGEMENT_SERVER_PORT"),
         (
             format!("{tls} {quic}=26502").as_str(),
@@ -259,7 +259,8 @@ fn example_config_equals_defaults() {
             format!("{:?}", defaults.node)
         );
         assert_eq!(example.admin, defaults.admin);
-        // The TLS switch is not set, so a copy warns until somebody has decided.
+        // The example leaves the TLS switch unset, so anyone who copies it is warned until they
+        // choose.
         assert!(example.node.plaintext_warning().is_some());
         assert!(example.warnings.is_empty(), "{:?}", example.warnings);
         for (ours, expected) in example.settings.entries().zip(defaults.settings.entries()) {
@@ -299,7 +300,7 @@ fn reference_and_config_show_have_every_setting() {
         for key in schema::keys_of(section) {
             let is_shown = shown.contains(&key.path) || shown.contains(&format!("{}[0]", key.path));
             assert!(is_shown, "config show lacks {}", key.path);
-            // The reference shortens the variables that gateways share with brokers.
+            // The reference abbreviates gateway variables that have a broker equivalent.
             let short = key.variable.trim_start_matches("ZEEBE_GATEWAY_CLUSTER_");
             let is_listed = |name: &str| reference.contains(&format!("`{name}`"));
             assert!(
@@ -311,13 +312,14 @@ fn reference_and_config_show_have_every_setting() {
     }
 }
 
-/// After a change of the schema, `UPDATE_DOCS=1 cargo test docs` updates the table.
+/// Run `UPDATE_DOCS=1 cargo test docs` to regenerate the table after changing the schema.
 #[test]
 fn docs_list_every_env_var() {
     compare(TABLE, [BEGIN, END], &tables());
 }
 
-/// Compares the text between two marks in a file of the documentation, or updates it.
+/// Checks the text between two markers in a documentation file, or rewrites it if `UPDATE_DOCS` is
+/// set.
 fn compare(file: &str, [begin, end]: [&str; 2], expected: &str) {
     let text = fs::read_to_string(file).unwrap();
     let (before, rest) = text.split_once(begin).unwrap();
@@ -344,7 +346,7 @@ fn list_settings_accept_commas_or_indices() {
         ("_0_=a:1 _1=b:2", "a:1 b:2"),
         ("_0_=a:1 _2_=b:2", "element 1 is missing"),
         ("_1=a:1", "element 0 is missing"),
-        // The shortest name counts.
+        // The shortest name wins.
         ("=x:1 _0=a:1", "x:1"),
         ("_0_=a:1 _0=b:2", "b:2"),
     ] {
@@ -360,7 +362,7 @@ fn list_settings_accept_commas_or_indices() {
     }
 }
 
-/// Each row has the settings of a broker, and the host and port that it binds and advertises.
+/// Each row lists a broker's settings, followed by the expected listen and advertised addresses.
 #[test]
 fn host_and_port_settings_determine_advertised_address() {
     for (settings, bound, advertised) in [
@@ -501,7 +503,7 @@ fn env_vars_are_applied_to_node_config() {
     assert_eq!(files.contact_hosts, ["a", "::1"]);
 }
 
-/// Each row of the table changes an option, except for those that `validate` reads itself.
+/// Every table row must change the draft, except for the settings that `validate` reads directly.
 #[test]
 fn each_setting_affects_loaded_node_config() {
     let checked = [
@@ -542,7 +544,7 @@ fn each_setting_affects_loaded_node_config() {
             (key.spec.write)(&mut options, &setting);
             let is_checked = checked.iter().any(|end| key.path.ends_with(end));
             let is_changed = before != format!("{options:?}");
-            // A secret is masked, so a different one has the same text.
+            // Secrets are masked in `Debug` output, so this change isn't visible.
             let is_hidden = key.path.to_lowercase().contains("keystore") && key.spec.is_secret;
             assert_eq!(is_changed, !is_checked && !is_hidden, "{}", key.path);
         }
@@ -550,7 +552,6 @@ fn each_setting_affects_loaded_node_config() {
 }
 
 proptest::proptest! {
-    /// For any text in a variable or a file, the result is a value or an error.
     #[test]
     fn config_parsing_never_panics(text in "\\PC{0,40}") {
         for key in schema::keys() {
@@ -561,7 +562,6 @@ proptest::proptest! {
         let _ = load(Role::Broker, None, std::iter::once((name, text)));
     }
 
-    /// A printed value can be read again.
     #[test]
     fn formatted_durations_and_sizes_round_trip(number in 0..1_u64 << 63) {
         let duration = Duration::from_nanos(number);

@@ -1,4 +1,4 @@
-//! The ways to spell names and values, including bare keys and placeholders.
+//! Tests the accepted ways to write names and values, including bare keys and placeholders.
 
 use super::{load_values, load_yaml};
 use crate::{ValueKind, schema};
@@ -107,7 +107,7 @@ fn bare_key_means_unset() {
     }
 }
 
-/// Zeebe's documentation shows the section like this, to be filled in by variables.
+/// Zeebe's documentation shows the section with bare keys for variables to fill in.
 #[test]
 fn variables_fill_in_bare_keys() {
     let yaml = "zeebe.broker.network.security:\n  enabled: false\n  certificateChainPath:\n  privateKeyPath:\n";
@@ -132,7 +132,7 @@ fn wildcard_advertised_host_is_ignored() {
     }
 }
 
-/// Kubernetes makes some of these for a service with the name `zeebe-gateway`, and the others for
+/// Kubernetes injects these variables for Services with names like `zeebe-gateway` and
 /// `management-server`.
 #[test]
 fn kubernetes_service_env_vars_are_not_mistaken_for_settings() {

@@ -1,4 +1,4 @@
-//! Unknown names cause warnings, unless they concern security.
+//! Checks that unknown names produce warnings, or errors if they look security-related.
 
 use super::load_values;
 use crate::schema;
@@ -7,7 +7,8 @@ use phalanx_gossip::member::Role;
 const SWITCH: &str = "ZEEBE_BROKER_NETWORK_SECURITY_ENABLED";
 const VALUE: &str = "s3cret";
 
-/// Loads `path` as a key in a file and as a variable. Returns the warnings or errors for each.
+/// Loads `path` once as a file key and once as a variable, returning the warnings or errors from
+/// each.
 fn outcomes(path: &str, switch: Option<&str>) -> [Result<String, String>; 2] {
     let variable = schema::variable(path);
     let mut variables = Vec::from_iter(switch.map(|value| (SWITCH, value)));
@@ -204,7 +205,7 @@ fn misplaced_tls_setting_is_rejected_with_suggestion() {
             "privateKeyPath",
         ),
     ] {
-        // A bare switch is still unset.
+        // A bare TLS switch still counts as unset.
         let yaml = format!("{section}.enabled:\n{yaml}");
         let error = load_values(Role::Broker, &yaml, &[]).unwrap_err();
         assert_suggests(&error, &format!("{section}.{name}"));

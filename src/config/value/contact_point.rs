@@ -1,4 +1,4 @@
-//! [`ContactUrl`]: a contact point with the scheme and the join token it may have.
+//! Parses contact points, including their optional scheme and join token.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,20 +7,22 @@ use super::MASK;
 use phalanx_gossip::member::{ContactPoint, ContactPointError};
 use phalanx_trust::Secret;
 
-/// A contact point as written: `host:port`, `tcp://host:port` or `tls://host:port`. `token@` before
-/// the host is the join token. Characters with a meaning in URLs are written as `%` and two
-/// hexadecimal digits.
+/// A contact point as written in the configuration.
+///
+/// The accepted forms are `host:port`, `tcp://host:port` and `tls://host:port`. A join token can be
+/// given as `token@` before the host, with reserved URL characters percent-encoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ContactUrl {
-    /// The scheme. It switches nothing on, but must agree with `security.enabled`.
+    /// The scheme, which must agree with `security.enabled` but doesn't enable or disable TLS
+    /// itself.
     pub scheme: Option<ContactScheme>,
-    /// The join token. It is for the whole node, not only for this contact point.
+    /// The join token, which applies to the whole node rather than just this contact point.
     pub token: Option<Secret>,
-    /// The host and the port.
+    /// The host and port.
     pub point: ContactPoint,
 }
 
-/// The scheme of a contact point, which tells whether the cluster has TLS.
+/// A contact point's scheme, indicating whether the cluster uses TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ContactScheme {
     /// `tcp://`, for a cluster without TLS.
@@ -29,7 +31,7 @@ pub enum ContactScheme {
     Tls,
 }
 
-/// Returns the text of a contact point without its token. The text may be wrong.
+/// Masks any token in a contact point, even if the contact point is malformed.
 pub(crate) fn masked(text: &str) -> String {
     let (scheme, rest) = match text.find("://") {
         Some(end) => text.split_at(end + "://".len()),
@@ -40,19 +42,19 @@ pub(crate) fn masked(text: &str) -> String {
         (Some((before, host)), None) if !before.is_empty() => format!("{scheme}{MASK}@{host}"),
         (None, None) => text.to_owned(),
         (None, Some(end)) => format!("{scheme}{}{MASK}", &rest[..=end]),
-        // The secret may be on either side.
+        // The secret could be on either side of the `@`.
         (Some(_), _) => format!("{scheme}{MASK}"),
     }
 }
 
-/// Decodes a token in a URL. Returns `None` if it is not a text, or if a percent sign is wrong.
+/// Percent-decodes a token, returning `None` for a malformed escape or invalid UTF-8.
 fn percent_decoded(text: &str) -> Option<Secret> {
-    // `percent_decode_str` would keep a wrong escape as it is.
+    // `percent_decode_str` would pass malformed escapes through unchanged.
     let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
     if !text.split('%').skip(1).all(is_escape) {
         return None;
     }
-    // The buffer never grows, so it leaves no copy of the token behind.
+    // Allocate up front so that a reallocation can't leave a copy of the token in memory.
     let mut bytes = zeroize::Zeroizing::new(Vec::with_capacity(text.len()));
     bytes.extend(percent_encoding::percent_decode_str(text));
     Some(std::str::from_utf8(&bytes).ok()?.into())
@@ -87,7 +89,7 @@ impl FromStr for ContactUrl {
 }
 
 impl fmt::Display for ContactUrl {
-    /// Writes it as in the configuration, with the token masked.
+    /// Formats the contact point as it appears in the configuration, with the token masked.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(scheme) = self.scheme {
             write!(f, "{scheme}://")?;

@@ -1,4 +1,4 @@
-//! [`ValueKind`]: the type of a setting. [`SettingValue`]: a checked value.
+//! The types a setting can have, and their parsed values.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -12,74 +12,74 @@ use phalanx_gossip::member::MemberId;
 use phalanx_gossip::member::contact_point;
 use phalanx_trust::{IdentityRuleKind, Secret};
 
-/// The type and the range of a value, including both ends.
+/// A setting's type and valid range. All ranges are inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ValueKind {
     /// `true`, `on`, `yes`, `1` or their opposites.
     Bool,
-    /// One of these words. Case, dashes and underscores are ignored.
+    /// One of the listed words, ignoring case, dashes and underscores.
     Choice(&'static [&'static str]),
-    /// `host:port`.
+    /// A contact point, written as `host:port`.
     ContactPoint,
-    /// A duration.
+    /// A duration, such as `250ms` or `10s`.
     Duration {
-        /// The shortest duration that is valid.
+        /// The minimum duration.
         min: Duration,
-        /// The longest duration that is valid.
+        /// The maximum duration.
         max: Duration,
     },
     /// A DNS name or an IP address.
     Host,
-    /// A whole number.
+    /// An integer.
     Int {
-        /// The smallest number that is valid.
+        /// The minimum value.
         min: i64,
-        /// The largest number that is valid.
+        /// The maximum value.
         max: i64,
     },
-    /// `key=value`. The value may be empty.
+    /// A `key=value` pair, where the value may be empty.
     KeyValue,
     /// A member id.
     MemberId,
-    /// The name of a cluster. It has 1 to 128 bytes, because it must fit into the first message of
-    /// a connection.
+    /// A cluster name of 1 to 128 bytes. The limit ensures that it fits in a connection's first
+    /// message.
     ClusterName,
-    /// The path of a file. Relative ones start from the working directory.
+    /// A file path. Relative paths are resolved against the working directory.
     Path,
     /// An identity rule.
     IdentityRule(IdentityRuleKind),
-    /// A number of bytes.
+    /// A size in bytes.
     Size {
-        /// The least, in bytes.
+        /// The minimum size, in bytes.
         min: u64,
-        /// The greatest, in bytes.
+        /// The maximum size, in bytes.
         max: u64,
     },
-    /// Any text.
+    /// An arbitrary string.
     Text,
 }
 
-/// A checked scalar.
+/// A parsed and validated scalar.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SettingValue {
-    /// A value of [`ValueKind::Bool`].
+    /// A [`ValueKind::Bool`] value.
     Bool(bool),
-    /// A value of [`ValueKind::ContactPoint`].
+    /// A [`ValueKind::ContactPoint`] value.
     ContactPoint(ContactUrl),
-    /// A value of [`ValueKind::Duration`].
+    /// A [`ValueKind::Duration`] value.
     Duration(Duration),
-    /// A value of [`ValueKind::Int`].
+    /// A [`ValueKind::Int`] value.
     Int(i64),
-    /// A value of a secret key, whatever its kind.
+    /// The value of a secret setting, regardless of its kind.
     Secret(Secret),
-    /// A value of [`ValueKind::Size`], in bytes.
+    /// A [`ValueKind::Size`] value, in bytes.
     Size(u64),
-    /// A value of any other kind. A word is spelled as [`ValueKind::Choice`] spells it, and a host
-    /// has no brackets.
+    /// A value of any other kind. Choices use the spelling listed in [`ValueKind::Choice`], and
+    /// hosts have their brackets removed.
     Text(String),
 }
 
-/// The reason why a text is not a value of its kind.
+/// Error returned when a value isn't valid for its setting.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct ValueError(String);
@@ -91,11 +91,11 @@ impl ValueError {
 }
 
 impl ValueKind {
-    /// Checks `text`, which is not empty.
+    /// Parses and validates `text`, which must not be empty.
     ///
     /// # Errors
     ///
-    /// [`ValueError`] if the text has another type or is out of range.
+    /// Returns [`ValueError`] if the value is malformed or out of range.
     pub fn parse(self, text: &str) -> Result<SettingValue, ValueError> {
         let value = match self {
             Self::Bool => parse::boolean(text).map(SettingValue::Bool),
@@ -160,7 +160,7 @@ impl ValueKind {
         value.ok_or_else(|| ValueError::new("invalid value"))
     }
 
-    /// Returns the format of the value, for the end of an error message.
+    /// Returns a hint about the expected format, to be appended to an error message.
     pub(crate) const fn hint(self) -> &'static str {
         match self {
             Self::ContactPoint => ", optionally prefixed with tls:// or tcp://",
@@ -177,7 +177,7 @@ impl ValueKind {
 }
 
 impl fmt::Display for ValueKind {
-    /// Prints the accepted values in a few words, such as `1ms to 1h`, `tcp, quic` or `path`.
+    /// Summarises the accepted values, for example as `1ms to 1h`, `tcp, quic` or `path`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Self::Bool => f.write_str("true, false"),
@@ -224,7 +224,7 @@ impl fmt::Display for SettingValue {
 }
 
 impl Serialize for SettingValue {
-    /// Writes booleans and whole numbers as such, and everything else as text.
+    /// Serializes booleans and integers natively, and everything else as a string.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
             Self::Bool(value) => serializer.serialize_bool(*value),
@@ -234,11 +234,11 @@ impl Serialize for SettingValue {
     }
 }
 
-/// The longest [`ValueKind::ClusterName`], in bytes.
+/// The maximum length of a [`ValueKind::ClusterName`], in bytes.
 const NAME_LEN_MAX: usize = 128;
 
-/// Refuses a host that has only digits and dots, unless it is an IPv4 address in the usual form.
-/// The system would take the port `26502` for the address 0.0.103.134.
+/// Rejects an all-numeric host unless it is a standard dotted IPv4 address. The resolver would
+/// otherwise interpret a bare port like `26502` as 0.0.103.134.
 fn check_numeric_host(host: &str) -> Result<(), ValueError> {
     let is_numeric = host.chars().all(|c| c.is_ascii_digit() || c == '.');
     if is_numeric && host.parse::<IpAddr>().is_err() {

@@ -1,8 +1,8 @@
-//! The types of settings, and the parsers for their values.
+//! Value types for settings, and their parsers.
 
 pub(crate) mod contact_point;
 pub(crate) mod kind;
 pub(crate) mod parse;
 
-/// The text that is printed instead of a secret.
+/// The placeholder printed in place of a secret.
 pub const MASK: &str = "******";

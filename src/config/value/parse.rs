@@ -1,13 +1,13 @@
-//! Parses and formats numbers, durations and booleans.
+//! Parses and formats numbers, durations and booleans using Zeebe's syntax.
 //!
-//! The formats are Zeebe's. A duration is a whole number with a unit, or milliseconds without one.
-//! Size units are upper case and binary, so `4MB` is 4 × 1,048,576 bytes.
+//! A duration is an integer with an optional unit, which defaults to milliseconds. Size units are
+//! upper case and binary, so `4MB` is 4 × 1,048,576 bytes.
 
 use std::time::Duration;
 
 use crate::spelling::normalize;
 
-/// Parses a boolean. The case is ignored.
+/// Parses a boolean, ignoring case.
 pub(crate) fn boolean(text: &str) -> Option<bool> {
     match text.to_ascii_lowercase().as_str() {
         "true" | "on" | "yes" | "1" => Some(true),
@@ -16,14 +16,14 @@ pub(crate) fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// Parses a duration: `250ms`, `10s`, or milliseconds without a unit.
+/// Parses a duration such as `250ms` or `10s`. A bare number means milliseconds.
 #[must_use]
 pub fn duration(text: &str) -> Option<Duration> {
     let nanos = duration_nanos(text)?;
     u64::try_from(nanos).ok().map(Duration::from_nanos)
 }
 
-/// Parses a number of bytes: `4MB`, `512KB`, or bytes without a unit.
+/// Parses a size such as `4MB` or `512KB`. A bare number means bytes.
 pub(crate) fn size(text: &str) -> Option<u64> {
     let compact: String = text.chars().filter(|c| !c.is_whitespace()).collect();
     let (number, unit) = split_unit(&compact)?;
@@ -31,7 +31,7 @@ pub(crate) fn size(text: &str) -> Option<u64> {
     u64::try_from(number.checked_mul(*factor)?).ok()
 }
 
-/// Parses one of `choices`. Case, dashes and underscores are ignored.
+/// Matches `text` against `choices`, ignoring case, dashes and underscores.
 pub(crate) fn choice(text: &str, choices: &[&'static str]) -> Option<&'static str> {
     let wanted = normalize(text);
     choices
@@ -40,14 +40,14 @@ pub(crate) fn choice(text: &str, choices: &[&'static str]) -> Option<&'static st
         .find(|name| normalize(name) == wanted)
 }
 
-/// Formats a duration in the largest unit that needs no fraction.
+/// Formats a duration using the largest unit that divides it evenly.
 pub(crate) fn format_duration(duration: Duration) -> String {
     let nanos = duration.as_nanos().cast_signed();
     let largest_first = DURATION_UNITS.iter().rev();
     format_in_units(nanos, largest_first).unwrap_or_else(|| "0s".to_owned())
 }
 
-/// Formats a number of bytes in the largest unit that needs no fraction.
+/// Formats a size using the largest unit that divides it evenly.
 pub(crate) fn format_size(bytes: u64) -> String {
     let largest_first = SIZE_UNITS[1..].iter().rev();
     format_in_units(bytes.into(), largest_first).unwrap_or_else(|| "0B".to_owned())
@@ -95,7 +95,7 @@ pub(crate) fn integer(text: &str) -> Option<i64> {
     text.parse().ok()
 }
 
-/// Reads a whole number of 64 bits, so that no product with a unit overflows.
+/// Parses a 64-bit integer and widens it, so that multiplying by a unit can't overflow.
 fn factor(text: &str) -> Option<i128> {
     integer(text).map(i128::from)
 }
